@@ -17,7 +17,7 @@ from chaos.result import FaultSpan
 from chaos.schedule import Planned
 from chaos.targets.base import TargetError
 from chaos.victims import NoLeader, NoVictim
-from local.errors import CommandError
+from local.base.errors import CommandError
 
 STEP_INTERVAL_S = 0.05
 # Rules of faults that end by themselves may stay for so long.

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from chaos.targets.base import Target, TargetError
-from local.errors import CommandError
-from local.faults import FaultClient
+from local.base.errors import CommandError
+from local.clients.faults import FaultClient
 from topology.addresses import join_address
 from wire import faults_pb2
 

@@ -17,7 +17,7 @@ from chaos.moves import MoveLog
 from chaos.result import LeaderChange
 from chaos.splits import SplitLog
 from chaos.targets.base import Target
-from local.status import ClusterStatus
+from local.status.cluster_status import ClusterStatus
 
 LOOK_INTERVAL_S = 0.15
 # A paused node must not hold up what is seen of the others for long.

@@ -34,7 +34,7 @@ from chaos.splits import relief, with_throttling
 from chaos.staleness import by_zone
 from chaos.targets.base import Target, TargetError, behind
 from chaos.targets.local import LocalTarget
-from local.errors import CommandError
+from local.base.errors import CommandError
 from runtime.plurals import counted
 from testbed.harness.machine_watch import MachineWatch
 from testbed.reports.machine_load import MachineLoad

@@ -18,7 +18,7 @@ from chaos.faults.base import Fault
 from chaos.faults.membership import REPLACE_AFTER_MS_MAX, AddNode, LoseNode, RemoveNode
 from chaos.faults.regions import KillRegion
 from chaos.faults.registry import FAULTS, word_of
-from local.region_layout import REGIONS_MAX
+from local.settings.region_layout import REGIONS_MAX
 from testbed.harness.settings import settings_text
 from topology.function_settings import must_be
 from topology.reasons import reason_of

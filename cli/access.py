@@ -16,13 +16,13 @@ import typer
 from cli.console import note, say
 from cli.console_link import token_part
 from cli.options import DataOption, JsonOption
-from local.console_api import ConsoleApi, Refused, Unanswered
+from local.base.errors import CommandError, unknown_name
+from local.base.invocation import TRIZONE
+from local.clients.console_api import ConsoleApi, Refused, Unanswered
 from local.control.access import URL_VARIABLE, control_variables
-from local.credentials import DENIAL_HINT, client_environment, credentials_of
-from local.errors import CommandError, unknown_name
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.secure_settings import is_secured, link_rows
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.security.credentials import DENIAL_HINT, client_environment, credentials_of
+from local.settings.security import is_secured, link_rows
 from topology.settings import ClusterSettings
 
 TIMEOUT_S = 10.0

@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from cli.backup_lines import backup_warnings, warning_lines
-from local.console_api import ConsoleApi, Json, Refused, Unanswered
-from local.invocation import TRIZONE
+from local.base.invocation import TRIZONE
+from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered
 from runtime.clock import SystemClock
 from topology.problems import region_problems, trigger_problems
 from topology.settings import ClusterSettings, RouterSettings

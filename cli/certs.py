@@ -13,8 +13,12 @@ from rich.markup import escape
 
 from cli import console
 from cli.options import DEFAULT_DATA_HELP, JsonOption
-from local.certificate_report import report
-from local.certificates import (
+from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE, option, shortest
+from local.base.text_tables import FittedTable
+from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, default_folder, read_settings, settings_to_start
+from local.security.certificate_report import report
+from local.security.certificates import (
     AUTHORITY,
     LINKS,
     Issuing,
@@ -23,10 +27,6 @@ from local.certificates import (
     is_managed_elsewhere,
     issue_link_client,
 )
-from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
-from local.folder import DEFAULT_CONFIG, ClusterFolder, default_folder, read_settings, settings_to_start
-from local.invocation import TRIZONE, option, shortest
-from local.tables import FittedTable
 from runtime.texts import printable
 from topology.certificates import remembered_directory
 from topology.settings import ClusterSettings, load_settings

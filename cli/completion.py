@@ -13,8 +13,8 @@ from typing import Any
 
 import typer
 
-from local.errors import CommandError
-from local.folder import ClusterFolder, default_folder
+from local.base.errors import CommandError
+from local.data_dir.folder import ClusterFolder, default_folder
 from topology.settings import ClusterSettings
 
 Completer = Callable[[typer.Context, str], list[str]]

@@ -13,7 +13,7 @@ import sys
 from rich.console import Console, RenderableType
 from rich.markup import escape
 
-from local.tables import ENDLESS_COLUMNS
+from local.base.text_tables import ENDLESS_COLUMNS
 
 # A pipe has no width, and any limit would cut what a program reads.
 PIPE_COLUMNS = ENDLESS_COLUMNS

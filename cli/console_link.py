@@ -9,9 +9,9 @@ from __future__ import annotations
 from contextlib import suppress
 from urllib.parse import quote
 
-from local.errors import CommandError
-from local.folder import ClusterFolder
-from local.secure_settings import is_secured
+from local.base.errors import CommandError
+from local.data_dir.folder import ClusterFolder
+from local.settings.security import is_secured
 from runtime.system.machine import SOCKET_TABLES
 from topology.settings import ClusterSettings
 

@@ -12,11 +12,11 @@ from cli.console import out, say, show
 from cli.options import DataOption, JsonOption, SettingOption, run_by_default
 from dax.control.nodes import CacheNodes, FlushFailed, no_response_text
 from dax.control.report import CACHING, DOWN, Json, dax_problems, dax_report
-from local.console_api import Refused, Unanswered, best_api
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.tables import FittedTable
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.base.text_tables import FittedTable
+from local.clients.console_api import Refused, Unanswered, best_api
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.texts import printable
 from topology.certificates import operator_certificates
 from topology.dax_settings import TTL_MS_MAX

@@ -13,15 +13,15 @@ from rich.markup import escape
 from cli.console import note, out, say, show
 from cli.members.waiting import until_complete
 from cli.options import DataOption, JsonOption
-from local.console_api import Refused, Unanswered, best_api
-from local.encryption import EncryptionStatus, ask_encryption, key_line
-from local.errors import EXIT_FAILED, CommandError, InterruptedByUser
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.probe import ask_cluster
-from local.processes import wait_for_end
-from local.signals import StopRequests
-from local.tables import FittedTable
+from local.base.errors import EXIT_FAILED, CommandError, InterruptedByUser
+from local.base.invocation import TRIZONE
+from local.base.processes import wait_for_end
+from local.base.signals import StopRequests
+from local.base.text_tables import FittedTable
+from local.clients.console_api import Refused, Unanswered, best_api
+from local.clients.status_probe import ask_cluster
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.status.encryption import EncryptionStatus, ask_encryption, key_line
 from runtime.clock import SystemClock
 from runtime.texts import printable
 

@@ -27,7 +27,7 @@ from cli.start_options import (
     TemporaryPortOption,
     TemporarySecureOption,
 )
-from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.explore.running import Session, run_of, run_quietly
 from local.explore.search import DEFAULT_KINDS, OutOfTime, Search, Sweep
 from local.start.options import FREE_PORT, StartOptions

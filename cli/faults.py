@@ -20,12 +20,12 @@ from rich.table import Table
 from cli.completion import complete_az, complete_node, complete_process
 from cli.console import note, out, say, show
 from cli.options import DataOption, JsonOption
-from local.errors import EXIT_USAGE, CommandError, unknown_name
-from local.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.request_faults import RequestFaults
-from local.survey import current_settings
+from local.base.errors import EXIT_USAGE, CommandError, unknown_name
+from local.base.invocation import TRIZONE
+from local.clients.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
+from local.clients.request_faults import RequestFaults
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.status.member_discovery import current_settings
 from runtime.listening import reachable_host
 from topology.addresses import join_address
 from topology.certificates import operator_certificates

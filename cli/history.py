@@ -17,7 +17,7 @@ from rich.text import Text
 
 from cli.console import out, show
 from cli.options import JsonOption
-from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from runtime.plurals import counted
 from testbed.histories.check import Finding, Findings, check_history
 from testbed.histories.files import History, HistoryError

@@ -14,16 +14,23 @@ import typer
 from cli.console import say
 from cli.options import DEFAULT_DATA_HELP, DaxOption, SecureOption
 from dynamo.arns import use_account
-from local.dax_choice import remember_dax, require_same_cache_nodes, with_dax
-from local.folder import DEFAULT_CONFIG, SHIPPED_CONFIG, ClusterFolder, default_folder, read_settings, settings_to_start
-from local.invocation import TRIZONE
-from local.ports import spare_ports
-from local.processes import usable_cores
-from local.resolve import resolve
-from local.secure_settings import with_security
-from local.security import last_security, prepare_files, require_files, require_stopped
+from local.base.invocation import TRIZONE
+from local.base.processes import usable_cores
+from local.data_dir.folder import (
+    DEFAULT_CONFIG,
+    SHIPPED_CONFIG,
+    ClusterFolder,
+    default_folder,
+    read_settings,
+    settings_to_start,
+)
+from local.security.preparation import last_security, prepare_files, require_files, require_stopped
+from local.settings.ports import spare_ports
+from local.settings.resolve import resolve
+from local.settings.security import with_security
+from local.start.dax_choice import remember_dax, require_same_cache_nodes, with_dax
+from local.start.one_cluster import running_in
 from local.start.plans import with_account
-from local.starting import running_in
 
 
 def init(

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from types import FrameType
 
 from cli.safe_interrupt import interrupt, raise_again
-from local.errors import EXIT_INTERRUPTED
+from local.base.errors import EXIT_INTERRUPTED
 
 # Whoever else imports this package (a test, another program) has its own ways.
 _IS_THE_COMMAND = os.path.basename(sys.argv[0] if hasattr(sys, "argv") and sys.argv else "") == "trizone"

@@ -15,11 +15,11 @@ from cli.console import note, out, say, show
 from cli.name_lookup import require_table
 from cli.options import DataOption, JsonOption
 from cli.region_option import RegionOption, region_in
-from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
-from local.errors import EXIT_USAGE, CommandError, unknown_name
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.tables import FittedTable
+from local.base.errors import EXIT_USAGE, CommandError, unknown_name
+from local.base.invocation import TRIZONE
+from local.base.text_tables import FittedTable
+from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.texts import printable
 from topology.settings import ClusterSettings, RouterSettings
 

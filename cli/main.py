@@ -14,7 +14,7 @@ import typer
 
 from cli import interrupts
 from cli.lazy import Command, LazyGroup
-from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, CommandError, InterruptedByUser, explain
+from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, CommandError, InterruptedByUser, explain
 
 # To add a command, add it here. The help lists the panels and their commands in this order.
 COMMANDS = {

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 
-from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
-from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
-from local.invocation import TRIZONE
+from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.data_dir.folder import ClusterFolder
 from router.http.authorization import DEFAULT_REGION
 from runtime.spelling import did_you_mean
 

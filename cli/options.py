@@ -12,8 +12,8 @@ from typing import Annotated
 import typer
 
 from cli.completion import complete_process
-from local.errors import EXIT_USAGE, CommandError
-from local.invocation import DATA_VARIABLE
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import DATA_VARIABLE
 
 # For the commands that must know whether `--data` was typed, and call default_folder() themselves if it was not.
 DEFAULT_DATA_HELP = f"${DATA_VARIABLE} or data"

@@ -20,11 +20,11 @@ from cli.start_options import (
     TemporaryDaxOption,
     TemporarySecureOption,
 )
+from local.base.errors import CommandError
 from local.control.access import Login, control_address
 from local.control.listening import listen
 from local.control.serving import log, reply_to, serve
-from local.credentials import ca_file_of
-from local.errors import CommandError
+from local.security.credentials import ca_file_of
 from local.start.options import FREE_PORT, StartOptions
 from local.temporary.cluster import temporary_cluster
 

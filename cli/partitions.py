@@ -16,13 +16,13 @@ from cli.console import note, say
 from cli.members.waiting import POLL_S, until_complete
 from cli.options import DataOption, JsonOption
 from cli.region_option import RegionOption, region_in
-from local.errors import EXIT_USAGE, CommandError, InterruptedByUser, unknown_name
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.processes import wait_for_end
-from local.signals import StopRequests
-from local.splitting import Split, hash_of_key, layout_to_split, split_progress, start_split
-from local.survey import Surveyor, operator_for
+from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser, unknown_name
+from local.base.invocation import TRIZONE
+from local.base.processes import wait_for_end
+from local.base.signals import StopRequests
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.scaling.splits import Split, hash_of_key, layout_to_split, split_progress, start_split
+from local.status.member_discovery import Surveyor, operator_for
 from runtime.clock import SystemClock
 from topology.family import family_of
 from wire.catalog_pb2 import Catalog

@@ -12,13 +12,13 @@ from cli.console import say
 from cli.options import DataOption, NameArgument
 from cli.regions.lifecycle import end_region, process_in, start_region
 from cli.tail import follow_file, tail_file
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.root_key import require_root_key
-from local.signals import StopRequests
-from local.supervisor import Supervisor
-from local.survey import current_settings
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.base.signals import StopRequests
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.security.root_key import require_root_key
+from local.status.member_discovery import current_settings
+from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
 from topology.settings import ClusterSettings
 

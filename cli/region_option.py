@@ -7,8 +7,8 @@ from typing import Annotated
 
 import typer
 
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
+from local.base.errors import EXIT_USAGE, CommandError
+from local.data_dir.folder import ClusterFolder
 from router.http.authorization import DEFAULT_REGION
 
 

@@ -13,10 +13,10 @@ import typer
 
 from cli.console import note
 from cli.options import DataOption
-from local.console_api import Json
-from local.errors import CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.request_log import RequestLogs
+from local.base.errors import CommandError
+from local.clients.console_api import Json
+from local.clients.request_log import RequestLogs
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.plurals import counted
 
 POLL_MS: Final = 200

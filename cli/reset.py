@@ -19,8 +19,8 @@ from cli.console import note, say
 from cli.options import DataOption, JsonOption
 from cli.start_options import SeedParameterOption
 from dynamo.arns import use_account
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.base.errors import EXIT_USAGE, CommandError
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.reset.resetter import Resetter
 from local.seed.reading import read_source
 from local.seed.remembered import Source, parse_parameters, remembered_region, remembered_source

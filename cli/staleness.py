@@ -12,9 +12,9 @@ import typer
 from cli.console import say
 from cli.options import DataOption, SettingOption, value_or_setting
 from cli.status import index_lag
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.survey import operator_for
+from local.base.errors import EXIT_USAGE, CommandError
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.status.member_discovery import operator_for
 from topology.settings import INDEX_WAIT_MS_MAX, REPLICA_DELAY_MS_MAX
 from wire import catalog_pb2 as pb
 

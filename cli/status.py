@@ -17,19 +17,20 @@ from cli.backup_lines import warning_lines
 from cli.console import out, say, show
 from cli.options import DataOption, JsonOption, NameArgument
 from cli.regions.lifecycle import process_in
-from local.cache_nodes import ask_cache_nodes
-from local.console_api import Json, Unanswered
-from local.encryption import ask_encryption, may_encrypt, summary_lines
-from local.errors import EXIT_FAILED, CommandError, unknown_name
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.members import local_nodes
-from local.probe import NodeAnswer, NodeProbe, RouterAnswer, ask_cluster
-from local.processes import ProcessTable, wait_for_end
-from local.secure_settings import link_rows
-from local.starting import running_in
-from local.status import ClusterStatus, collect
-from local.status_text import (
+from local.base.errors import EXIT_FAILED, CommandError, unknown_name
+from local.base.invocation import TRIZONE
+from local.base.processes import ProcessTable, wait_for_end
+from local.clients.cache_nodes import ask_cache_nodes
+from local.clients.console_api import Json, Unanswered
+from local.clients.status_probe import NodeAnswer, NodeProbe, RouterAnswer, ask_cluster
+from local.clients.throttling import summary_line, summary_of
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.data_dir.member_record import local_nodes
+from local.settings.security import link_rows
+from local.start.one_cluster import running_in
+from local.status.cluster_status import ClusterStatus, collect
+from local.status.encryption import ask_encryption, may_encrypt, summary_lines
+from local.status.text import (
     advice_lines,
     cache_lines,
     damage_lines,
@@ -48,7 +49,6 @@ from local.status_text import (
     summary,
     trouble_lines,
 )
-from local.throttling import summary_line, summary_of
 from topology.addresses import is_loopback
 from topology.certificates import operator_certificates
 from topology.problems import space_problems

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from local.processes import wait_for_end
-from local.signals import StopRequests
+from local.base.processes import wait_for_end
+from local.base.signals import StopRequests
 
 Write = Callable[[str], None]
 

@@ -9,11 +9,11 @@ import typer
 
 from cli.console import note, say
 from cli.options import DataOption, JsonOption, SettingOption
-from local.console_api import Json
-from local.errors import EXIT_USAGE, CommandError, unknown_name
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.throttling import State, Throttler
+from local.base.errors import EXIT_USAGE, CommandError, unknown_name
+from local.base.invocation import TRIZONE
+from local.clients.console_api import Json
+from local.clients.throttling import State, Throttler
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from topology.throttling import LEFT_UNITS_MAX
 
 _STATES: Final[dict[str, State]] = {"on": "on", "off": "off"}

@@ -14,11 +14,11 @@ from rich.markup import escape
 
 from cli.console import out, say, show
 from cli.options import DataOption, JsonOption
-from local.errors import EXIT_FAILED, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.probe import PROBE_TIMEOUT_S, node_channels
-from local.survey import current_settings
-from local.tables import FittedTable
+from local.base.errors import EXIT_FAILED, CommandError
+from local.base.text_tables import FittedTable
+from local.clients.status_probe import PROBE_TIMEOUT_S, node_channels
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.status.member_discovery import current_settings
 from topology.certificates import operator_certificates
 from topology.settings import ClusterSettings
 from topology.transaction_view import OpenRow, TransactionsView, view_of

@@ -6,8 +6,8 @@ import typer
 
 from cli.console import say
 from cli.options import DataOption
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.survey import operator_for
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.status.member_discovery import operator_for
 
 ttl = typer.Typer(no_args_is_help=True, help="Delete items whose time to live (TTL) has expired.")
 

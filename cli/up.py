@@ -23,23 +23,23 @@ from cli.start_options import (
     SeedOption,
     SeedParameterOption,
 )
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.base.processes import ProcessRecord, send, wait_for_end
+from local.base.signals import StopRequests
 from local.compiling.background import compiling, stop_compiling
 from local.control.access import control_address
 from local.control.listening import control_process, listen, watch
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.processes import ProcessRecord, send, wait_for_end
-from local.secure_settings import is_secured
-from local.signals import StopRequests
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.data_dir.temporary import remove
+from local.settings.security import is_secured
+from local.start.one_cluster import first_command, in_region, installed_client
 from local.start.options import FREE_PORT, StartOptions
 from local.start.plans import SINGLE, plan_for
 from local.start.running import Running, running
-from local.starting import first_command, in_region, installed_client
-from local.status_text import process_table
-from local.supervisor import Say, Supervisor
+from local.status.text import process_table
+from local.supervision.supervisor import Say, Supervisor
 from local.temporary.cluster import temporary_cluster
-from local.temporary.directory import remove
 from runtime import compiled
 from topology.settings import ClusterSettings
 

@@ -14,17 +14,17 @@ import typer
 
 from cli.console import say
 from cli.options import DataOption
-from local.admin import Operator
-from local.errors import CommandError, InterruptedByUser, unknown_name
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.processes import wait_for_end
-from local.root_key import require_root_key
-from local.security import require_files
-from local.signals import StopRequests
-from local.status import ClusterStatus
-from local.supervisor import Supervisor
-from local.survey import Surveyor, current_settings
+from local.base.errors import CommandError, InterruptedByUser, unknown_name
+from local.base.invocation import TRIZONE
+from local.base.processes import wait_for_end
+from local.base.signals import StopRequests
+from local.clients.node_admin import Operator
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.security.preparation import require_files
+from local.security.root_key import require_root_key
+from local.status.cluster_status import ClusterStatus
+from local.status.member_discovery import Surveyor, current_settings
+from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
 from topology.certificates import operator_certificates
 

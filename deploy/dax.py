@@ -17,8 +17,8 @@ from typing import Final
 
 import yaml
 
-from local.errors import CommandError
-from local.folder import read_settings
+from local.base.errors import CommandError
+from local.data_dir.folder import read_settings
 
 PROFILE: Final = "dax"
 PROFILES_VARIABLE: Final = "COMPOSE_PROFILES"

@@ -17,9 +17,9 @@ from typing import Final
 import yaml
 
 from deploy.dax import initialize, with_cache_nodes
-from local.certificates import Issuing, ensure_certificates
-from local.errors import CommandError
-from local.folder import read_settings
+from local.base.errors import CommandError
+from local.data_dir.folder import read_settings
+from local.security.certificates import Issuing, ensure_certificates
 from wire.tls import KEY_FILE
 from wire.tls_roles import MONITOR, NODE, ROUTER
 

@@ -26,7 +26,7 @@ from chaos.targets.base import TargetError
 from chaos.targets.local import LocalTarget
 from cli.interrupts import raise_them
 from cli.safe_interrupt import interrupt
-from local.errors import EXIT_FAILED, CommandError
+from local.base.errors import EXIT_FAILED, CommandError
 from testbed.harness.connection import Lost, Pool, Unsent
 from testbed.harness.http import request_bytes
 from testbed.harness.waiting import NeverHappened, wait_until

@@ -13,7 +13,7 @@ from collections import Counter
 
 from rich.console import Console
 
-from local.processes import usable_cores
+from local.base.processes import usable_cores
 from runtime import compiled, logs
 from runtime.clock import SystemClock
 from runtime.plurals import counted

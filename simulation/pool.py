@@ -11,7 +11,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
 
-from local.processes import module_command
+from local.base.processes import module_command
 from simulation.outcome import Outcome, parse_outcome
 
 END_BOUND_S = 5.0

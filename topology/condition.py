@@ -1,7 +1,7 @@
 """How a cluster is, from what its processes say of themselves: leaders, and the sentence that sums it up.
 
-Called by local.status and server.admin, so that the command and the console never differ. Pure. Invariant: a leader is
-only who says so itself, in the highest term.
+Called by local.status.cluster_status and server.admin, so that the command and the console never differ. Pure.
+Invariant: a leader is only who says so itself, in the highest term.
 """
 
 from __future__ import annotations

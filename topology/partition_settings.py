@@ -20,8 +20,8 @@ class PartitionSettings(Section):
     # Use `count_limit`.
     count_max: _Count = 64
     replicas: int = 3
-    # Where leaders are preferred. `trizone up` and `init` put one of the others for auto (local.resolve); what nobody
-    # resolved is spread.
+    # Where leaders are preferred. `trizone up` and `init` put one of the others for auto (local.settings.resolve); what
+    # nobody resolved is spread.
     leaders: Literal["auto", "spread", "one_az"] = "auto"
 
     @model_serializer(mode="wrap", when_used="json")

@@ -1,7 +1,7 @@
 """One module of the server as a process: `python -P -m trizone_server.run node --config DIR/cluster.yaml --id n1`.
 
 What `python -m node` does in the repository, from any folder and wherever the server is installed. Used by whatever
-starts processes of ours (local.processes.module_command).
+starts processes of ours (local.base.processes.module_command).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What a router says of itself: does it serve, and can the cluster take writes through it?
 
-Answered by router.http at HEALTH_PATH; asked by local.probe and by the consoles, so that all of them say the same.
-Invariant: an answer or the reason why there is none.
+Answered by router.http at HEALTH_PATH; asked by local.clients.status_probe and by the consoles, so that all of them say
+the same. Invariant: an answer or the reason why there is none.
 """
 
 from __future__ import annotations

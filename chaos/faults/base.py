@@ -17,7 +17,7 @@ from chaos import victims
 from chaos.spans import SpanField
 from chaos.targets.base import Target, TargetError
 from chaos.victims import View
-from local.errors import CommandError
+from local.base.errors import CommandError
 from topology.sections import Section
 
 # A step of a fault that takes long: others may act in between.
@@ -59,7 +59,7 @@ class Arena(Protocol):
         """This process will end by itself with this status, and that is right; `is_counted`: the scenario says so."""
 
     def set_rules(self, node: str, rules: Sequence[Any]) -> None:
-        """Add fault rules on a node (local.faults). Raises TargetError."""
+        """Add fault rules on a node (local.clients.faults). Raises TargetError."""
 
     def clear_rules(self, node: str, ids: Sequence[str]) -> None:
         """Heal these rules. A node that is down has none."""

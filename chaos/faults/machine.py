@@ -15,7 +15,7 @@ from chaos.faults.base import Arena, Fault, State, Steps, Victim, heal_rules, no
 from chaos.faults.network import TTL_MARGIN_S
 from chaos.spans import SpanField
 from chaos.targets.base import TargetError
-from local.faults import machine_rule
+from local.clients.faults import machine_rule
 
 # How a node ends that cannot write or sync.
 DISK_EXIT = 1

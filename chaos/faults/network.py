@@ -13,7 +13,7 @@ from pydantic import Field
 from chaos.faults.base import Arena, Fault, State, Victim, heal_rules
 from chaos.spans import SpanField
 from chaos.targets.base import TargetError
-from local.faults import BOTH, IN, OUT, link_rule
+from local.clients.faults import BOTH, IN, OUT, link_rule
 
 # A rule outlives its fault by this much, so that healing is seen and a runner that is killed leaves nothing.
 TTL_MARGIN_S = 15.0

@@ -11,7 +11,7 @@ from pydantic import Field
 
 from chaos.faults.base import Arena, Fault, State, Steps
 from chaos.targets.base import TargetError
-from local.admin import Operator
+from local.clients.node_admin import Operator
 from topology.moves import find
 from topology.splits import middle_of
 

@@ -6,7 +6,7 @@ import ssl
 from dataclasses import dataclass
 
 from access.signing import Credentials
-from local.credentials import client_tls, required_credentials
+from local.security.credentials import client_tls, required_credentials
 from topology.certificates import operator_certificates
 from topology.settings import ClusterSettings
 from wire.tls import Certificates

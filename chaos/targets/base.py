@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Protocol
 
 from chaos.targets.roster import Member, Roster
-from local.probe import PROBE_TIMEOUT_S
-from local.status import ClusterStatus
+from local.clients.status_probe import PROBE_TIMEOUT_S
+from local.status.cluster_status import ClusterStatus
 
 # Under load the newest entries are always on their way.
 LAG_ENTRIES_MAX = 50
@@ -141,7 +141,7 @@ class Target(Protocol):
         """All that the process has logged, JSON lines."""
 
     def fault_token_path(self) -> Path:
-        """The file with the secret of the fault-injection service (local.faults)."""
+        """The file with the secret of the fault-injection service (local.clients.faults)."""
 
 
 def behind(status: ClusterStatus) -> list[tuple[str, int]]:

@@ -23,10 +23,10 @@ from deploy.beside import Beside
 from deploy.docker import EngineError, docker, reason_without_engine
 from deploy.image import ensure_image
 from deploy.project import EXTRA_SERVICES, SETTINGS_FILE, Ports, Project
-from local.admin import Operator
-from local.errors import CommandError
-from local.probe import PROBE_TIMEOUT_S, ask_routers
-from local.status import ClusterStatus
+from local.base.errors import CommandError
+from local.clients.node_admin import Operator
+from local.clients.status_probe import PROBE_TIMEOUT_S, ask_routers
+from local.status.cluster_status import ClusterStatus
 from runtime.files import write_atomically
 from testbed.harness.settings import HOST, free_http_port, with_leaders_spread
 from testbed.harness.waiting import NeverHappened, wait_until

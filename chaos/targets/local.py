@@ -12,11 +12,11 @@ from typing import TypeVar
 
 from chaos.targets.base import Ended, NotSupported, TargetError
 from chaos.targets.roster import Member, Roster
-from local.console_api import Refused, Unanswered, best_api
-from local.errors import CommandError
-from local.probe import PROBE_TIMEOUT_S, NodeProbe
-from local.processes import ProcessRecord
-from local.status import ClusterStatus
+from local.base.errors import CommandError
+from local.base.processes import ProcessRecord
+from local.clients.console_api import Refused, Unanswered, best_api
+from local.clients.status_probe import PROBE_TIMEOUT_S, NodeProbe
+from local.status.cluster_status import ClusterStatus
 from testbed.harness.cluster import LocalCluster, processes_below
 from testbed.harness.settings import HOST
 from testbed.harness.waiting import NeverHappened

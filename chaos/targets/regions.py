@@ -14,7 +14,7 @@ from pathlib import Path
 
 from chaos.targets.base import Ended, NotSupported, Target, TargetError
 from chaos.targets.local import ANSWER_TIMEOUT_S, LocalTarget
-from local.console_api import Refused, Unanswered, best_api
+from local.clients.console_api import Refused, Unanswered, best_api
 from testbed.harness.regions import LocalRegions
 
 

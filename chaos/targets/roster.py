@@ -10,8 +10,8 @@ import threading
 from dataclasses import dataclass, replace
 
 from chaos.targets.access import access_of
-from local.probe import NodeProbe
-from local.status import ClusterStatus, collect
+from local.clients.status_probe import NodeProbe
+from local.status.cluster_status import ClusterStatus, collect
 from topology.settings import ClusterSettings, NodeSettings
 from wire import catalog_pb2 as pb
 

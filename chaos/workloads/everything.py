@@ -27,7 +27,7 @@ from chaos.workloads import recording_function
 from chaos.workloads.backups import Backups
 from chaos.workloads.base import Unreadable, key_of, verdict
 from dynamo.streams.names import PLACES
-from local.processes import module_command
+from local.base.processes import module_command
 from runtime.plurals import counted
 from testbed.histories.features import AllFeatures
 from testbed.histories.features.base import Finding, Step

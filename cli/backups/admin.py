@@ -12,10 +12,10 @@ from cli.backup_lines import local_time, table_of
 from cli.backups.names import check_table_name, no_such_table
 from cli.name_lookup import table_names
 from dynamo.arns import in_own_account, table_arn, use_account
-from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
-from local.invocation import TRIZONE
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.data_dir.folder import ClusterFolder
 from runtime.spelling import did_you_mean
 from runtime.texts import printable
 

@@ -12,8 +12,8 @@ from rich.text import Text
 
 from cli.backup_lines import local_time, table_of
 from cli.backups.admin import id_of, region_of
-from local.console_api import Json
-from local.tables import FittedTable
+from local.base.text_tables import FittedTable
+from local.clients.console_api import Json
 from router.http.authorization import DEFAULT_REGION
 from runtime.texts import printable
 

@@ -13,8 +13,8 @@ from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, T
 
 from cli.backups.admin import BackupOperator
 from cli.console import err, note
-from local.console_api import Json
-from local.errors import CommandError
+from local.base.errors import CommandError
+from local.clients.console_api import Json
 from runtime.clock import SystemClock
 from runtime.texts import printable
 

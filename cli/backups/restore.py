@@ -18,10 +18,10 @@ from cli.backups.other_archive import OtherArchive
 from cli.backups.progress import follow
 from cli.backups.times import parse_time
 from cli.options import DataOption, JsonOption
-from local.console_api import Json
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.clients.console_api import Json
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
 from runtime.plurals import counted

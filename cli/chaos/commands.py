@@ -42,9 +42,9 @@ from cli.completion import quietly
 from cli.console import PIPE_COLUMNS
 from cli.options import JsonOption
 from cli.safe_interrupt import interrupt
-from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError
-from local.invocation import TRIZONE
-from local.tables import FittedTable
+from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.base.text_tables import FittedTable
 from runtime.open_files import raise_open_files
 from testbed.reports.results import ResultUnreadable
 

@@ -14,7 +14,7 @@ from chaos.clients.log import Operation, Told
 from chaos.metrics import KINDS
 from chaos.result import Event, RunResult
 from chaos.runner import Live
-from local.tables import FittedTable
+from local.base.text_tables import FittedTable
 from testbed.histories.percentiles import percentile
 
 LOOK_BACK_S = 2.0

@@ -38,9 +38,9 @@ from cli.inspection.rows import Row, ids_of, read_rows
 from cli.inspection.stores import holders, names_for, node_folders, opened, unheard
 from cli.inspection.transactions import read_transactions, transaction_document, transaction_line
 from cli.options import DataOption, JsonOption
-from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
+from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.spelling import did_you_mean
 
 app = typer.Typer(

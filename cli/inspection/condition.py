@@ -13,10 +13,10 @@ from pathlib import Path
 from cli.inspection.findings import Finding, good, problem, warning
 from cli.inspection.listings import node_document
 from cli.inspection.stores import is_evidence, node_folders
-from local.errors import CommandError
-from local.folder import ClusterFolder
-from local.invocation import TRIZONE
-from local.processes import ProcessTable
+from local.base.errors import CommandError
+from local.base.invocation import TRIZONE
+from local.base.processes import ProcessTable
+from local.data_dir.folder import ClusterFolder
 from node.identity import READABLE_FORMATS, STORAGE_FORMAT
 from runtime.plurals import counted
 from topology.dax_settings import CacheNodeSettings

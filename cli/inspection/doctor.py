@@ -24,11 +24,11 @@ from cli.inspection.installation import check_installation
 from cli.inspection.machine import check_machine
 from cli.inspection.security import check_security
 from cli.options import JsonOption
-from local.errors import EXIT_FAILED, CommandError
-from local.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, config_option, settings_to_start
-from local.invocation import DATA_VARIABLE
-from local.ports import is_free
-from local.processes import ProcessTable, usable_cores
+from local.base.errors import EXIT_FAILED, CommandError
+from local.base.invocation import DATA_VARIABLE
+from local.base.processes import ProcessTable, usable_cores
+from local.data_dir.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder, config_option, settings_to_start
+from local.settings.ports import is_free
 from runtime.clock import SystemClock
 from runtime.plurals import counted
 from topology.settings import ClusterSettings

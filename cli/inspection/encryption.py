@@ -14,14 +14,14 @@ from pathlib import Path
 from cli.inspection.findings import Finding, good, problem, warning
 from cli.inspection.security import is_open_to_others
 from cli.inspection.stores import is_evidence, newest_catalog, node_folders, opened, unheard
-from local.console_api import Unanswered
-from local.encryption import EncryptionStatus, ask_encryption, encryption_status, may_encrypt, table_lines
-from local.errors import CommandError
-from local.folder import ClusterFolder
-from local.invocation import TRIZONE
-from local.members import local_nodes
-from local.probe import ask_cluster
-from local.root_key import CannotDecrypt, encrypted_stores, key_path, require_matching, require_outside
+from local.base.errors import CommandError
+from local.base.invocation import TRIZONE
+from local.clients.console_api import Unanswered
+from local.clients.status_probe import ask_cluster
+from local.data_dir.folder import ClusterFolder
+from local.data_dir.member_record import local_nodes
+from local.security.root_key import CannotDecrypt, encrypted_stores, key_path, require_matching, require_outside
+from local.status.encryption import EncryptionStatus, ask_encryption, encryption_status, may_encrypt, table_lines
 from node.storage.sync_mark import kept_logs
 from runtime.root_key import RootKeyUnavailable, open_root_key
 from runtime.texts import printable

@@ -17,8 +17,8 @@ from cli.inspection.names import Names
 from cli.inspection.reading import Salvage
 from cli.inspection.replicas import Replica, partitions_in
 from cli.inspection.stores import is_evidence
-from local.root_key import is_encrypted
-from local.tables import FittedTable
+from local.base.text_tables import FittedTable
+from local.security.root_key import is_encrypted
 from node.damage import must_rebuild, noted_damage
 from node.identity import identity_in
 from node.storage.errors import StoreError

@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cli.inspection.findings import Finding, good, problem, warning
-from local.certificate_report import Entry, report
-from local.credentials import read_accounts
-from local.errors import CommandError
-from local.invocation import TRIZONE
-from local.security import policy_warnings, require_link_files
+from local.base.errors import CommandError
+from local.base.invocation import TRIZONE
+from local.security.certificate_report import Entry, report
+from local.security.credentials import read_accounts
+from local.security.preparation import policy_warnings, require_link_files
 from runtime.plurals import counted
 from topology.settings import ClusterSettings
 from wire.tls import KEY_FILE

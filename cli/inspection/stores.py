@@ -14,10 +14,10 @@ from cli.console import note
 from cli.inspection.names import Names
 from cli.inspection.reading import Salvage
 from cli.inspection.replicas import partitions_in, read_catalog, retired_in
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
-from local.invocation import TRIZONE
-from local.root_key import CannotDecrypt, cannot_decrypt, is_encrypted, key_path
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.data_dir.folder import ClusterFolder
+from local.security.root_key import CannotDecrypt, cannot_decrypt, is_encrypted, key_path
 from node.encryption.store import open_reader
 from node.membership.home import STORE
 from node.storage.errors import StoreError

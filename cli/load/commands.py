@@ -52,11 +52,11 @@ from cli.load.options import (
 from cli.load.progress import Progress
 from cli.options import DataOption, JsonOption
 from cli.region_option import region_in
-from local.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.processes import usable_cores
-from local.tables import FittedTable
+from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser
+from local.base.invocation import TRIZONE
+from local.base.processes import usable_cores
+from local.base.text_tables import FittedTable
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.files import write_atomically
 from runtime.open_files import raise_open_files
 from testbed.load import result as results

@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from cli.console import out, say, show
-from local.tables import FittedTable
+from local.base.text_tables import FittedTable
 from runtime.plurals import counted
 from testbed.load import saved
 from testbed.load.compare import Comparison

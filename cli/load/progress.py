@@ -14,7 +14,7 @@ from rich.text import Text
 
 from cli.console import show
 from cli.load.display import throttling_cells
-from local.tables import FittedTable
+from local.base.text_tables import FittedTable
 from testbed.load.recorder import Slice
 from testbed.load.result import ALL
 from testbed.load.runner import Run, now

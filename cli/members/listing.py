@@ -6,11 +6,11 @@ from dataclasses import dataclass
 
 from rich.markup import escape
 
-from local.invocation import TRIZONE
-from local.node_changes import replicas_on
-from local.status_text import silence
-from local.survey import Survey
-from local.tables import FittedTable
+from local.base.invocation import TRIZONE
+from local.base.text_tables import FittedTable
+from local.status.member_discovery import Survey
+from local.status.node_changes import replicas_on
+from local.status.text import silence
 from runtime.plurals import counted
 from topology import balance, nodes
 from topology.progress import Move, moves_in_progress

@@ -18,14 +18,14 @@ from cli.console import note, out, say, show
 from cli.members.listing import node_list, node_table, notes
 from cli.members.waiting import wait_for
 from cli.options import DEFAULT_DATA_HELP, DataOption, JsonOption
-from local import membership
-from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
-from local.folder import DEFAULT_FOLDER, ClusterFolder, default_folder
-from local.invocation import TRIZONE
-from local.joining import join_command
-from local.signals import StopRequests
-from local.supervisor import Supervisor
-from local.survey import Surveyor
+from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser
+from local.base.invocation import TRIZONE
+from local.base.signals import StopRequests
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder, default_folder
+from local.scaling import resize as membership
+from local.scaling.join_command import join_command
+from local.status.member_discovery import Surveyor
+from local.supervision.supervisor import Supervisor
 
 app = typer.Typer(no_args_is_help=True, help="Add, drain, remove and list the nodes of a running cluster.")
 

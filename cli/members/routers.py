@@ -12,10 +12,10 @@ import typer
 from cli.completion import complete_az, complete_router
 from cli.console import say
 from cli.options import DataOption
-from local import membership
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.signals import StopRequests
-from local.supervisor import Supervisor
+from local.base.signals import StopRequests
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.scaling import resize as membership
+from local.supervision.supervisor import Supervisor
 
 app = typer.Typer(no_args_is_help=True, help="Add and remove the routers of a running cluster.")
 

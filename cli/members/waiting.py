@@ -14,12 +14,12 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 
 from cli.console import err, note
-from local.errors import CommandError, InterruptedByUser
-from local.invocation import TRIZONE
-from local.node_changes import Goal, Progress, progress, replicas_on
-from local.processes import wait_for_end
-from local.signals import StopRequests
-from local.survey import Surveyor
+from local.base.errors import CommandError, InterruptedByUser
+from local.base.invocation import TRIZONE
+from local.base.processes import wait_for_end
+from local.base.signals import StopRequests
+from local.status.member_discovery import Surveyor
+from local.status.node_changes import Goal, Progress, progress, replicas_on
 from runtime.clock import SystemClock
 
 POLL_S = 0.2

@@ -15,7 +15,7 @@ from access.documents import FILE_BYTES_MAX
 from access.keys import clock_keys, route_keys
 from access.policy import Kind, Policy, load_policy, warnings_of
 from cli.console import note
-from local.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 from topology.yaml_lines import InvalidFile
 
 _Loaded = TypeVar("_Loaded")

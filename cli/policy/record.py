@@ -22,8 +22,8 @@ from cli.options import DataOption
 from cli.policy.inputs import ContextOption, default_context, parse_context, usage_error, user_with_policies
 from cli.policy.recorder import Recorded, Recorder, run_program
 from dynamo.arns import use_account
-from local.errors import EXIT_FAILED, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.base.errors import EXIT_FAILED, CommandError
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.clock import SystemClock
 from runtime.texts import printable
 

@@ -17,10 +17,10 @@ from access.accounts import RECORDING_PREFIX
 from access.callers import Need
 from access.least_privilege import needs_of
 from cli.console import note
-from local.credentials import RouterClient, client_environment
-from local.errors import CommandError
-from local.folder import ClusterFolder
-from local.signals import STOP_SIGNALS
+from local.base.errors import CommandError
+from local.base.signals import STOP_SIGNALS
+from local.data_dir.folder import ClusterFolder
+from local.security.credentials import RouterClient, client_environment
 from local.temporary.environment import redirected
 from runtime.system.signals import is_in_foreground
 from topology.settings import RouterSettings

@@ -30,8 +30,8 @@ from cli.policy.inputs import (
     warn_about,
 )
 from dynamo.arns import canonical_arn, table_arn, use_account
-from local.errors import EXIT_FAILED, unknown_name
-from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.base.errors import EXIT_FAILED, unknown_name
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.start.options import checked_account
 from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock

@@ -16,10 +16,10 @@ import typer
 from cli.console import out, say, show
 from cli.options import DataOption, JsonOption, run_by_default
 from cli.regions.view import link_line, region_tables
-from local.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
-from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
+from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.texts import printable
 from topology.region_links import DELAY_MS_MAX
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import signal
 
 from cli.console import say
-from local.errors import EXIT_USAGE, CommandError, unknown_name
-from local.folder import ClusterFolder
-from local.invocation import TRIZONE
-from local.signals import StopRequests
-from local.starting import bring_up, in_region
-from local.supervisor import Supervisor
+from local.base.errors import EXIT_USAGE, CommandError, unknown_name
+from local.base.invocation import TRIZONE
+from local.base.signals import StopRequests
+from local.data_dir.folder import ClusterFolder
+from local.start.one_cluster import bring_up, in_region
+from local.supervision.supervisor import Supervisor
 from runtime.spelling import did_you_mean
 
 

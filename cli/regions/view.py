@@ -9,8 +9,8 @@ from collections.abc import Collection
 
 from rich.markup import escape
 
-from local.console_api import Json
-from local.tables import FittedTable
+from local.base.text_tables import FittedTable
+from local.clients.console_api import Json
 from runtime.texts import printable
 
 

@@ -26,14 +26,14 @@ from cli.streams.view import (
     stream_table,
     usage_line,
 )
-from local.credentials import ca_file_of, credentials_of
-from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import INSTALL_SDK, TRIZONE
-from local.processes import wait_for_end
-from local.signals import StopRequests
-from local.stream_api import StreamsApi
-from local.survey import Surveyor, operator_for
+from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser
+from local.base.invocation import INSTALL_SDK, TRIZONE
+from local.base.processes import wait_for_end
+from local.base.signals import StopRequests
+from local.clients.stream_api import StreamsApi
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from local.security.credentials import ca_file_of, credentials_of
+from local.status.member_discovery import Surveyor, operator_for
 from runtime.clock import SystemClock
 from runtime.listening import reachable_host
 from topology.addresses import join_address

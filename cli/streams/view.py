@@ -15,7 +15,7 @@ from rich.filesize import decimal
 from rich.markup import escape
 
 from dynamo.streams.names import partition_of
-from local.tables import FittedTable
+from local.base.text_tables import FittedTable
 from topology.condition import best_informed
 from topology.placement import CATALOG_PARTITION
 from wire import data_pb2 as pb

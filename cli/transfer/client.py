@@ -7,12 +7,12 @@ from functools import cache
 
 from cli.backups.names import no_such_table
 from cli.console import note
-from local.credentials import DEFAULT_REGION
-from local.dynamo_client import DynamoClient, Json
-from local.errors import CommandError
-from local.folder import ClusterFolder
-from local.invocation import TRIZONE
-from local.probe import ask_routers
+from local.base.errors import CommandError
+from local.base.invocation import TRIZONE
+from local.clients.dynamo_client import DynamoClient, Json
+from local.clients.status_probe import ask_routers
+from local.data_dir.folder import ClusterFolder
+from local.security.credentials import DEFAULT_REGION
 from topology.certificates import operator_certificates
 
 

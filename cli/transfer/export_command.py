@@ -36,8 +36,8 @@ from cli.transfer.options import (
 )
 from cli.transfer.writers import COLUMNS_MAX, CsvRows, ion_line, json_line
 from dynamo.values import Item
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.base.errors import EXIT_USAGE, CommandError
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.plurals import counted
 from runtime.system.files import sync_file
 from runtime.texts import printable

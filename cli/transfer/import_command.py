@@ -26,10 +26,10 @@ from cli.transfer.inputs import InputFile, find_inputs, read_inputs
 from cli.transfer.options import FormatOption, RegionOption, checked_delimiter, checked_encoding
 from dynamo.indexes import IndexDefinition, IndexKind
 from dynamo.keys import KeyAttribute, KeySchema
-from local.console_api import Json
-from local.dynamo_client import CONNECTIONS_MAX
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
+from local.base.errors import EXIT_USAGE, CommandError
+from local.clients.console_api import Json
+from local.clients.dynamo_client import CONNECTIONS_MAX
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.plurals import counted
 from runtime.texts import printable
 from services.imports.checks import Put, Rules

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from cli.transfer.options import Format, format_of
-from local.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 from runtime.texts import encoding_of, printable
 from services.archive.folder_store import FolderStore
 from services.archive.stores import BadName, ObjectInfo, StoreUnavailable

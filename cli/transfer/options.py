@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import typer
 
-from local.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 from runtime.texts import codec_name
 
 _COMPRESSED: Final = (".gz", ".zst")

@@ -13,11 +13,11 @@ import orjson
 
 from cli.name_lookup import require_table
 from dynamo.arns import use_account
-from local.credentials import RouterClient
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
-from local.invocation import TRIZONE
-from local.probe import ask_routers, no_router_text
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.clients.status_probe import ask_routers, no_router_text
+from local.data_dir.folder import ClusterFolder
+from local.security.credentials import RouterClient
 from runtime.clock import SystemClock
 from runtime.files import write_atomically
 from runtime.spelling import did_you_mean

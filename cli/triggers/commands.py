@@ -20,12 +20,12 @@ from cli.triggers.admin import TriggerOperator
 from cli.triggers.definitions import FunctionOptions, new_destination, new_function, wrong
 from cli.triggers.logs import TriggerLog, printable
 from dynamo.filters import compile_pattern
-from local.errors import CommandError
-from local.folder import DEFAULT_FOLDER, ClusterFolder
-from local.invocation import TRIZONE
-from local.processes import wait_for_end
-from local.signals import StopRequests
-from local.tables import FittedTable
+from local.base.errors import CommandError
+from local.base.invocation import TRIZONE
+from local.base.processes import wait_for_end
+from local.base.signals import StopRequests
+from local.base.text_tables import FittedTable
+from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from router.http.authorization import DEFAULT_REGION
 from services.jobs.client import Json
 from services.triggers.names import name_in

@@ -18,8 +18,8 @@ from urllib.parse import urlsplit
 from pydantic import ValidationError
 
 from cli.triggers.admin import TriggerOperator
-from local.errors import EXIT_USAGE, CommandError
-from local.invocation import TRIZONE
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
 from services.triggers.names import Named
 from topology.function_settings import DestinationSettings, FunctionSettings, handler_in, is_url
 from topology.reasons import reason_of

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from deploy.single.flags import OPTIONS_VARIABLE, parse, usage
 from deploy.single.init import fork_init
-from local.errors import EXIT_USAGE, CommandError, InterruptedByUser, explain
-from local.invocation import DATA_VARIABLE
+from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser, explain
+from local.base.invocation import DATA_VARIABLE
 
 
 def say(text: str) -> None:

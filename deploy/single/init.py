@@ -9,7 +9,7 @@ import os
 import signal
 from typing import Final
 
-from local.signals import STOP_SIGNALS
+from local.base.signals import STOP_SIGNALS
 from runtime.system.signals import receiving
 
 _WAIT_S: Final = 3600.0

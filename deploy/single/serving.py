@@ -19,20 +19,20 @@ import yaml
 from deploy.single.flags import CONTROL_PORT, Launch
 from deploy.single.health import ready_file
 from deploy.single.settings import default_control_port, like_dynamodb_local, opened, with_file_values, with_root_key
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import DATA_VARIABLE, TRIZONE
+from local.base.processes import ProcessTable, send, wait_for_all
 from local.control.access import control_address
 from local.control.listening import control_process, listen, watch
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
-from local.invocation import DATA_VARIABLE, TRIZONE
-from local.ports import free_ports, is_free
-from local.processes import ProcessTable, send, wait_for_all
-from local.region_layout import REGIONS_MAX
-from local.resolve import Resolved, with_ports
+from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.settings.ports import free_ports, is_free
+from local.settings.region_layout import REGIONS_MAX
+from local.settings.resolve import Resolved, with_ports
+from local.start.one_cluster import in_region
 from local.start.options import FREE_PORT, StartOptions
 from local.start.plans import plan_for
 from local.start.running import Running, running
-from local.starting import in_region
-from local.supervisor import Say, Supervisor
+from local.supervision.supervisor import Say, Supervisor
 from local.temporary.cluster import temporary_cluster
 from runtime.files import write_atomically
 from runtime.listening import has_ipv6

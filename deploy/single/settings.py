@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Final
 
 from deploy.single.flags import CONTROL_PORT
-from local.errors import CommandError
-from local.region_layout import connected, ports_of
-from local.resolve import IsFree
+from local.base.errors import CommandError
+from local.settings.region_layout import connected, ports_of
+from local.settings.resolve import IsFree
 from local.start.options import FREE_PORT, StartOptions
 from topology.dynamodb_local_settings import DynamoDbLocalSettings
 from topology.settings import ClusterSettings, RouterSettings

@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from local.base.invocation import shortest
+from local.base.processes import ProcessTable, identify, module_command, send, start, wait_for_all
 from local.compiling.tools import missing_tool
 from local.compiling.workspace import remove_leftovers
-from local.invocation import shortest
-from local.processes import ProcessTable, identify, module_command, send, start, wait_for_all
 from runtime.compiled import ROOT
 
 NAME = "compile"

@@ -21,11 +21,11 @@ from importlib.machinery import EXTENSION_SUFFIXES
 from importlib.util import find_spec
 from pathlib import Path
 
+from local.base.errors import CommandError
+from local.base.processes import usable_cores
 from local.compiling.packages import DISTRIBUTION, declared_requirements, missing_packages
 from local.compiling.tools import compiler, missing_tool
 from local.compiling.workspace import workspace
-from local.errors import CommandError
-from local.processes import usable_cores
 from runtime.compiled import MANIFEST, VARIABLE, current_modules, fingerprint, folder_of
 from runtime.system.files import sync_file
 from runtime.system.processes import EXTENSION_FLAGS

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
-from local.credentials import credentials_of, read_accounts
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
+from local.security.credentials import credentials_of, read_accounts
 
 URL_VARIABLE: Final = "TRIZONE_CONTROL_URL"
 _TOKEN_USER: Final = "root"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from local.console_api import Json
+from local.base.errors import EXIT_USAGE, CommandError
+from local.clients.console_api import Json
 from local.control.cluster import ControlledCluster
-from local.errors import EXIT_USAGE, CommandError
 from local.reset.capture import Contents, read_contents
 from local.reset.changes import Position, position_of
 from local.reset.layers import Items, Layer, Place, applied, difference, id_of, items_of

@@ -11,19 +11,19 @@ from typing import Final
 
 import grpc
 
-from local.admin import COMMAND_TIMEOUT_S, Operator
-from local.console_api import ConsoleApi, best_api
+from local.base.errors import EXIT_USAGE, CommandError
+from local.clients.console_api import ConsoleApi, best_api
+from local.clients.faults import FaultClient
+from local.clients.frequent_probe import FrequentProbe
+from local.clients.node_admin import COMMAND_TIMEOUT_S, Operator
+from local.clients.status_probe import ask_routers, node_channels
 from local.control.faults import Delay, Fault, rules_of
 from local.control.throttles import Throttles
 from local.control.waiting import TIMEOUT_S, Waiter
-from local.errors import EXIT_USAGE, CommandError
-from local.faults import FaultClient
-from local.folder import ClusterFolder
-from local.frequent_probe import FrequentProbe
-from local.probe import ask_routers, node_channels
-from local.splitting import hash_of_key, layout_to_split, split_progress, start_split
-from local.supervisor import Supervisor
-from local.survey import Surveyor
+from local.data_dir.folder import ClusterFolder
+from local.scaling.splits import hash_of_key, layout_to_split, split_progress, start_split
+from local.status.member_discovery import Surveyor
+from local.supervision.supervisor import Supervisor
 from topology.certificates import operator_certificates
 from topology.snapshot import Snapshot
 from wire import catalog_pb2, data_pb2

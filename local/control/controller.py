@@ -15,7 +15,9 @@ from pydantic import NonNegativeInt, StringConstraints
 
 from access.sessions import identify
 from dynamo.errors import DynamoError
-from local.console_api import Json, Refused, Unanswered
+from local.base.errors import EXIT_USAGE, CommandError, unknown_name
+from local.clients.console_api import Json, Refused, Unanswered
+from local.clients.request_log import POSITION_PATTERN, Cursor, RequestLogs
 from local.control import seeds
 from local.control.access import Login, control_address, control_directory
 from local.control.captures import Captures
@@ -26,12 +28,10 @@ from local.control.faults import ALL_TABLES, DELAY_S_MAX, Delay, Fault, Throttle
 from local.control.regions import Regions
 from local.control.request_rules import RequestRules
 from local.control.waiting import Waiter
-from local.credentials import DEFAULT_REGION, read_accounts
-from local.errors import EXIT_USAGE, CommandError, unknown_name
-from local.folder import ClusterFolder
-from local.request_log import POSITION_PATTERN, Cursor, RequestLogs
+from local.data_dir.folder import ClusterFolder
 from local.reset.layers import Layer
 from local.reset.resetter import Resetter
+from local.security.credentials import DEFAULT_REGION, read_accounts
 from local.seed.model import Seed
 from local.seed.remembered import Source, environment_region, remember_seed, remembered_region, remembered_source
 from topology.settings import ClusterSettings

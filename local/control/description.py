@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from local.console_api import Json
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import DATA_VARIABLE
+from local.clients.console_api import Json
 from local.control.access import URL_VARIABLE
-from local.credentials import client_environment
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
-from local.invocation import DATA_VARIABLE
+from local.data_dir.folder import ClusterFolder
+from local.security.credentials import client_environment
 from local.temporary.environment import REMOVED, redirected
 from topology.addresses import join_address
 from topology.settings import ClusterSettings

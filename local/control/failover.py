@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-from local.console_api import ConsoleApi, Refused, Unanswered
+from local.base.errors import CommandError
+from local.clients.console_api import ConsoleApi, Refused, Unanswered
 from local.control.cluster import ControlledCluster
 from local.control.faults import Fault
 from local.control.waiting import TIMEOUT_S, Waiter
-from local.errors import CommandError
 
 # The key of a cluster, and the id of one of its routers.
 _Router = tuple[str, str]

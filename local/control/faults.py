@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal
 
-from local.errors import EXIT_USAGE, CommandError
-from local.faults import ANY, OUT
+from local.base.errors import EXIT_USAGE, CommandError
+from local.clients.faults import ANY, OUT
 from topology.settings import REPLICA_DELAY_MS_MAX, ClusterSettings
 from wire.fault_rules import RulesByNode, az_rules, link_rule
 

@@ -15,8 +15,8 @@ from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from local.console_api import Json
-from local.errors import CommandError
+from local.base.errors import CommandError
+from local.clients.console_api import Json
 from runtime.wsgi import QuietHandler, ThreadedServer, Tls
 
 VERSION: Final = 1

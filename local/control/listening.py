@@ -10,12 +10,12 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.processes import ProcessTable, identify, module_command, send, start, wait_for_end
 from local.control.access import control_directory
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
-from local.processes import ProcessTable, identify, module_command, send, start, wait_for_end
+from local.data_dir.folder import ClusterFolder
 from local.start.running import Running
-from local.supervisor import WATCH_INTERVAL_S, Supervisor
+from local.supervision.supervisor import WATCH_INTERVAL_S, Supervisor
 from runtime.files import write_atomically
 from topology.addresses import is_loopback, join_address
 

@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from local.console_api import Json
+from local.base.errors import EXIT_USAGE, CommandError, unknown_name
+from local.clients.console_api import Json
 from local.control.cluster import ControlledCluster
 from local.control.faults import Link
 from local.control.waiting import Waiter
-from local.errors import EXIT_USAGE, CommandError, unknown_name
 from runtime.clock import SystemClock
 
 # A worker reports its lag every second.

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from local.console_api import Json
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
-from local.request_faults import RequestFaults
+from local.base.errors import EXIT_USAGE, CommandError
+from local.clients.console_api import Json
+from local.clients.request_faults import RequestFaults
+from local.data_dir.folder import ClusterFolder
 
 # As many as a router remembers after they have ended.
 _REMEMBERED_MAX: Final = 1000

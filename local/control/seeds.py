@@ -11,7 +11,7 @@ from hashlib import sha256
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from local.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 from local.seed.files import FILES_MAX, find_files
 from local.seed.inputs import version_of
 from local.seed.model import Seed

@@ -18,18 +18,18 @@ from typing import Final
 from pydantic import ConfigDict, ValidationError, validate_call
 
 from dynamo.arns import use_account
-from local.console_api import Json, Refused, Unanswered
+from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser, explain
+from local.base.signals import StopRequests
+from local.clients.console_api import Json, Refused, Unanswered
 from local.control.access import Login, control_directory
 from local.control.cluster import ControlledCluster
 from local.control.controller import METHODS, Controller
 from local.control.http import Application, ControlServer, Reply, failure
 from local.control.listening import USED_FILE
 from local.control.waiting import Waiter
-from local.errors import EXIT_USAGE, CommandError, InterruptedByUser, explain
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
 from local.forking.client import ForkServer
-from local.signals import StopRequests
-from local.supervisor import Supervisor
+from local.supervision.supervisor import Supervisor
 from runtime.garbage import end_start_up
 from runtime.spelling import did_you_mean
 from topology.certificates import certificates_of

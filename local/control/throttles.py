@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 
+from local.clients.throttling import NotFound, Throttler
 from local.control.faults import Throttle, ThrottleTarget
-from local.folder import ClusterFolder
-from local.throttling import NotFound, Throttler
+from local.data_dir.folder import ClusterFolder
 
 
 class Throttles:

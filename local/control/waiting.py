@@ -6,7 +6,7 @@ import select
 from collections.abc import Callable
 from typing import Final
 
-from local.errors import CommandError, InterruptedByUser
+from local.base.errors import CommandError, InterruptedByUser
 from runtime.clock import SystemClock
 
 TIMEOUT_S: Final = 30.0

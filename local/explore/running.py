@@ -19,13 +19,13 @@ from pytest_trizone.explore.runs import Failure, Run
 from pytest_trizone.explore.verdicts import logged_findings
 from pytest_trizone.request_log import Request, requests_in
 
+from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.processes import ProcessTable, identify
+from local.base.signals import StopRequests
 from local.control.access import URL_VARIABLE
-from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.data_dir.temporary import COMMAND, OWNER_VARIABLE, end_command, record_group
 from local.explore.search import Sweep
-from local.processes import ProcessTable, identify
-from local.signals import StopRequests
 from local.temporary.command import cannot_run, run_command
-from local.temporary.directory import COMMAND, OWNER_VARIABLE, end_command, record_group
 from runtime.texts import printable
 
 OUTPUT_BYTES_KEPT: Final = 1 << 20

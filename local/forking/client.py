@@ -13,9 +13,9 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
+from local.base.processes import open_log
 from local.forking import server
 from local.forking.forks import can_fork, fork, spawn
-from local.processes import open_log
 from runtime.system.processes import FORK_IS_SAFE
 
 
@@ -115,7 +115,9 @@ class ForkServer:
         *,
         die_with_parent: bool,
     ) -> ForkedProcess | None:
-        """Like local.processes.start with `held`, for the result of `member_command`. None if no server is running."""
+        """Like local.base.processes.start with `held`, for the result of `member_command`. None if no server is
+        running.
+        """
         if not FORK_IS_SAFE:
             return None
         request = {

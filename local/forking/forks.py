@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 import psutil
 
-from local.processes import module_command
+from local.base.processes import module_command
 from runtime.system.processes import FORK_IS_SAFE
 
 

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from dynamo.requests.throughput import initial_warm
-from local.console_api import ConsoleApi, Json
-from local.dynamo_client import DynamoClient, Rejected
-from local.errors import CommandError
-from local.folder import ClusterFolder
+from local.base.errors import CommandError
+from local.clients.console_api import ConsoleApi, Json
+from local.clients.dynamo_client import DynamoClient, Rejected
+from local.data_dir.folder import ClusterFolder
 from local.reset.layers import Items, Place, TableSettings, TableState, by_key, node_of
 from local.seed.definitions import read_table
 from local.seed.items import Budget

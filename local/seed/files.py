@@ -12,7 +12,7 @@ from itertools import islice
 from pathlib import Path
 from typing import IO, Final, NamedTuple, cast
 
-from local.errors import CommandError
+from local.base.errors import CommandError
 from local.seed.nodes import JsonNodes, Node, Tolerates, refusal, yaml_node
 from runtime.texts import encoding_of
 from services.imports.entries import Fault

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from dynamo.arns import own_account
-from local.errors import CommandError
+from local.base.errors import CommandError
 from local.seed.constraints import check_value
 from local.seed.inputs import Inputs, parameter_hint
 from local.seed.nodes import Node, recast

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
-from local.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 from runtime.texts import printable
 from services.imports.entries import Entry, excerpt
 from topology import yaml_lines

@@ -13,8 +13,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from local.credentials import DEFAULT_REGION
-from local.errors import CommandError
+from local.base.errors import CommandError
+from local.security.credentials import DEFAULT_REGION
 from local.seed.definitions import Definition, is_table, read_table
 from local.seed.files import (
     YAML_BYTES_MAX,

@@ -11,7 +11,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from local.errors import CommandError
+from local.base.errors import CommandError
 from local.seed.files import FILES_MAX, SCRIPT_ENDINGS, YAML_BYTES_MAX, SeedFile, opened, yaml_document
 from local.seed.inputs import Inputs
 from local.seed.intrinsics import Unresolved, unresolved

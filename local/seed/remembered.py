@@ -10,8 +10,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
+from local.base.errors import EXIT_USAGE, CommandError
+from local.data_dir.folder import ClusterFolder
 from runtime.files import write_atomically
 
 _FILE: Final = "seed.json"

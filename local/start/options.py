@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Literal
 
 from dynamo.arns import ACCOUNT_PATTERN
-from local.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 
 Durability = Literal["sync", "os"]
 # As `http_port`: any free port.

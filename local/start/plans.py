@@ -10,17 +10,17 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from local.dax_choice import remember_dax, with_dax
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import DEFAULT_CONFIG, ClusterFolder, config_option, settings_to_start
-from local.invocation import TRIZONE, Commands
-from local.ports import PortClaims, free_ports
-from local.region_layout import connected, for_region, ports_of, region_names
-from local.resolve import Resolved
-from local.secure_settings import with_security
-from local.security import last_security
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE, Commands
+from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, config_option, settings_to_start
+from local.security.preparation import last_security
+from local.settings.ports import PortClaims, free_ports
+from local.settings.region_layout import connected, for_region, ports_of, region_names
+from local.settings.resolve import Resolved
+from local.settings.security import with_security
+from local.start.dax_choice import remember_dax, with_dax
+from local.start.one_cluster import resolve_here, running_in, with_faults
 from local.start.options import FREE_PORT, StartOptions, checked_account
-from local.starting import resolve_here, running_in, with_faults
 from topology.settings import ClusterSettings
 
 # In place of a region's name, for a directory with a single cluster.

@@ -11,17 +11,17 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dynamo.arns import use_account
-from local.credentials import client_environment
-from local.folder import ClusterFolder
+from local.base.invocation import DATA_VARIABLE, TRIZONE, option
+from local.base.signals import StopRequests
+from local.data_dir.folder import ClusterFolder
 from local.forking.client import ForkServer
-from local.invocation import DATA_VARIABLE, TRIZONE, option
-from local.ports import PortClaims
+from local.security.credentials import client_environment
 from local.seed.remembered import Source, parse_parameters, remember_seed, remembered_source, unfinished_seed
-from local.signals import StopRequests
+from local.settings.ports import PortClaims
+from local.start.one_cluster import bring_up, in_region, warn_of_risks
 from local.start.options import StartOptions
 from local.start.plans import SINGLE, Plan, record_plan
-from local.starting import bring_up, in_region, warn_of_risks
-from local.supervisor import Say, Supervisor
+from local.supervision.supervisor import Say, Supervisor
 from runtime import compiled
 
 if TYPE_CHECKING:

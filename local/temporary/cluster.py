@@ -9,15 +9,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 
-from local.errors import CommandError
-from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.base.errors import CommandError
+from local.base.invocation import TRIZONE
+from local.data_dir import temporary as directories
+from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
 from local.forking.client import ForkServer
-from local.invocation import TRIZONE
 from local.start.options import StartOptions
 from local.start.plans import plan_for
 from local.start.running import Running, running
-from local.supervisor import Say
-from local.temporary import directory as directories
+from local.supervision.supervisor import Say
 from local.temporary.janitor import janitor
 from local.temporary.settings import for_tests
 

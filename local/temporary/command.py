@@ -15,10 +15,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from local.errors import CommandError, InterruptedByUser
-from local.processes import ProcessTable, identify
-from local.signals import StopRequests
-from local.temporary.directory import COMMAND, OWNER_VARIABLE, end_command, record_group
+from local.base.errors import CommandError, InterruptedByUser
+from local.base.processes import ProcessTable, identify
+from local.base.signals import StopRequests
+from local.data_dir.temporary import COMMAND, OWNER_VARIABLE, end_command, record_group
 from runtime.system.signals import receiving
 
 # The exit statuses that a shell uses.

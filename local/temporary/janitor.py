@@ -14,9 +14,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
+from local.base.signals import STOP_SIGNALS
+from local.data_dir import temporary as directories
 from local.forking.forks import can_fork, fork, spawn
-from local.signals import STOP_SIGNALS
-from local.temporary import directory as directories
 from runtime.system.processes import set_title
 
 

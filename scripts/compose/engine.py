@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from deploy.docker import PROBE_TIMEOUT_S, EngineError, Which, docker, reason_without_engine, run
-from local.processes import identify, last_lines, send, start, wait_for_end
+from local.base.processes import identify, last_lines, send, start, wait_for_end
 
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 40.0

@@ -1,4 +1,4 @@
-"""The endpoint that sets, lists and ends a router's rules for single requests (local.request_faults)."""
+"""The endpoint that sets, lists and ends a router's rules for single requests (local.clients.request_faults)."""
 
 from __future__ import annotations
 

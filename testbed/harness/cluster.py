@@ -22,21 +22,21 @@ import psutil
 import yaml
 
 from access.signing import Credentials
-from local import membership
-from local.credentials import ca_file_of, client_environment, client_tls, credentials_of
-from local.folder import ClusterFolder, read_settings
-from local.node_changes import is_settled
-from local.probe import NodeProbe
-from local.processes import ProcessRecord, ProcessTable, identify, wait_for_end
-from local.region_layout import ports_of
-from local.secure_settings import SECURITY_DIRECTORY
-from local.security import prepare_files
-from local.signals import StopRequests
-from local.splitting import layout_to_split, split_progress, start_split
-from local.starting import resolve_here
-from local.status import ClusterStatus
-from local.supervisor import Supervisor
-from local.survey import Surveyor
+from local.base.processes import ProcessRecord, ProcessTable, identify, wait_for_end
+from local.base.signals import StopRequests
+from local.clients.status_probe import NodeProbe
+from local.data_dir.folder import ClusterFolder, read_settings
+from local.scaling import resize as membership
+from local.scaling.splits import layout_to_split, split_progress, start_split
+from local.security.credentials import ca_file_of, client_environment, client_tls, credentials_of
+from local.security.preparation import prepare_files
+from local.settings.region_layout import ports_of
+from local.settings.security import SECURITY_DIRECTORY
+from local.start.one_cluster import resolve_here
+from local.status.cluster_status import ClusterStatus
+from local.status.member_discovery import Surveyor
+from local.status.node_changes import is_settled
+from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
 from runtime.files import write_atomically
 from runtime.system.processes import UNREADABLE

@@ -8,8 +8,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from local.region_layout import connected
-from local.secure_settings import SECURITY_DIRECTORY
+from local.settings.region_layout import connected
+from local.settings.security import SECURITY_DIRECTORY
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.settings import Overrides, Secure
 

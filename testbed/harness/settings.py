@@ -12,12 +12,12 @@ from typing import Literal
 
 import yaml
 
-from local.ports import free_ports
-from local.resolve import CACHE_NODE_PORTS
+from local.settings.ports import free_ports
+from local.settings.resolve import CACHE_NODE_PORTS
 
 HOST = "127.0.0.1"
 ZONES = ("az-a", "az-b", "az-c")
-# Never bound: a new folder started with another HTTP port gets free ports for all of these (local.resolve).
+# Never bound: a new folder started with another HTTP port gets free ports for all of these (local.settings.resolve).
 _FILE_PORT = 1024
 
 Overrides = Mapping[str, object]

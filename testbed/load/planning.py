@@ -8,10 +8,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from local.credentials import ca_file_of, required_credentials
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
-from local.invocation import TRIZONE
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE
+from local.data_dir.folder import ClusterFolder
+from local.security.credentials import ca_file_of, required_credentials
 from testbed.load import result as results
 from testbed.load import saved, workload
 from testbed.load.drivers.base import OPEN, Access

@@ -18,9 +18,9 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-from local.errors import CommandError
-from local.folder import ClusterFolder
-from local.throttling import State, Throttler
+from local.base.errors import CommandError
+from local.clients.throttling import State, Throttler
+from local.data_dir.folder import ClusterFolder
 from runtime.clock import SystemClock
 from runtime.plurals import counted
 from testbed.harness.machine_watch import MachineWatch

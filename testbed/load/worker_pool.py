@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from local.processes import module_command
+from local.base.processes import module_command
 from testbed.load.worker_config import LINE_BYTES_MAX, WorkerConfig, to_line
 
 END_TIMEOUT_S = 5.0

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from cli.policy.recorder import Recorder
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster

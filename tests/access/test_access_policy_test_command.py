@@ -10,8 +10,8 @@ import yaml
 from typer.testing import CliRunner, Result
 
 from cli.policy.commands import app
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import SHIPPED_CONFIG
+from local.base.errors import EXIT_USAGE, CommandError
+from local.data_dir.folder import SHIPPED_CONFIG
 
 pytestmark = pytest.mark.unit
 

@@ -17,7 +17,7 @@ from property_tests import examples
 from s3_server import ACCESS_KEY_ID, Answer, LocalS3, refusal
 
 from cli.init import init
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
 from services.archive.folder_store import PARTIAL_PREFIX, FolderStore
 from services.archive.locations import open_store, stores_of
 from services.archive.s3_store import S3Server, S3Store

@@ -30,10 +30,10 @@ from streams import WARM_UP_S, now_s, ratio_line
 
 from cli.backup_lines import troubles
 from cli.backups.admin import BackupOperator
-from local.console_api import Json
-from local.errors import CommandError
-from local.folder import read_settings
-from local.signals import StopRequests
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
+from local.clients.console_api import Json
+from local.data_dir.folder import read_settings
 from topology.archive_settings import ArchiveSettings
 
 TABLE = CHANGE_PLAIN.table

@@ -22,12 +22,12 @@ from typing import Any
 import psutil
 from bench_requests import OPEN, QUERY_TABLE, TABLE, Access, RequestSet, headers, signed
 
-from local.errors import EXIT_USAGE, CommandError, InterruptedByUser
-from local.folder import ClusterFolder, read_settings
-from local.processes import ProcessRecord, ProcessTable, wait_for_end
-from local.signals import StopRequests
-from local.starting import resolve_here
-from local.supervisor import Say, Supervisor
+from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser
+from local.base.processes import ProcessRecord, ProcessTable, wait_for_end
+from local.base.signals import StopRequests
+from local.data_dir.folder import ClusterFolder, read_settings
+from local.start.one_cluster import resolve_here
+from local.supervision.supervisor import Say, Supervisor
 from runtime.clock import SystemClock
 from testbed.harness.settings import free_http_port
 from topology.security_settings import SecuritySettings

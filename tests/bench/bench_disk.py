@@ -10,8 +10,8 @@ from pathlib import Path
 from bench_cluster import CONFIG, Client, own_cluster
 from bench_requests import ITEMS_OF_A_BATCH, TABLE, key_name, values
 
-from local.errors import CommandError
-from local.signals import StopRequests
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
 from node.storage.rocks import RocksStore
 from replication.ports import Family
 

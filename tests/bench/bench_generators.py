@@ -21,8 +21,8 @@ from typing import Protocol
 import psutil
 from bench_requests import DIALECTS, OPEN, Access, Operation, RequestSet
 
-from local.errors import CommandError, InterruptedByUser
-from local.signals import StopRequests
+from local.base.errors import CommandError, InterruptedByUser
+from local.base.signals import StopRequests
 from runtime.clock import SystemClock
 
 HERE = Path(__file__).parent

@@ -12,8 +12,8 @@ from typing import Any
 
 from bench_generators import Generator
 
-from local.errors import EXIT_FAILED, CommandError, InterruptedByUser
-from local.signals import StopRequests
+from local.base.errors import EXIT_FAILED, CommandError, InterruptedByUser
+from local.base.signals import StopRequests
 from runtime import compiled
 
 IN_MEMORY = "warning: the data lies in memory, where a sync costs nothing; --folder DIR on a disk measures it"

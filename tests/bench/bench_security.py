@@ -16,7 +16,7 @@ from bench_up import THIS_PROGRAM, served
 
 from access.accounts import new_access_file
 from access.signing import Credentials
-from local.signals import StopRequests
+from local.base.signals import StopRequests
 
 # `signatures` also enforces policies. `all` is `trizone up --secure`.
 LEVELS = ("signatures", "all")

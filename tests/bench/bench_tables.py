@@ -23,9 +23,9 @@ from bench_requests import (
     values,
 )
 
-from local.errors import CommandError
-from local.signals import StopRequests
-from local.supervisor import Say
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
+from local.supervision.supervisor import Say
 
 FILL_CONNECTIONS = 64
 FILL_TIMEOUT_S = 120.0

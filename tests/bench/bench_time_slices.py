@@ -20,8 +20,8 @@ import psutil
 from bench_cluster import Target
 from bench_generators import CpuMeter, Generator, Load
 
-from local.errors import CommandError
-from local.signals import StopRequests
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
 
 # Some batches long, and less than routers and leaders wait until they take a node for slow (50 ms).
 SLICE_S = 0.03

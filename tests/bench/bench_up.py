@@ -13,7 +13,7 @@ from bench_cluster import Target
 from bench_generators import started
 from peers.peer import free_ports
 
-from local.signals import StopRequests
+from local.base.signals import StopRequests
 
 THIS_PROGRAM = (sys.executable, "-P", "-m", "trizone_server")
 UP_TIMEOUT_S = 60.0

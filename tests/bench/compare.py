@@ -35,8 +35,8 @@ from peers.install import Cache, default_cache
 from peers.peer import Peer, empty_folder
 from peers.servers import Dynalite, DynamoDbLocal, Moto
 
-from local.errors import EXIT_FAILED, CommandError
-from local.signals import StopRequests
+from local.base.errors import EXIT_FAILED, CommandError
+from local.base.signals import StopRequests
 
 PEERS: dict[str, type[Peer]] = {kind.name: kind for kind in (Trizone, Etcd, Dynalite, DynamoDbLocal, Moto)}
 OTHERS = [name for name in PEERS if name != OURS]

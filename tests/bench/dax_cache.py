@@ -22,7 +22,7 @@ import psutil
 from bench_requests import ITEMS_OF_A_BATCH, OPERATIONS, TABLE, key_name, values, wire_requests
 from dax_load import Port, send_each, send_for
 
-from local.errors import CommandError
+from local.base.errors import CommandError
 from runtime import compiled
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster

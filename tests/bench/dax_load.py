@@ -12,7 +12,7 @@ from bench_connections import Connection
 from bench_load import LAST_ANSWER_S, summarise
 from bench_runs import Run, Sender
 
-from local.errors import CommandError
+from local.base.errors import CommandError
 from runtime.clock import SystemClock
 
 _SUCCESS = 0x80

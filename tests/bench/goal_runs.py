@@ -24,9 +24,9 @@ from comparison import COMPARED
 from goals import Verdict, unmeasured, verdict
 from peers.peer import Peer, empty_folder
 
-from local.errors import CommandError
-from local.signals import StopRequests
-from local.supervisor import Say
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
+from local.supervision.supervisor import Say
 from runtime.clock import SystemClock
 
 MANY_PARTITIONS = 24

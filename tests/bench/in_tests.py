@@ -25,8 +25,8 @@ from peers.peer import Server, empty_folder
 from peers.servers import DynamoDbLocal, Moto
 from process_memory import proportional_mb
 
-from local.errors import CommandError
-from local.signals import StopRequests
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
 from runtime.clock import SystemClock
 
 SUITE = Path(__file__).resolve().parent / "suite"

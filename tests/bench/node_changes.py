@@ -24,12 +24,12 @@ from bench_memory import peak_memory
 from bench_program import IN_MEMORY, machine, run_program, say, say_about
 from streams import now_s
 
-from local import membership
-from local.console_api import Json
-from local.errors import CommandError
-from local.node_changes import is_settled
-from local.signals import StopRequests
-from local.survey import Surveyor
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
+from local.clients.console_api import Json
+from local.scaling import resize as membership
+from local.status.member_discovery import Surveyor
+from local.status.node_changes import is_settled
 from topology import nodes
 from wire.catalog_pb2 import Catalog
 

@@ -29,8 +29,8 @@ from bench_security import LEVELS, open_and_secured
 from bench_tables import Tables
 from bench_up import THIS_PROGRAM, served
 
-from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
-from local.signals import StopRequests
+from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.signals import StopRequests
 from runtime import compiled
 
 CHOICES = ("put", "strong", "eventual", "query", "update", "batch", "transact", "transact-get")

@@ -28,8 +28,8 @@ from bench_program import IN_MEMORY, machine, run_program, say, say_about
 from bench_requests import OPERATIONS, QUERY_TABLE, TABLE, TRANSACTIONS, USUAL_OPERATIONS, VALUE_CHARACTERS
 from bench_tables import Tables
 
-from local.errors import EXIT_FAILED, EXIT_USAGE, CommandError
-from local.signals import StopRequests
+from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
+from local.base.signals import StopRequests
 
 CONNECTIONS = "1,16,64,256"
 WARM_UP_S = 1.0

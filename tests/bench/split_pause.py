@@ -27,9 +27,9 @@ from bench_requests import CHANGE_PLAIN, REGION
 from streams import now_s
 
 from dynamo.keys import KeyAttribute, KeySchema
-from local.errors import CommandError
-from local.signals import StopRequests
-from local.survey import Surveyor
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
+from local.status.member_discovery import Surveyor
 from runtime.clock import SystemClock
 from testbed.harness.connection import Lost, Pool, Routers, Unsent
 from testbed.harness.http import request_bytes

@@ -24,8 +24,8 @@ from bench_load import percentile
 from bench_program import machine, run_program, say, say_about
 from bench_requests import CHANGE_PLAIN, CHANGE_STREAMED, Operation
 
-from local.errors import CommandError
-from local.signals import StopRequests
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
 from runtime.clock import SystemClock
 
 STREAMED = CHANGE_STREAMED.table

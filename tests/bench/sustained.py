@@ -26,8 +26,8 @@ from peers.clusters import Etcd, Trizone
 from peers.install import Cache, default_cache
 from peers.peer import Peer, empty_folder
 
-from local.errors import CommandError
-from local.signals import StopRequests
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
 
 LOAD, UNIFORM_READS, SMALL_READS = "Batch load", "Strong reads, uniform", "Strong reads of the small table"
 # The title, the operation, and whether its items are chosen by a Zipfian distribution.

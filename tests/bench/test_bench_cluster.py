@@ -14,7 +14,7 @@ from bench_generators import CpuMeter, Load, OwnGenerator
 from bench_requests import OPERATIONS
 from leftovers import left_in
 
-from local.signals import StopRequests
+from local.base.signals import StopRequests
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -8,8 +8,8 @@ import in_tests
 import pytest
 from in_tests import BASE, FIRST_RESPONSE, FIXTURE, HELP, IDLE_MEMORY, MEMORY, RUN, UP, VERSION, WALL
 
-from local.errors import CommandError
-from local.signals import StopRequests
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
 
 
 @pytest.mark.unit

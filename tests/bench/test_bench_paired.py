@@ -9,7 +9,7 @@ from bench_requests import DIALECTS, OPERATIONS, signed, signed_wire_requests
 from paired import changed_config, main, summary, throttled_at
 
 from access.signing import Credentials, sign
-from local.folder import read_settings
+from local.data_dir.folder import read_settings
 
 pytestmark = pytest.mark.integration
 

@@ -31,7 +31,7 @@ from run import heading, parse, row, shares
 from chaos.clients.registers import partition_of_key
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.values import canonical_item, item_size
-from local.errors import CommandError
+from local.base.errors import CommandError
 
 pytestmark = pytest.mark.unit
 

@@ -13,7 +13,7 @@ from bench_requests import ETCD_GRPC, OPERATIONS
 from bench_runs import Run
 from sustained import LOAD, PHASES, SMALL_READS, Phase, main, result_lines
 
-from local.signals import StopRequests
+from local.base.signals import StopRequests
 
 
 @pytest.mark.unit

@@ -8,7 +8,7 @@ import pytest
 from bench_cluster import CONFIG
 from bench_up import THIS_PROGRAM, served
 
-from local.signals import StopRequests
+from local.base.signals import StopRequests
 
 pytestmark = pytest.mark.cluster
 

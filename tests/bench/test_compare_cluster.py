@@ -17,8 +17,8 @@ from leftovers import left_in
 from peers.install import Cache, run_to_end
 from peers.peer import Processes
 
-from local.errors import CommandError
-from local.signals import StopRequests
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(240)]
 

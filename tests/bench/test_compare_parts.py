@@ -17,8 +17,8 @@ from peers.grpc_load import read_h2load
 from peers.install import MOTO_REQUIREMENTS, PACKAGE, PACKAGE_LOCK, Cache
 from peers.peer import Peer
 
-from local.errors import CommandError
-from local.signals import StopRequests
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
 
 pytestmark = pytest.mark.unit
 

@@ -23,8 +23,8 @@ from bench_program import machine, run_program, say, say_about
 from bench_requests import CHANGE_PLAIN, CHANGE_STREAMED
 from streams import LAST_PROBE_S, STREAMED, WARM_UP_S, Bench, now_s, parse, ratio_line
 
-from local.folder import ClusterFolder, read_settings
-from local.signals import StopRequests
+from local.base.signals import StopRequests
+from local.data_dir.folder import ClusterFolder, read_settings
 from testbed.harness.regions import running_regions
 
 EAST, WEST = "us-east-1", "us-west-1"

@@ -15,8 +15,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from access.signing import Credentials
-from local.folder import ClusterFolder
-from local.throttling import Throttler
+from local.clients.throttling import Throttler
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until

@@ -12,7 +12,7 @@ from in_process_cli import run_on
 from inside_cluster import inside
 from plaintext_search import search
 
-from local.probe import NodeProbe
+from local.clients.status_probe import NodeProbe
 from local.reset.changes import position_of
 from services.capacity.history import read_keys, read_minutes
 from services.capacity.minutes import HOUR_MS

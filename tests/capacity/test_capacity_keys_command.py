@@ -11,9 +11,9 @@ import pytest
 import yaml
 from in_process_cli import Ended, run_trizone
 
-from local.console_api import ConsoleApi, Refused
-from local.folder import ClusterFolder
-from local.throttling import Throttler
+from local.clients.console_api import ConsoleApi, Refused
+from local.clients.throttling import Throttler
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 

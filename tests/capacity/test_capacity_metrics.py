@@ -13,8 +13,8 @@ from botocore.exceptions import ClientError
 from prometheus_client.parser import text_string_to_metric_families
 
 from dynamo.throttling import Limit
-from local.folder import ClusterFolder
-from local.throttling import Throttler
+from local.clients.throttling import Throttler
+from local.data_dir.folder import ClusterFolder
 from router.capacity.metrics import OTHERS, CapacityCollector
 from router.capacity.usage import Usage
 from testbed.harness.cluster import LocalCluster

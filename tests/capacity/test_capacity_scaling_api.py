@@ -14,7 +14,7 @@ from in_process_cli import run_on
 from access.least_privilege import policy_for
 from access.signing import Credentials
 from cli.policy.recorder import Recorder
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 

@@ -9,8 +9,8 @@ import pytest
 
 from cli.throttle import check_budget, parse_words
 from dynamo.errors import DynamoError
-from local.errors import CommandError
-from local.throttling import summary_line, summary_of
+from local.base.errors import CommandError
+from local.clients.throttling import summary_line, summary_of
 from node.indexing.backfill_pace import CHECK_S, BackfillDebts, backfill_rates
 from server.admin.throttling import routers_behind
 from services.capacity.switch_api import checked_request

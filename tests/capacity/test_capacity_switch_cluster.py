@@ -12,12 +12,12 @@ import pytest
 from in_process_cli import run_on
 
 from dynamo.records import encode_record
-from local.dynamo_client import RETRY_S_MAX, THROTTLED_S_MAX, DynamoClient
-from local.errors import CommandError
-from local.folder import ClusterFolder
+from local.base.errors import CommandError
+from local.clients.dynamo_client import RETRY_S_MAX, THROTTLED_S_MAX, DynamoClient
+from local.clients.throttling import Throttler
+from local.data_dir.folder import ClusterFolder
 from local.seed.loading import load_seed
 from local.seed.reading import read_seed
-from local.throttling import Throttler
 from testbed.harness.cluster import LocalCluster
 
 pytestmark = pytest.mark.cluster

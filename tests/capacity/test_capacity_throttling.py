@@ -12,8 +12,8 @@ import pytest
 from botocore.exceptions import ClientError
 from dax_clients import dax_client
 
-from local.folder import ClusterFolder
-from local.throttling import Throttler
+from local.clients.throttling import Throttler
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.waiting import wait_until
 
 pytestmark = pytest.mark.cluster

@@ -17,7 +17,7 @@ from chaos.targets.compose import ComposeTarget
 from chaos.targets.local import LocalTarget
 from chaos.targets.roster import Member
 from cli.chaos import commands
-from local.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 
 pytestmark = pytest.mark.unit
 

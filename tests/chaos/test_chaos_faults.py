@@ -20,7 +20,7 @@ from chaos.schedule import Planned
 from chaos.targets.base import TargetError
 from chaos.targets.roster import Member
 from chaos.victims import View
-from local.faults import BOTH, IN, OUT
+from local.clients.faults import BOTH, IN, OUT
 
 pytestmark = pytest.mark.unit
 

@@ -15,7 +15,7 @@ from chaos.scenario import ScenarioError
 from chaos.targets.base import TargetError
 from cli.chaos.commands import run as run_command
 from cli.chaos.commands import show_report
-from local.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 from scripts import measure_catch_up
 
 pytestmark = pytest.mark.unit

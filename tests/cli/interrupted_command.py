@@ -62,7 +62,7 @@ def lock_given_up() -> None:
 
 def long_call() -> None:
     # These imports take most of a second, and the other places do not need them.
-    from local.admin import Operator
+    from local.clients.node_admin import Operator
     from topology.settings import NodeSettings
 
     with socket.create_server(("127.0.0.1", 0)) as silent:

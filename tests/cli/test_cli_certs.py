@@ -16,8 +16,8 @@ from cryptography import x509
 from cryptography.x509.verification import PolicyBuilder, Store
 from in_process_cli import run_trizone
 
-from local.certificates import Issuing, _changing, ensure_certificates
-from local.errors import CommandError
+from local.base.errors import CommandError
+from local.security.certificates import Issuing, _changing, ensure_certificates
 from wire.tls_roles import ROLES
 
 pytestmark = pytest.mark.unit

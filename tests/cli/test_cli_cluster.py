@@ -16,7 +16,7 @@ import psutil
 import pytest
 from in_process_cli import Ended, run_trizone
 
-from local.processes import identify, wait_for_end
+from local.base.processes import identify, wait_for_end
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cli.console_link import console_link
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
 
 pytestmark = pytest.mark.unit
 

@@ -11,9 +11,9 @@ import pytest
 
 from cli.init import init
 from cli.status import health
-from local.errors import CommandError
-from local.folder import DEFAULT_CONFIG, ClusterFolder, settings_to_start
-from local.probe import ask_routers
+from local.base.errors import CommandError
+from local.clients.status_probe import ask_routers
+from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, settings_to_start
 
 pytestmark = pytest.mark.unit
 

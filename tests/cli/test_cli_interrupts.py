@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from local.folder import ClusterFolder, read_settings
-from local.resolve import resolve
+from local.data_dir.folder import ClusterFolder, read_settings
+from local.settings.resolve import resolve
 
 pytestmark = pytest.mark.integration
 
@@ -54,7 +54,7 @@ def interrupted_at(command: list[str], module: str) -> tuple[int, str, list[str]
         "typer",
         "grpc",
         pytest.param("pydantic", marks=pytest.mark.slow),
-        pytest.param("local.status", marks=pytest.mark.slow),
+        pytest.param("local.status.cluster_status", marks=pytest.mark.slow),
     ],
 )
 def test_while_importing(command: list[str], module: str) -> None:

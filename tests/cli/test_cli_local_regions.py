@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from in_process_cli import run_trizone
 
-from local.folder import ClusterFolder
-from local.ports import PortClaims, is_free, spare_ports
+from local.data_dir.folder import ClusterFolder
+from local.settings.ports import PortClaims, is_free, spare_ports
 from local.start.plans import resolve_regions
 from testbed.harness.clients import client_of
 from testbed.harness.cluster import processes_below

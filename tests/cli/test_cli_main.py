@@ -17,10 +17,10 @@ from in_process_cli import run_trizone
 
 from cli import console, main
 from cli.console import say
-from local.errors import explain
-from local.folder import ClusterFolder, read_settings
-from local.resolve import resolve
-from local.starting import first_command, installed_client, warn_of_risks
+from local.base.errors import explain
+from local.data_dir.folder import ClusterFolder, read_settings
+from local.settings.resolve import resolve
+from local.start.one_cluster import first_command, installed_client, warn_of_risks
 
 pytestmark = pytest.mark.unit
 

@@ -14,7 +14,7 @@ import pytest
 from in_process_cli import run_trizone
 from layouts import layout_of, survey_of
 
-from local.folder import SHIPPED_CONFIG
+from local.data_dir.folder import SHIPPED_CONFIG
 from node.membership.home import NodeDataDirectory, NodeRecord
 from topology import balance, nodes
 from topology.addresses import split_address

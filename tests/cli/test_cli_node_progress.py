@@ -13,9 +13,9 @@ from rich.console import Console
 
 from cli.members.listing import node_list, node_table, notes
 from cli.members.waiting import bars, lines, until_complete
-from local.errors import CommandError
-from local.node_changes import Progress, is_settled, progress
-from local.probe import NodeAnswer
+from local.base.errors import CommandError
+from local.clients.status_probe import NodeAnswer
+from local.status.node_changes import Progress, is_settled, progress
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

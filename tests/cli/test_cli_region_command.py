@@ -11,7 +11,7 @@ import pytest
 from in_process_cli import Ended, run_trizone
 
 from cli.regions.commands import delay_ms_of
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
 from testbed.harness.regions import running_regions
 from testbed.harness.waiting import wait_until

@@ -14,8 +14,8 @@ import psutil
 import pytest
 from in_process_cli import run_trizone
 
+from local.base.processes import identify
 from local.forking.server import TITLE
-from local.processes import identify
 from runtime.system.processes import FORK_IS_SAFE
 from testbed.harness.clients import client_of
 from testbed.harness.waiting import wait_until

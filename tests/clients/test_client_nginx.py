@@ -15,7 +15,7 @@ import pytest
 import trizone
 from botocore.config import Config
 
-from local.ports import is_free
+from local.settings.ports import is_free
 from testbed.harness.clients import CREDENTIALS
 from testbed.harness.settings import HOST, free_http_port
 from testbed.harness.waiting import wait_until

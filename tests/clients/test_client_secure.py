@@ -16,7 +16,7 @@ from trizone import errors
 from trizone.actions import put
 
 from access.sessions import role_credentials
-from local.credentials import read_accounts
+from local.security.credentials import read_accounts
 from runtime.clock import SystemClock
 from testbed.harness.cluster import LocalCluster
 

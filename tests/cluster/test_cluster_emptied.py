@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from local.errors import CommandError
+from local.base.errors import CommandError
 from testbed.harness.clients import make_table
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]

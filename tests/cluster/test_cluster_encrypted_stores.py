@@ -9,7 +9,7 @@ import subprocess
 import pytest
 from in_process_cli import run_on
 
-from local.processes import module_command
+from local.base.processes import module_command
 from node.encryption.rows import HIDDEN_KEY
 from node.storage.rocks import RocksStore
 from replication.ports import Family

@@ -11,8 +11,8 @@ import pytest
 from in_process_cli import run_on
 
 from cli.faults import az_rules
-from local.faults import ANY, FaultClient, FaultError, link_rule, machine_rule
-from local.folder import ClusterFolder
+from local.clients.faults import ANY, FaultClient, FaultError, link_rule, machine_rule
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until

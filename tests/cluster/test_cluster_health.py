@@ -12,9 +12,9 @@ from botocore.exceptions import BotoCoreError, ClientError
 from in_process_cli import run_on
 
 from cli.faults import az_rules
-from local.faults import FaultClient, machine_rule
-from local.folder import ClusterFolder
-from local.probe import NodeProbe, ask_cluster, ask_routers
+from local.clients.faults import FaultClient, machine_rule
+from local.clients.status_probe import NodeProbe, ask_cluster, ask_routers
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until

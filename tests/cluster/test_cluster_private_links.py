@@ -23,8 +23,8 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from trizone import errors
 
-from local.certificates import ensure_link_authority, issue_link_client
-from local.credentials import signed_headers
+from local.security.certificates import ensure_link_authority, issue_link_client
+from local.security.credentials import signed_headers
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.settings import HOST, free_http_port

@@ -13,9 +13,9 @@ import pytest
 from botocore.exceptions import ClientError
 from in_process_cli import run_on
 
-from local.dynamo_client import DynamoClient
-from local.folder import ClusterFolder
-from local.request_log import RequestLogs
+from local.clients.dynamo_client import DynamoClient
+from local.clients.request_log import RequestLogs
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
 

@@ -16,9 +16,9 @@ import pytest
 from counting_writer import TABLE, Writer
 from in_process_cli import run_trizone
 
-from local.folder import ClusterFolder
-from local.members import Members
-from local.region_layout import ports_of
+from local.data_dir.folder import ClusterFolder
+from local.data_dir.member_record import Members
+from local.settings.region_layout import ports_of
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.cluster import LocalCluster, processes_below
 from testbed.harness.regions import running_regions

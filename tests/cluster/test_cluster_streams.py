@@ -15,8 +15,8 @@ from botocore.exceptions import ClientError
 from stream_reader import StreamReader
 
 from dynamo.streams.iterators import decode_iterator
-from local.admin import Operator
-from local.folder import ClusterFolder
+from local.clients.node_admin import Operator
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until

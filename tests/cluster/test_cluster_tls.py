@@ -19,12 +19,12 @@ import grpc
 import pytest
 from certificate_files import issue, new_directory
 
-from local.authority import key_text, new_key
-from local.certificates import Issuing, ensure_certificates, issue_link_client
-from local.folder import ClusterFolder
-from local.processes import module_command
-from local.request_faults import RequestFaults
-from local.survey import Surveyor
+from local.base.processes import module_command
+from local.clients.request_faults import RequestFaults
+from local.data_dir.folder import ClusterFolder
+from local.security.authority import key_text, new_key
+from local.security.certificates import Issuing, ensure_certificates, issue_link_client
+from local.status.member_discovery import Surveyor
 from runtime.files import write_atomically
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from local.base.processes import ProcessTable
 from local.compiling.background import NAME, compiling, stop_compiling
 from local.compiling.packages import missing_packages
 from local.compiling.tools import missing_tool
 from local.compiling.workspace import remove_leftovers, workspace
-from local.processes import ProcessTable
 from runtime import compiled
 
 pytestmark = pytest.mark.integration

@@ -20,7 +20,7 @@ from conformance_support import refusal
 
 from access.least_privilege import policy_for
 from cli.policy.recorder import Recorder
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.cluster import LocalCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]

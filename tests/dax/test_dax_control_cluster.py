@@ -11,7 +11,7 @@ from botocore.exceptions import ClientError
 from dax_clients import dax_client
 from in_process_cli import run_trizone
 
-from local.console_api import Refused, best_api
+from local.clients.console_api import Refused, best_api
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until

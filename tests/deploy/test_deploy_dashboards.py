@@ -21,8 +21,8 @@ import yaml
 from dax_clients import dax_client
 
 from deploy.project import SETTINGS_FILE
-from local.faults import FaultClient, link_rule
-from local.folder import ClusterFolder
+from local.clients.faults import FaultClient, link_rule
+from local.data_dir.folder import ClusterFolder
 from scripts.generate_dashboards import DATA_SOURCE, FOLDER, OUTPUT, TABLES, render_all
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster

@@ -15,7 +15,7 @@ from cli.init import init
 from deploy.image import ROOT
 from deploy.pod import command_for
 from deploy.project import FILE
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
 from topology.settings import NodeSettings, RouterSettings, load_settings
 
 pytestmark = pytest.mark.unit

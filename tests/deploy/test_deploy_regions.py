@@ -11,7 +11,7 @@ import yaml
 
 from cli.init import init
 from deploy.project import EXTRA_SERVICES, FILE
-from local.folder import ClusterFolder, read_settings
+from local.data_dir.folder import ClusterFolder, read_settings
 
 pytestmark = pytest.mark.unit
 

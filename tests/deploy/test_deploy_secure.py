@@ -15,8 +15,8 @@ import yaml
 from deploy.beside import Beside
 from deploy.project import EXTRA_SERVICES, FILE, SETTINGS_FILE
 from deploy.secure import DIRECTORY
-from local.credentials import read_accounts
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
+from local.security.credentials import read_accounts
 from scripts.compose.up import SECURE, call
 from topology.certificates import certificates_of
 

@@ -9,10 +9,10 @@ import pytest
 
 from deploy.single.flags import parse, usage
 from deploy.single.settings import default_control_port, like_dynamodb_local, opened, with_file_values
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import SHIPPED_CONFIG, read_settings
-from local.region_layout import connected
-from local.resolve import with_ports
+from local.base.errors import EXIT_USAGE, CommandError
+from local.data_dir.folder import SHIPPED_CONFIG, read_settings
+from local.settings.region_layout import connected
+from local.settings.resolve import with_ports
 from local.start.options import StartOptions
 from topology.settings import load_settings
 

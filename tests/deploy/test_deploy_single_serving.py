@@ -19,10 +19,10 @@ import trizone
 
 from deploy.single.health import problem
 from deploy.single.serving import READY_LINE
+from local.base.processes import module_command
 from local.control.access import control_address
-from local.folder import ClusterFolder
-from local.ports import PortClaims, free_ports
-from local.processes import module_command
+from local.data_dir.folder import ClusterFolder
+from local.settings.ports import PortClaims, free_ports
 from testbed.harness.clients import client_of
 from testbed.harness.settings import HOST
 from testbed.harness.waiting import wait_until

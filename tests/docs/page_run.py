@@ -31,7 +31,7 @@ from page_steps import (
 from page_terminal import COLUMNS, ROWS, Terminal, TerminalTimeout
 from suite_ports import reserved_ports
 
-from local.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, is_free, spare_ports
+from local.settings.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, is_free, spare_ports
 from testbed.harness.cluster import processes_below
 
 ROOT = Path(__file__).parents[2]

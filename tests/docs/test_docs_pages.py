@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from page_run import a_reader
 
-from local.processes import usable_cores
+from local.base.processes import usable_cores
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 

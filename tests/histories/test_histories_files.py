@@ -14,7 +14,7 @@ from single_copy_histories import COUNTER, Shape, mutations, single_copy
 from typer.testing import CliRunner
 
 from cli.main import app
-from local.errors import CommandError
+from local.base.errors import CommandError
 from testbed.histories import files
 from testbed.histories.files import Header, HistoryError, HistoryWriter, load, save
 from testbed.histories.records import Action, Call

@@ -17,7 +17,7 @@ import pytest
 from jumping_clock import run_jumping
 
 from cli.load.display import show_result
-from local.errors import CommandError
+from local.base.errors import CommandError
 from testbed.harness.cluster import LocalCluster
 from testbed.load import result as results
 from testbed.load import workload

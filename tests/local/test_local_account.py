@@ -13,10 +13,10 @@ from pytest_trizone.server import arguments_of
 from access.policy import parse_policy
 from cli.inspection.condition import check_folder
 from dynamo.arns import DEFAULT_ACCOUNT, own_account, use_account
+from local.base.errors import CommandError
 from local.control.description import require
-from local.errors import CommandError
-from local.folder import ClusterFolder
-from local.ports import PortClaims
+from local.data_dir.folder import ClusterFolder
+from local.settings.ports import PortClaims
 from local.start.options import FREE_PORT, StartOptions
 from local.start.plans import plan_for, record_plan
 from node.identity import DataMismatch, claim

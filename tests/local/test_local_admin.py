@@ -11,9 +11,9 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 
-from local.admin import Operator
-from local.errors import CommandError
-from local.invocation import Commands
+from local.base.errors import CommandError
+from local.base.invocation import Commands
+from local.clients.node_admin import Operator
 from topology.settings import NodeSettings
 from wire import data_pb2
 from wire.levels import needs_finished_upgrade

@@ -16,13 +16,13 @@ import pytest
 from pytest_trizone.control import Control
 from pytest_trizone.errors import InvalidUsage
 
+from local.base.errors import CommandError
 from local.control import seeds
 from local.control.controller import METHODS
 from local.control.description import endpoints_of
 from local.control.http import BODY_BYTES_MAX, Application, ControlServer
 from local.control.serving import carry_out
-from local.errors import CommandError
-from local.folder import SHIPPED_CONFIG, read_settings
+from local.data_dir.folder import SHIPPED_CONFIG, read_settings
 
 pytestmark = pytest.mark.integration
 

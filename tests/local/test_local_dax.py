@@ -11,14 +11,14 @@ from in_process_cli import run_trizone
 from cli.faults import az_rules
 from cli.inspection.condition import port_finding
 from cli.upgrade import missing
-from local.cache_nodes import CacheNodeAnswer
-from local.certificates import hosts_of
-from local.errors import CommandError
-from local.folder import ClusterFolder
-from local.region_layout import ports_of
-from local.resolve import Previous, Resolved, resolve
-from local.status import collect
-from local.status_text import cache_lines, next_lines
+from local.base.errors import CommandError
+from local.clients.cache_nodes import CacheNodeAnswer
+from local.data_dir.folder import ClusterFolder
+from local.security.certificates import hosts_of
+from local.settings.region_layout import ports_of
+from local.settings.resolve import Previous, Resolved, resolve
+from local.status.cluster_status import collect
+from local.status.text import cache_lines, next_lines
 from topology.settings import ClusterSettings, load_settings
 from wire.dax_pb2 import DaxStatus
 

@@ -9,8 +9,8 @@ import pytest
 from cli.encryption import Rotation, rotation_of
 from cli.inspection.encryption import table_findings
 from cli.inspection.findings import Level
-from local.encryption import EncryptionStatus, encryption_status, summary_lines
-from local.probe import NodeAnswer
+from local.clients.status_probe import NodeAnswer
+from local.status.encryption import EncryptionStatus, encryption_status, summary_lines
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit

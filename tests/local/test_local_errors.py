@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from local.errors import failed_start
+from local.base.errors import failed_start
 
 pytestmark = pytest.mark.unit
 

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from cli.tail import Position, print_new, tail_file
-from local.errors import CommandError
-from local.folder import ClusterFolder, read_settings
-from local.resolve import Resolved, resolve
+from local.base.errors import CommandError
+from local.data_dir.folder import ClusterFolder, read_settings
+from local.settings.resolve import Resolved, resolve
 from runtime.files import write_atomically
 from topology.function_settings import FunctionSettings
 from topology.security_settings import KmsSettings

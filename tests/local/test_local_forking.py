@@ -6,9 +6,9 @@ import subprocess
 import psutil
 import pytest
 
+from local.base.processes import identify, member_command, wait_for_end
 from local.forking.client import ForkServer
-from local.launcher import Launcher
-from local.processes import identify, member_command, wait_for_end
+from local.supervision.spawning import Launcher
 from testbed.harness.forks import shared_fork_server
 
 pytestmark = [pytest.mark.cluster, pytest.mark.fast]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from local.invocation import spelling
+from local.base.invocation import spelling
 
 pytestmark = pytest.mark.unit
 

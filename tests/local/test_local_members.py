@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 from layouts import layout_of
 
-from local.errors import CommandError
-from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
-from local.members import Members, zone_for_node, zone_for_router
-from local.membership import add_node
-from local.processes import release, start
-from local.resolve import resolve
-from local.signals import StopRequests
-from local.supervisor import Supervisor
+from local.base.errors import CommandError
+from local.base.processes import release, start
+from local.base.signals import StopRequests
+from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.data_dir.member_record import Members, zone_for_node, zone_for_router
+from local.scaling.resize import add_node
+from local.settings.resolve import resolve
+from local.supervision.supervisor import Supervisor
 from topology.settings import NodeSettings, RouterSettings
 
 FOUNDING = read_settings(SHIPPED_CONFIG)

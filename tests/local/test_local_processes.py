@@ -15,10 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from local.errors import CommandError
-from local.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, ephemeral_begin, is_free, spare_ports
-from local.probe import NodeProbe, ask_routers
-from local.processes import (
+from local.base.errors import CommandError
+from local.base.processes import (
     LOG_BYTES_MAX,
     ProcessRecord,
     ProcessTable,
@@ -29,7 +27,9 @@ from local.processes import (
     start,
     wait_for_end,
 )
-from local.signals import StopRequests
+from local.base.signals import StopRequests
+from local.clients.status_probe import NodeProbe, ask_routers
+from local.settings.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, ephemeral_begin, is_free, spare_ports
 from runtime.listening import reachable_host
 from topology.addresses import is_loopback
 from topology.settings import NodeSettings, RouterSettings
@@ -145,7 +145,7 @@ def test_sigkill_takes_the_whole_session(tmp_path: Path) -> None:
 def test_processes_of_a_killed_supervisor_die_with_it(tmp_path: Path) -> None:
     log = tmp_path / "n1.log"
     code = (
-        "import sys, signal; from pathlib import Path; from local.processes import start;"
+        "import sys, signal; from pathlib import Path; from local.base.processes import start;"
         f" p = start({SLEEP!r}, Path({str(log)!r}), die_with_parent=True); print(p.pid, flush=True); signal.pause()"
     )
     with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE) as supervisor:

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from in_process_cli import run_trizone
 
-from local.folder import SHIPPED_CONFIG, ClusterFolder
-from local.region_layout import for_region
+from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder
+from local.settings.region_layout import for_region
 from testbed.harness.settings import settings_text
 from topology.settings import load_settings
 

@@ -16,8 +16,8 @@ from botocore.exceptions import ClientError
 from dax_clients import dax_client
 from in_process_cli import run_trizone
 
-from local.console_api import ConsoleApi, Refused
-from local.folder import ClusterFolder
+from local.clients.console_api import ConsoleApi, Refused
+from local.data_dir.folder import ClusterFolder
 from local.reset.resetter import Resetter
 from local.seed.reading import read_seed
 from testbed.harness.clients import make_table

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from local.errors import CommandError
-from local.invocation import DEFAULT_COMMANDS, Commands
-from local.resolve import Previous, Resolved, resolve
+from local.base.errors import CommandError
+from local.base.invocation import DEFAULT_COMMANDS, Commands
+from local.settings.resolve import Previous, Resolved, resolve
 from topology.settings import ClusterSettings, load_settings
 
 pytestmark = pytest.mark.unit

@@ -12,8 +12,8 @@ import pytest
 from botocore.exceptions import ClientError
 from in_process_cli import run_trizone
 
-from local.folder import ClusterFolder
-from local.frequent_probe import FrequentProbe
+from local.clients.frequent_probe import FrequentProbe
+from local.data_dir.folder import ClusterFolder
 from local.reset.resetter import INTACT_ITEMS_MIN, Resetter
 from local.seed.reading import read_seed
 from testbed.harness.clients import make_table

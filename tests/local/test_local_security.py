@@ -14,12 +14,12 @@ from in_process_cli import run_trizone
 
 from cli.inspection.findings import Level
 from cli.inspection.security import check_security
-from local.certificates import Issuing, ensure_certificates
-from local.credentials import credentials_of
-from local.errors import CommandError
-from local.folder import ClusterFolder, read_settings
-from local.security import require_stopped
-from local.starting import resolve_here, warn_of_risks
+from local.base.errors import CommandError
+from local.data_dir.folder import ClusterFolder, read_settings
+from local.security.certificates import Issuing, ensure_certificates
+from local.security.credentials import credentials_of
+from local.security.preparation import require_stopped
+from local.start.one_cluster import resolve_here, warn_of_risks
 from testbed.harness.settings import free_http_port
 from topology.settings import ClusterSettings
 

@@ -12,8 +12,8 @@ import pytest
 
 from dynamo.limits import TAGS_PER_TABLE_MAX
 from dynamo.records import encode_record
-from local.errors import CommandError
-from local.folder import ClusterFolder
+from local.base.errors import CommandError
+from local.data_dir.folder import ClusterFolder
 from local.seed.loading import INCOMPLETE_TAG, load_seed
 from local.seed.model import Seed
 from local.seed.reading import read_seed

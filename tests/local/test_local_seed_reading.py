@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from dynamo.records import record_json
-from local.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 from local.seed.items import Budget
 from local.seed.model import Replicas, SeedTable
 from local.seed.reading import read_seed

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from dynamo.records import record_json
-from local.errors import EXIT_USAGE, CommandError
+from local.base.errors import EXIT_USAGE, CommandError
 from local.seed.model import Replicas, Seed
 from local.seed.reading import read_seed
 from local.seed.terraform.expressions import Evaluator, Steps

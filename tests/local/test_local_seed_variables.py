@@ -13,9 +13,9 @@ from pytest_trizone.errors import InvalidUsage
 from pytest_trizone.seed_reports import SeedReports
 from pytest_trizone.uploads import uploads_of
 
+from local.base.errors import EXIT_USAGE, CommandError
 from local.control import seeds
-from local.errors import EXIT_USAGE, CommandError
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
 from local.seed.nodes import strings_in
 from local.seed.reading import read_seed, read_source
 from local.seed.remembered import Source, parse_parameters, remember_seed, remembered_source

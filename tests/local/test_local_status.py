@@ -10,9 +10,9 @@ import pytest
 from rich.console import Console
 from rich.table import Table
 
-from local.probe import NodeAnswer, RouterAnswer, no_router_text
-from local.status import ClusterStatus, PartitionRow, collect
-from local.status_text import (
+from local.clients.status_probe import NodeAnswer, RouterAnswer, no_router_text
+from local.status.cluster_status import ClusterStatus, PartitionRow, collect
+from local.status.text import (
     index_lag_table,
     leader_lines,
     move_lines,

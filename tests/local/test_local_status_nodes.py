@@ -13,13 +13,13 @@ import grpc
 import pytest
 from in_process_cli import run_trizone
 
-from local.folder import ClusterFolder
-from local.invocation import TRIZONE
-from local.leader_waits import HAND_OVER_TIMEOUT_S, await_preferred_leaders
-from local.probe import NodeAnswer, NodeProbe, RouterAnswer
-from local.status import ClusterStatus, collect
-from local.status_text import advice_lines, move_lines, next_lines, process_table, summary
-from local.survey import Surveyor
+from local.base.invocation import TRIZONE
+from local.clients.status_probe import NodeAnswer, NodeProbe, RouterAnswer
+from local.data_dir.folder import ClusterFolder
+from local.status.cluster_status import ClusterStatus, collect
+from local.status.member_discovery import Surveyor
+from local.status.text import advice_lines, move_lines, next_lines, process_table, summary
+from local.supervision.leader_waits import HAND_OVER_TIMEOUT_S, await_preferred_leaders
 from router.routing.partition_map import PartitionMap
 from runtime.clock import ManualClock
 from server.admin.cluster_view import DOWN, UP, NodeSnapshot, is_degraded, node_of

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from local import supervisor as supervisor_module
-from local.children import Children
-from local.errors import CommandError
-from local.folder import ClusterFolder, read_settings
-from local.processes import ProcessRecord, ProcessTable, identify
-from local.processes import start as start_process
-from local.resolve import resolve
-from local.signals import StopRequests
-from local.supervisor import Supervisor
+from local.base.errors import CommandError
+from local.base.processes import ProcessRecord, ProcessTable, identify
+from local.base.processes import start as start_process
+from local.base.signals import StopRequests
+from local.data_dir.folder import ClusterFolder, read_settings
+from local.settings.resolve import resolve
+from local.supervision import supervisor as supervisor_module
+from local.supervision.children import Children
+from local.supervision.supervisor import Supervisor
 
 pytestmark = pytest.mark.integration
 

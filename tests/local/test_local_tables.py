@@ -7,7 +7,7 @@ import io
 import pytest
 from rich.console import Console
 
-from local.tables import ENDLESS_COLUMNS, FittedTable
+from local.base.text_tables import ENDLESS_COLUMNS, FittedTable
 
 pytestmark = pytest.mark.unit
 

@@ -6,11 +6,11 @@ import socket
 
 import pytest
 
-from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
-from local.ports import PortClaims, free_ports
+from local.data_dir import temporary as directories
+from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.settings.ports import PortClaims, free_ports
 from local.start.options import StartOptions
 from local.start.plans import plan_for, record_plan
-from local.temporary import directory as directories
 from local.temporary.environment import redirected
 from local.temporary.settings import for_tests
 from services.triggers.names import Names

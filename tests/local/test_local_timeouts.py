@@ -9,11 +9,11 @@ from pathlib import Path
 import grpc
 import pytest
 
-from local.admin import Operator
-from local.errors import CommandError
-from local.folder import ClusterFolder
-from local.probe import NodeProbe
-from local.survey import Surveyor
+from local.base.errors import CommandError
+from local.clients.node_admin import Operator
+from local.clients.status_probe import NodeProbe
+from local.data_dir.folder import ClusterFolder
+from local.status.member_discovery import Surveyor
 from node.membership.home import NodeDataDirectory, NodeRecord
 from runtime.clock import SystemClock
 from server.admin.nodes import StateReader

@@ -16,7 +16,7 @@ import grpc.aio
 import pytest
 from stream_servers import SERVER_OPTIONS
 
-from local.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
+from local.clients.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
 from node.faults.injector import FaultInjector
 from node.faults.service import FaultService
 from node.storage.memory import MemoryStore

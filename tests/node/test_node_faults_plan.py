@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from local.faults import ANY, IN, OUT, link_rule, machine_rule
+from local.clients.faults import ANY, IN, OUT, link_rule, machine_rule
 from node.faults.plan import NO_MACHINE_EFFECTS, TTL_MS_MAX, FaultPlan, InvalidRule, LinkEnd, describe
 from replication.transport.shaping import NO_EFFECTS, Direction
 from runtime.clock import ManualClock, SkewedClock

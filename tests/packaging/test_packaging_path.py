@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from local.processes import module_command
+from local.base.processes import module_command
 from trizone_server.path import ordered
 
 pytestmark = pytest.mark.unit

@@ -9,9 +9,9 @@ from contextlib import ExitStack
 import psutil
 import pytest
 
+from local.base.processes import identify, send
 from local.compiling.tools import missing_tool
-from local.processes import identify, send
-from local.temporary.directory import end_command
+from local.data_dir.temporary import end_command
 from runtime.system.ports import claim_file, remove_stale_claims
 from testbed.harness.cluster import processes_below
 

@@ -10,7 +10,7 @@ import psutil
 import pytest
 from portable_mode import TIMEOUT_S
 
-from local.processes import identify, wait_for_all
+from local.base.processes import identify, wait_for_all
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow]
 OWNER = """
 import signal, sys
 from pathlib import Path
-from local.processes import start
+from local.base.processes import start
 from services.jobs.children import Child
 command = ["sh", "-c", "sleep 600 & echo $$ $! >&0; wait"]
 function = Child(command)
@@ -74,7 +74,7 @@ print(waited.wait(), polled.returncode, own.children(), own.num_fds() - before)
 def test_a_process_is_recognized_after_the_clock_is_corrected_and_as_a_zombie(mac):
     script = """
 import os, psutil, subprocess
-from local.processes import identify
+from local.base.processes import identify
 child = subprocess.Popen(["cat"], stdin=subprocess.PIPE)
 record = identify("child", child.pid)
 create_time = psutil.Process.create_time
@@ -94,7 +94,7 @@ def test_a_signal_that_the_caller_ignores_stays_ignored_for_the_command(mac, tmp
     script = """
 import os, signal, sys
 from pathlib import Path
-from local.signals import StopRequests
+from local.base.signals import StopRequests
 from local.temporary.command import run_command
 signal.signal(signal.SIGHUP, signal.SIG_IGN)
 with StopRequests() as stops:
@@ -120,7 +120,7 @@ signal.pause()
 def test_a_port_is_not_free_if_binding_succeeds_next_to_a_listener(mac):
     script = """
 import socket, sys
-from local.ports import is_free
+from local.settings.ports import is_free
 socket.socket.bind = socket.socket.listen = lambda *_: None
 print(*(is_free(host, int(port)) for port in sys.argv[1:] for host in ("127.0.0.1", "0.0.0.0")))
 """
@@ -133,7 +133,7 @@ print(*(is_free(host, int(port)) for port in sys.argv[1:] for host in ("127.0.0.
 def test_a_claim_on_a_port_ends_with_its_process(mac):
     script = """
 import sys
-from local.ports import PortClaims
+from local.settings.ports import PortClaims
 with PortClaims() as claims:
     print(claims.claim(int(sys.argv[1])))
     sys.stdin.read()
@@ -152,9 +152,9 @@ def test_a_supervisor_raises_the_limit_on_open_files_silently(mac, tmp_path, har
     script = """
 import resource, sys
 from pathlib import Path
-from local.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
-from local.signals import StopRequests
-from local.supervisor import Supervisor
+from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
+from local.base.signals import StopRequests
+from local.supervision.supervisor import Supervisor
 resource.setrlimit(resource.RLIMIT_NOFILE, (256, int(sys.argv[2])))
 Supervisor(ClusterFolder(Path(sys.argv[1])), read_settings(SHIPPED_CONFIG), StopRequests(), print, die_with_parent=True)
 print(resource.getrlimit(resource.RLIMIT_NOFILE)[0])

@@ -12,7 +12,7 @@ import pytest
 from page_run import a_reader
 from portable_mode import TIMEOUT_S
 
-from local.processes import identify
+from local.base.processes import identify
 from testbed.harness.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]

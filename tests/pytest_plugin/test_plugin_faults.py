@@ -23,8 +23,8 @@ from plugin_helpers import ORDERS, add_replica, as_a_test, count_of, increment, 
 from pytest_trizone.control import Control
 from pytest_trizone.shared import SharedCluster
 
-from local.folder import ClusterFolder
-from local.request_faults import RequestFaults
+from local.clients.request_faults import RequestFaults
+from local.data_dir.folder import ClusterFolder
 from trizone_server.testing import Cluster, TrizoneError
 
 pytestmark = pytest.mark.cluster

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from pytest_trizone.options import Seed, add_options, read_options, seed_of
 
+from local.base.errors import CommandError
 from local.control.faults import Fault, combined, delay_ms_of
-from local.errors import CommandError
 from router.http.write_hold import is_write
 from trizone_server import testing
 

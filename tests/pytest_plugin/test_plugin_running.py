@@ -16,8 +16,8 @@ from pytest_trizone.control import Control
 from pytest_trizone.shared import SharedCluster
 
 from deploy.single.serving import READY_LINE
-from local.ports import PortClaims, free_ports
-from local.processes import module_command
+from local.base.processes import module_command
+from local.settings.ports import PortClaims, free_ports
 from testbed.harness.settings import HOST
 
 pytestmark = pytest.mark.cluster

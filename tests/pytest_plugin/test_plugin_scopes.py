@@ -14,8 +14,8 @@ from pytest_trizone.environment import Overlay
 from pytest_trizone.hooks import Hooks
 from pytest_trizone.scopes import Scopes, WideFixture
 
+from local.base.errors import CommandError
 from local.control.captures import SEEDS_CACHED_MAX, Captures
-from local.errors import CommandError
 from local.reset.layers import Layer, TableSettings, TableState, applied, by_key, difference, id_of, items_of
 from local.seed.model import Seed
 

@@ -10,7 +10,7 @@ import pytest
 
 from dynamo.arns import DEFAULT_ACCOUNT
 from dynamo.errors import DynamoError, conditional_check_failed
-from local.folder import SHIPPED_CONFIG, read_settings
+from local.data_dir.folder import SHIPPED_CONFIG, read_settings
 from router.regions.calls import BODY_BYTES_MAX, BYTES_MAX, CALLS_MAX, RegionCall, RegionUnreachable
 from router.regions.link import Regions
 from router.regions.transport import PipeTransport

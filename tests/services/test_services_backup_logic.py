@@ -14,7 +14,7 @@ from rich.console import Console
 from cli.backup_lines import backup_warnings
 from cli.backups.listing import JOBS_SHOWN_MAX, tables
 from cli.backups.times import parse_time
-from local.folder import SHIPPED_CONFIG, read_settings
+from local.data_dir.folder import SHIPPED_CONFIG, read_settings
 from services.backups.timetable import Timetable, dated_name, surplus
 
 pytestmark = pytest.mark.unit

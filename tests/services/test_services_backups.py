@@ -16,7 +16,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cli.backups.admin import BackupOperator
-from local.folder import ClusterFolder
+from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until

@@ -12,7 +12,7 @@ import psutil
 import pytest
 from in_process_cli import run_trizone
 
-from local.processes import identify
+from local.base.processes import identify
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until

@@ -15,7 +15,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from in_process_cli import run_trizone
 
-from local.ports import is_free, spare_ports
+from local.settings.ports import is_free, spare_ports
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.settings import HOST

@@ -16,7 +16,7 @@ import pytest
 import trizone
 from botocore.exceptions import ClientError
 
-from local.console_api import ConsoleApi
+from local.clients.console_api import ConsoleApi
 from testbed.harness.clients import client_of
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until

@@ -27,9 +27,9 @@ from in_process_cli import run_on, run_trizone
 from inside_cluster import inside
 from stream_reader import StreamReader
 
-from local.folder import ClusterFolder
-from local.request_faults import RequestFaults
-from local.request_log import RequestLogs
+from local.clients.request_faults import RequestFaults
+from local.clients.request_log import RequestLogs
+from local.data_dir.folder import ClusterFolder
 from services.jobs.leases import Lease, LeaseLost
 from services.jobs.table import Job
 from services.triggers.window_states import WindowStates

@@ -17,7 +17,7 @@ import psutil
 import pytest
 from rich.console import Console
 
-from local.processes import usable_cores
+from local.base.processes import usable_cores
 from simulation import __main__, pool
 from simulation.kinds import ROTATION
 from simulation.outcome import Outcome, Totals, parse_outcome

@@ -19,14 +19,14 @@ from pytest_trizone.shared import SharedCluster
 from cli.partitions import await_split, request_split
 from dynamo.errors import DynamoError
 from dynamo.keys import KeyAttribute, KeySchema, KeyType, partition_hash
-from local.errors import CommandError, InterruptedByUser
-from local.invocation import DEFAULT_COMMANDS
-from local.members import Members
-from local.node_changes import is_settled
-from local.signals import StopRequests
-from local.splitting import Split, choose_point, require_splits, split_progress
-from local.status import ClusterStatus
-from local.status_text import split_lines
+from local.base.errors import CommandError, InterruptedByUser
+from local.base.invocation import DEFAULT_COMMANDS
+from local.base.signals import StopRequests
+from local.data_dir.member_record import Members
+from local.scaling.splits import Split, choose_point, require_splits, split_progress
+from local.status.cluster_status import ClusterStatus
+from local.status.node_changes import is_settled
+from local.status.text import split_lines
 from server.admin.history import History, Observation
 from server.admin.splits import hash_of, plan_of
 from topology import splits

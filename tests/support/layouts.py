@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from local.members import Members
-from local.probe import NodeAnswer
-from local.survey import Survey
+from local.clients.status_probe import NodeAnswer
+from local.data_dir.member_record import Members
+from local.status.member_discovery import Survey
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 

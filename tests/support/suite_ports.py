@@ -12,7 +12,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from local.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, ephemeral_begin
+from local.settings.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, ephemeral_begin
 
 BLOCK_PORTS = 500
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from local.processes import usable_cores
+from local.base.processes import usable_cores
 
 # The kinds with the longest files come first, so that short files fill the end of a parallel run.
 KINDS = ("compose", "simulation", "cluster", "integration", "unit")

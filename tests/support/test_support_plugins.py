@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from suite_rotation import SHARES
 
-from local.processes import usable_cores
+from local.base.processes import usable_cores
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

@@ -14,7 +14,7 @@ import pytest
 from botocore.exceptions import ClientError
 from upgrade_folders import HERE, run_in_process, trizone
 
-from local.folder import read_settings
+from local.data_dir.folder import read_settings
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.settings import free_http_port, settings_text
 from wire.levels import LEVEL, storage_format

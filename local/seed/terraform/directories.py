@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from local.errors import CommandError
+from local.base.errors import CommandError
 from local.seed.files import FILES_MAX, SeedFile, opened
 from local.seed.inputs import Inputs
 from local.seed.nodes import recast, refusal

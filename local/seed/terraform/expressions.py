@@ -12,7 +12,7 @@ from itertools import takewhile
 from textwrap import dedent
 from typing import Any, Final
 
-from local.errors import CommandError
+from local.base.errors import CommandError
 from local.seed.terraform import values
 from local.seed.terraform.functions import FUNCTIONS, call, join
 from local.seed.terraform.syntax import Invalid, Part, Unknown, parse

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from dynamo.arns import own_account, table_arn
-from local.errors import CommandError
+from local.base.errors import CommandError
 from local.seed.inputs import Inputs, parameter_hint
 from local.seed.nodes import recast
 from local.seed.terraform import values

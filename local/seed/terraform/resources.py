@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from dynamo.requests.throughput import PAY_PER_REQUEST
-from local.errors import CommandError
+from local.base.errors import CommandError
 from local.seed.definitions import Definition
 from local.seed.files import SeedFile
 from local.seed.inputs import Inputs

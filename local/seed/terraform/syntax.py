@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 import tree_sitter
 import tree_sitter_hcl
 
-from local.errors import CommandError
+from local.base.errors import CommandError
 from local.seed.nodes import recast, refusal
 
 _LANGUAGE: Final = tree_sitter.Language(tree_sitter_hcl.language())

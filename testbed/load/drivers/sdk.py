@@ -10,7 +10,7 @@ import importlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from local.invocation import INSTALL_SDK
+from local.base.invocation import INSTALL_SDK
 from testbed.load.drivers.base import ON_RETRIED, Access, CallFailed, DriverUnavailable
 from testbed.load.throttling import throttling_reason
 

@@ -16,9 +16,9 @@ from peers.grpc_load import GrpcGenerator
 from peers.install import Cache, etcd_version
 from peers.peer import HOST, DynamoDbPeer, EtcdPeer, Processes, free_ports
 
-from local.errors import CommandError
-from local.signals import StopRequests
-from local.supervisor import Say
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
+from local.supervision.supervisor import Say
 
 NODES = 3
 

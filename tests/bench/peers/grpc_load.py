@@ -18,8 +18,8 @@ from bench_generators import SILENCE_S, CpuMeter, Load, Measured, started
 from bench_requests import VALUE_CHARACTERS, key_name, values
 from etcd_messages import PATHS, message
 
-from local.errors import CommandError
-from local.signals import StopRequests
+from local.base.errors import CommandError
+from local.base.signals import StopRequests
 
 # Of each message: a byte for its compression and four for its length.
 PREFIX_BYTES = 5

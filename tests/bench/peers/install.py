@@ -22,9 +22,9 @@ from hashlib import blake2b
 from pathlib import Path
 
 from deploy.image import DEBIAN_MIRROR
-from local.errors import CommandError, InterruptedByUser
-from local.signals import StopRequests
-from local.supervisor import Say
+from local.base.errors import CommandError, InterruptedByUser
+from local.base.signals import StopRequests
+from local.supervision.supervisor import Say
 from runtime.clock import SystemClock
 
 HERE = Path(__file__).parent

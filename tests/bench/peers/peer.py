@@ -27,11 +27,11 @@ from bench_tables import FILL_CONNECTIONS, FILL_TIMEOUT_S, Tables, looked_at
 from comparison import COMPARED
 from peers.install import Cache
 
-from local.errors import CommandError
-from local.ports import is_free, spare_ports
-from local.processes import ProcessRecord, identify, last_lines, send, start, wait_for_end
-from local.signals import StopRequests
-from local.supervisor import Say
+from local.base.errors import CommandError
+from local.base.processes import ProcessRecord, identify, last_lines, send, start, wait_for_end
+from local.base.signals import StopRequests
+from local.settings.ports import is_free, spare_ports
+from local.supervision.supervisor import Say
 from runtime.clock import SystemClock
 
 HOST = "127.0.0.1"

@@ -12,7 +12,7 @@ from pathlib import Path
 from peers.install import MOTO_REQUIREMENTS, PACKAGE, Cache, program
 from peers.peer import HOST, Server
 
-from local.errors import CommandError
+from local.base.errors import CommandError
 
 
 def _pinned(package: str) -> str:

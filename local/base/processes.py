@@ -1,0 +1,279 @@
+"""Operating system processes: start, recognise, wait for and end them.
+
+Called by the supervisor and by the commands for one process. Invariant: no signal is ever sent to a process that is not
+provably ours: a pid counts only together with the time its process started, so a recycled pid is never killed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import selectors
+import signal
+import subprocess
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from io import FileIO
+from pathlib import Path
+from typing import Any
+
+import psutil
+
+from local.base.errors import CommandError
+from runtime.clock import SystemClock
+from runtime.files import write_atomically
+from runtime.system.lifeline import TiedProcess
+from runtime.system.processes import exit_descriptor, start_time, usable_cpus
+
+# psutil computes start times from the boot time, which may shift by a second when the clock is corrected.
+START_TIME_TOLERANCE_S = 2.0
+# One old log is kept: a crash loop cannot fill the disk by itself.
+LOG_BYTES_MAX = 64 * 1024 * 1024
+# How often to poll where no file descriptor reports the end of a process.
+LOOK_INTERVAL_S = 0.05
+
+# Runs the command that follows once a line arrives on standard input, and exits if that is closed instead.
+_GATE = ("/bin/sh", "-c", 'read -r line && exec "$@" </dev/null', "sh")
+
+
+def usable_cores() -> int:
+    """How many cores this process, and what it starts, may use."""
+    return len(usable_cpus())
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessRecord:
+    """A process that cannot be mistaken for another: name, pid and start time (seconds since the epoch)."""
+
+    name: str
+    pid: int
+    started_s: float
+
+    def to_json(self) -> str:
+        return json.dumps({"name": self.name, "pid": self.pid, "started_s": self.started_s})
+
+    @staticmethod
+    def from_json(text: str) -> ProcessRecord | None:
+        """The record, or None when `text` is not one."""
+        try:
+            fields = json.loads(text)
+            return ProcessRecord(str(fields["name"]), int(fields["pid"]), float(fields["started_s"]))
+        except (ValueError, TypeError, KeyError):
+            return None
+
+    @property
+    def is_alive(self) -> bool:
+        """Is exactly this process still running? A zombie has ended."""
+        current = identify(self.name, self.pid)
+        return current is not None and abs(current.started_s - self.started_s) <= START_TIME_TOLERANCE_S
+
+
+def identify(name: str, pid: int) -> ProcessRecord | None:
+    """The record of the process that has `pid` now; None when there is none or it has ended."""
+    try:
+        process = psutil.Process(pid)
+        # A killed process whose first thread is gone may have another one that waits for the disk: it is shown as a
+        # zombie and still holds its ports and locks.
+        if process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD) and process.num_threads() <= 1:
+            return None
+        return ProcessRecord(name, pid, start_time(process))
+    # macOS denies access to the threads of a zombie.
+    except (psutil.Error, ValueError):
+        return None
+
+
+class ProcessTable:
+    """The pid files of a data folder."""
+
+    def __init__(self, run_folder: Path) -> None:
+        self._folder = run_folder
+
+    def _path(self, name: str) -> Path:
+        return self._folder / f"{name}.pid"
+
+    def add(self, record: ProcessRecord) -> None:
+        """Remember a started process."""
+        write_atomically(self._path(record.name), record.to_json() + "\n")
+
+    def remove(self, record: ProcessRecord) -> None:
+        """Forget it, unless the file already names its successor."""
+        if self._read(record.name) == record:
+            self._path(record.name).unlink(missing_ok=True)
+
+    def _read(self, name: str) -> ProcessRecord | None:
+        try:
+            return ProcessRecord.from_json(self._path(name).read_text())
+        except (FileNotFoundError, UnicodeDecodeError):
+            return None
+
+    def find(self, name: str) -> ProcessRecord | None:
+        """The live process called `name`, or None."""
+        record = self._read(name)
+        return record if record is not None and record.is_alive else None
+
+    def live(self, names: Iterable[str]) -> list[ProcessRecord]:
+        """Those of `names` that run, in the given order."""
+        return [record for name in names if (record := self.find(name)) is not None]
+
+    def all_live(self) -> list[ProcessRecord]:
+        """Every running process that has a pid file here."""
+        return self.live(path.stem for path in self._folder.glob("*.pid"))
+
+
+def module_command(module: str, *arguments: str) -> list[str]:
+    """How a module of ours is started as a process of its own.
+
+    Not by `-m MODULE`: installed, our modules are not on the path of every Python (trizone_server.path), and a
+    `node.py` or `router/` of the folder that the user stands in, or of PYTHONPATH, would run in place of ours.
+    """
+    return [sys.executable, "-P", "-m", "trizone_server.run", module, *arguments]
+
+
+def member_command(module: str, settings_path: Path, name: str, *options: str) -> list[str]:
+    """How a node, router or cache node is started, with `options` besides the usual ones."""
+    return module_command(module, "--config", str(settings_path), "--id", name, *options)
+
+
+def start(
+    command: Sequence[str],
+    log_path: Path,
+    *,
+    die_with_parent: bool,
+    pass_fds: Sequence[int] = (),
+    held: bool = False,
+    environment: Mapping[str, str] | None = None,
+) -> subprocess.Popen[bytes]:
+    """Start `command` in its own session, its output appended to `log_path`, with the file descriptors `pass_fds`.
+
+    With `die_with_parent` its process group is killed when this process ends for any reason.
+    A process that is `held` runs `command` only after `release`, and exits if this process ends first.
+    `environment` is added to the variables of this process.
+    """
+    if held:
+        command = [*_GATE, *command]
+    with open_log(log_path) as log:
+        options: dict[str, Any] = {
+            "stdin": subprocess.PIPE if held else subprocess.DEVNULL,
+            "stdout": log,
+            "stderr": subprocess.STDOUT,
+            "pass_fds": pass_fds,
+            "env": {**os.environ, **(environment or {}), "PYTHONUNBUFFERED": "1"},
+        }
+        if die_with_parent:
+            return TiedProcess(command, **options)
+        # A Ctrl-C in the terminal reaches only the supervisor, which stops the processes in order.
+        return subprocess.Popen(command, start_new_session=True, **options)
+
+
+def open_log(path: Path) -> FileIO:
+    """Open a log for a new process to append to, after rotating it if it is too large."""
+    with contextlib.suppress(FileNotFoundError):
+        if path.stat().st_size > LOG_BYTES_MAX:
+            path.replace(path.with_suffix(".log.1"))
+    log = path.open("a+b", buffering=0)
+    _end_last_line(log.fileno())
+    return log
+
+
+def _end_last_line(log: int) -> None:
+    """SIGKILL can interrupt a write, and the next process must not continue the incomplete line."""
+    size = os.fstat(log).st_size
+    # A full disk must not prevent the start.
+    with contextlib.suppress(OSError):
+        if size and os.pread(log, 1, size - 1) != b"\n":
+            os.write(log, b"\n")
+
+
+def release(child: subprocess.Popen[bytes]) -> None:
+    """Let a held process run its command."""
+    assert child.stdin is not None, "the process was started with held=True"
+    # It may have been killed already.
+    with contextlib.suppress(BrokenPipeError), child.stdin as gate:
+        gate.write(b"\n")
+
+
+def exit_text(code: int | None) -> str:
+    """How a process with this exit status has ended, to be read after its name. None stands for an unknown status."""
+    if code is None:
+        return "exited"
+    if code >= 0:
+        return f"terminated with exit status {code}"
+    try:
+        return f"was terminated by {signal.Signals(-code).name}"
+    except ValueError:
+        return f"was terminated by signal {-code}"
+
+
+def send(record: ProcessRecord, number: signal.Signals) -> bool:
+    """Signal this process, or its whole session with SIGKILL; False when it has ended already.
+
+    Raises CommandError when it is another user's.
+    """
+    if not record.is_alive:
+        return False
+    try:
+        if number == signal.SIGKILL and os.getpgid(record.pid) == record.pid:
+            # macOS also raises this if the whole group has just exited.
+            with contextlib.suppress(PermissionError):
+                os.killpg(record.pid, number)
+                return True
+        os.kill(record.pid, number)
+    except ProcessLookupError:
+        return False
+    except PermissionError as error:
+        raise CommandError(
+            f"cannot signal {record.name} (pid {record.pid}): it belongs to another user",
+            hint="run this as the user who started the cluster",
+        ) from error
+    return True
+
+
+def wait_for_end(records: Sequence[ProcessRecord], timeout_s: float, wake: int | None = None) -> list[ProcessRecord]:
+    """Wait until at least one of the processes has ended, `wake` (a file descriptor) is readable, or the time is over.
+
+    Returns those that have ended. The processes need not be children. With no process and no `wake`, waits the time.
+    """
+    ended = [record for record in records if not record.is_alive]
+    if ended:
+        return ended
+    deadline = SystemClock.monotonic() + timeout_s
+    look_s = timeout_s
+    with selectors.DefaultSelector() as selector, contextlib.ExitStack() as opened:
+        for record in records:
+            if (handle := exit_descriptor(record.pid)) is None:
+                look_s = LOOK_INTERVAL_S
+            else:
+                opened.callback(os.close, handle)
+                selector.register(handle, selectors.EVENT_READ)
+        if wake is not None:
+            selector.register(wake, selectors.EVENT_READ)
+        while True:
+            left_s = deadline - SystemClock.monotonic()
+            is_woken = bool(selector.select(max(0.0, min(left_s, look_s))))
+            ended = [record for record in records if not record.is_alive]
+            if ended or is_woken or left_s <= look_s:
+                return ended
+
+
+def wait_for_all(records: Sequence[ProcessRecord], timeout_s: float) -> None:
+    """Wait until all the processes have ended, or the time is over."""
+    deadline = SystemClock.monotonic() + timeout_s
+    for record in records:
+        while record.is_alive and (left_s := deadline - SystemClock.monotonic()) > 0:
+            wait_for_end([record], left_s)
+
+
+def last_lines(path: Path, count: int) -> list[str]:
+    """The last `count` lines of a log, read from its end; empty when there is none."""
+    try:
+        with path.open("rb") as file:
+            file.seek(0, os.SEEK_END)
+            size = file.tell()
+            # A log line is seldom longer than 1 KiB; a longer one is cut, not waited for.
+            file.seek(max(0, size - count * 1024))
+            text = file.read().decode("utf-8", errors="replace")
+    except FileNotFoundError:
+        return []
+    return text.splitlines()[-count:]

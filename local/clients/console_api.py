@@ -1,0 +1,113 @@
+"""Calls of a router's admin port, made as the console's page makes them.
+
+Used by `trizone status`, `backup` and `region`. Invariant: nothing is asked of another cluster's router that has the
+port.
+"""
+
+from __future__ import annotations
+
+import json
+import ssl
+from typing import Any
+from urllib.parse import quote
+
+from access.signing import Credentials
+from local.base.errors import CommandError
+from local.clients.status_probe import ask_routers, no_router_text
+from local.security.credentials import client_tls, required_credentials, signed_headers
+from runtime.wsgi import KEEP_ALIVE
+from topology.certificates import operator_certificates
+from topology.settings import ClusterSettings, RouterSettings
+from wire.http_client import HttpClient, HttpError, http_url
+from wire.tls import CertificateProblem
+from wire.tls_roles import NODE, ROUTER
+
+Json = dict[str, Any]
+
+
+class Unanswered(Exception):
+    """The router, or the cluster behind it, gave no answer: what was asked for may have happened."""
+
+
+class Refused(Exception):
+    """The request was wrong or not allowed."""
+
+
+def _identity(settings: ClusterSettings, given: Credentials | None) -> tuple[ssl.SSLContext | None, Credentials | None]:
+    """The given key, or else the operator's certificate, or else the key that commands sign with. Raises Refused."""
+    certificates = operator_certificates(settings)
+    if given is None and certificates is not None and certificates.role != NODE:
+        try:
+            return certificates.client_context("http/1.1"), None
+        except CertificateProblem as error:
+            if not settings.security.access_file:
+                raise Refused(str(error)) from error
+    try:
+        return client_tls(settings), given or required_credentials(settings)
+    except CommandError as error:
+        raise Refused(f"{error}; {error.hint}") from error
+
+
+class ConsoleApi:
+    """Good for the life of one router process. Making it and `post` raise Unanswered and Refused."""
+
+    def __init__(
+        self,
+        settings: ClusterSettings,
+        router: RouterSettings,
+        cluster_id: str,
+        timeout_s: float,
+        credentials: Credentials | None = None,
+        *,
+        keeps_connection: bool = False,
+    ) -> None:
+        """With `keeps_connection`, it must be closed."""
+        self._headers = {KEEP_ALIVE: "true"} if keeps_connection else {}
+        self._router = router
+        self._url = http_url(router.http_host, router.metrics_port, settings.scheme)
+        tls, self._credentials = _identity(settings, credentials)
+        self._client = HttpClient(self._url, timeout_s, tls=tls, role=ROUTER, idle_max=int(keeps_connection))
+        self._refusals = (400, 401, 403) if tls or self._credentials else (400,)
+        said = self._ask("GET", "token", None, {})
+        if said.get("cluster_id") != cluster_id:
+            raise Unanswered(f"the admin port of {router.id} is in use by another cluster")
+        self._token: str = said["token"]
+
+    def post(self, path: str, request: Json | None = None, region: str = "") -> Json:
+        """The answer of /api/`path`."""
+        try:
+            headers = {"X-Trizone-Console": self._token, "X-Trizone-Region": quote(region)}
+            body = None if request is None else json.dumps(request, ensure_ascii=False).encode()
+        except UnicodeEncodeError as error:
+            raise Refused("an argument is not valid UTF-8") from error
+        return self._ask("POST", path, body, headers)
+
+    def close(self) -> None:
+        self._client.close()
+
+    def _ask(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> Json:
+        path = f"/api/{path}"
+        if self._credentials is not None:
+            headers = signed_headers(self._credentials, self._url, method, path, body or b"", headers)
+        try:
+            response = self._client.request(method, path, body, headers | self._headers)
+            answer: Json = dict(json.loads(response.body))
+        except (HttpError, ValueError, TypeError) as error:
+            raise Unanswered(f"no response from the admin port of {self._router.id}: {error}") from error
+        if response.status == 200:
+            return answer
+        text = answer.get("error") or answer.get("message") or answer.get("Message")
+        raise Refused(text) if response.status in self._refusals else Unanswered(text)
+
+
+def best_api(
+    settings: ClusterSettings, cluster_id: str, timeout_s: float, *, keeps_connection: bool = False
+) -> ConsoleApi:
+    """That of a router that takes writes, or else of one that is ready. Raises Unanswered and Refused."""
+    answers = ask_routers(settings.routers, cluster_id, certificates=operator_certificates(settings))
+    best = max(answers, key=lambda one: (one.takes_writes, one.ready))
+    if not best.ready:
+        raise Unanswered(no_router_text(answers))
+    return ConsoleApi(
+        settings, settings.router(best.router_id), cluster_id, timeout_s, keeps_connection=keeps_connection
+    )

@@ -1,0 +1,159 @@
+"""DynamoDB requests that commands send to the cluster's own routers, without an SDK.
+
+Items stay in DynamoDB JSON all the way, which an SDK would convert twice. Any failure is retried on the next router, so
+callers send only requests that do no harm when they are sent twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from threading import Event
+from typing import Any, Final
+
+import orjson
+
+from dynamo.records import record_json
+from dynamo.throttling import THROTTLING_CODES
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import TRIZONE, Commands
+from local.security.credentials import DENIAL_HINT, DENIALS, RouterClient
+from runtime.clock import SystemClock
+from runtime.texts import printable
+from topology.region_settings import REGION_NAME
+from topology.settings import ClusterSettings, RouterSettings
+from wire.http_client import HttpError
+
+Json = dict[str, Any]
+
+CONNECTIONS_MAX: Final = 8
+RESPONSE_S_MAX: Final = 15.0
+# How long a request is retried: longer than an election or the restart of a router.
+RETRY_S_MAX: Final = 30.0
+# How long requests wait for a throttled table that accepts none of them. One page of a Scan can cost 256 units.
+THROTTLED_S_MAX: Final = 600.0
+# The prefixes of X-Amz-Target.
+_TARGETS: Final = {
+    "dynamodb": "DynamoDB_20120810",
+    "kms": "TrentService",
+    "application-autoscaling": "AnyScaleFrontendService",
+}
+_PAUSE_S_MIN: Final = 0.005
+_PAUSE_S_MAX: Final = 1.0
+
+
+class Rejected(CommandError):
+    """The cluster rejected a request with a DynamoDB error."""
+
+    def __init__(self, code: str, message: str) -> None:
+        hint = DENIAL_HINT if code in DENIALS else "fix the error and try again"
+        super().__init__(printable(message), hint=hint, exit_code=EXIT_USAGE)
+        self.code = code
+
+
+class DynamoClient:
+    """A thread-safe client for one region. Making it, and every method, raises CommandError."""
+
+    def __init__(
+        self,
+        settings: ClusterSettings,
+        routers: Sequence[RouterSettings],
+        region: str,
+        commands: Commands,
+        now_s: Callable[[], float] = SystemClock.monotonic,
+    ) -> None:
+        if not REGION_NAME.fullmatch(region):
+            raise CommandError(f"invalid region {region!r}", hint="use a name such as us-east-1", exit_code=EXIT_USAGE)
+        self.region = region
+        self._now_s = now_s
+        self._commands = commands
+        self._routers = [RouterClient(settings, one, RESPONSE_S_MAX, idle_max=CONNECTIONS_MAX) for one in routers]
+        self._closed = Event()
+        # Called whenever a request is refused for lack of capacity.
+        self.on_throttled: Callable[[], None] = lambda: None
+        # When a request last succeeded, and when a table last was short of capacity.
+        self._served_at_s = self._throttled_at_s = self._now_s()
+
+    def close(self) -> None:
+        """Close the connections, and end the retries of other threads."""
+        self._closed.set()
+        for router in self._routers:
+            router.close()
+
+    def call(self, operation: str, service: str = "dynamodb", /, **request: object) -> Json:
+        """The response. Raises Rejected for an error that a retry would not fix."""
+        body, reason = orjson.dumps(request), ""
+        headers = {"X-Amz-Target": f"{_TARGETS[service]}.{operation}", "Content-Type": "application/x-amz-json-1.0"}
+        for _ in self.attempts():
+            routers = self._routers
+            try:
+                response = routers[0].request("POST", "/", body, headers, region=self.region, service=service)
+                members: Json = orjson.loads(response.body or b"{}")
+            except (HttpError, ValueError) as error:
+                self._routers, reason = [*routers[1:], routers[0]], str(error)
+                continue
+            if response.status == 200:
+                self._served_at_s = self._now_s()
+                return members
+            code = members.get("__type", "").rpartition("#")[2]
+            reason = members.get("message") or members.get("Message") or code
+            if response.status < 500 and code not in THROTTLING_CODES:
+                raise Rejected(code, reason)
+            if "ThrottlingReasons" in members or "throttlingReasons" in members:
+                self._wait_for_capacity(operation, reason)
+        raise CommandError(printable(f"{operation} keeps failing: {reason}"), hint=self._commands.status)
+
+    def pages(self, operation: str, last: str, start: str, /, **request: object) -> Iterator[Json]:
+        """The responses of a paginated operation. Each one's member `last` is the next request's member `start`."""
+        while True:
+            yield (page := self.call(operation, **request))
+            if not page.get(last):
+                return
+            request[start] = page[last]
+
+    def _wait_for_capacity(self, operation: str, reason: str) -> None:
+        self.on_throttled()
+        self._throttled_at_s = self._now_s()
+        if self._throttled_at_s - self._served_at_s > THROTTLED_S_MAX:
+            hint = f"raise the table's capacity, or run `{TRIZONE} throttle off TABLE`"
+            raise CommandError(printable(f"{operation} keeps being throttled: {reason}"), hint=hint)
+
+    def attempts(self) -> Iterator[None]:
+        """Yields at once, and then after growing pauses until RETRY_S_MAX have passed or the client is closed.
+
+        That time starts again whenever a table is short of capacity.
+        """
+        if self._closed.is_set():
+            return
+        started_s, pause_s = self._now_s(), _PAUSE_S_MIN
+        yield
+        while self._now_s() < max(started_s, self._throttled_at_s) + RETRY_S_MAX:
+            if self._closed.wait(pause_s):
+                return
+            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+            yield
+
+    def describe(self, table: str) -> Json | None:
+        """The table's description; None if it does not exist."""
+        try:
+            description: Json = self.call("DescribeTable", TableName=table)["Table"]
+        except Rejected as error:
+            if error.code != "ResourceNotFoundException":
+                raise
+            return None
+        return description
+
+    def wait_until_active(self, table: str) -> None:
+        """Return when a new table takes writes."""
+        if not any((self.describe(table) or {}).get("TableStatus") == "ACTIVE" for _ in self.attempts()):
+            raise CommandError(f"the new table {table} did not become ACTIVE in time", hint=self._commands.status)
+
+    def put_all(self, table: str, records: Sequence[bytes]) -> None:
+        """Write up to 25 items (dynamo.records) with different keys."""
+        left: Json = {table: [{"PutRequest": {"Item": orjson.Fragment(record_json(one))}} for one in records]}
+        for _ in self.attempts():
+            sent, left = left, self.call("BatchWriteItem", RequestItems=left).get("UnprocessedItems", {})
+            if not left:
+                return
+            if sum(map(len, left.values())) < sum(map(len, sent.values())):
+                self._throttled_at_s = self._now_s()
+        raise CommandError(f"{table} is not accepting writes", hint=self._commands.status)

@@ -1,0 +1,52 @@
+"""Asks nodes for their status between tests, over long-lived streams, at a fraction of local.clients.status_probe's
+cost.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+import grpc.aio
+
+from runtime.listening import reachable_host
+from topology.addresses import join_address
+from topology.certificates import operator_certificates
+from topology.settings import ClusterSettings
+from wire.data_pb2 import NodeStatus, StatusRequest
+from wire.http2.unary import RepeatedCall, UnaryChannel
+from wire.services import ADMIN_STATUSES
+
+
+class FrequentProbe:
+    """For one thread at a time, and for nodes that run this version of Trizone. Close it."""
+
+    def __init__(self, settings: ClusterSettings, cluster_id: str) -> None:
+        certificates = operator_certificates(settings)
+        self._cluster_id = cluster_id
+        # It runs only during a call, so a node may close an idle connection. The next call opens a new one.
+        self._loop = asyncio.new_event_loop()
+        self._channels = {
+            node.id: UnaryChannel(join_address(reachable_host(node.host), node.port), certificates)
+            for node in settings.nodes
+        }
+        self._calls = {
+            node_id: RepeatedCall(channel, ADMIN_STATUSES, StatusRequest.SerializeToString, NodeStatus.FromString)
+            for node_id, channel in self._channels.items()
+        }
+
+    def statuses(self, timeout_s: float) -> list[NodeStatus]:
+        """Those of the nodes that respond in time."""
+        tasks = [self._loop.create_task(self._ask(node_id, timeout_s)) for node_id in self._calls]
+        return [status for status in self._loop.run_until_complete(asyncio.gather(*tasks)) if status is not None]
+
+    async def _ask(self, node_id: str, timeout_s: float) -> NodeStatus | None:
+        try:
+            status: NodeStatus = await self._calls[node_id](StatusRequest(), timeout_s)
+        except grpc.aio.AioRpcError:
+            return None
+        return status if (status.node_id, status.cluster_id) == (node_id, self._cluster_id) else None
+
+    def close(self) -> None:
+        for channel in self._channels.values():
+            self._loop.run_until_complete(channel.close())
+        self._loop.close()

@@ -1,0 +1,199 @@
+"""What an operator asks nodes to do: sweep expired items, delay global indexes, move and split partitions.
+
+Called by the commands of cli.main. Invariant: asking twice does no harm, so a call that failed is just made again; who
+did not answer is named.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import grpc
+
+from local.base.errors import CommandError
+from local.base.invocation import DEFAULT_COMMANDS, TRIZONE, Commands
+from local.base.processes import wait_for_end
+from local.clients.status_probe import node_channels
+from runtime.clock import SystemClock
+from runtime.plurals import counted
+from topology.settings import NodeSettings
+from wire import catalog_pb2
+from wire import data_pb2 as pb
+from wire.channels import TIMED_OUT, has_timed_out
+from wire.http2.client import TLS_ERROR
+from wire.services import (
+    ADMIN_FINISH_UPGRADE,
+    ADMIN_MOVE,
+    ADMIN_ROLL_OVER,
+    ADMIN_SET_INDEX_DELAY,
+    ADMIN_SET_NODE,
+    ADMIN_SPLIT,
+    ADMIN_SWEEP,
+    ADMIN_TUNE,
+)
+from wire.tls import Certificates
+
+# A sweep reads every row of its tables.
+SWEEP_TIMEOUT_S = 600.0
+COMMAND_TIMEOUT_S = 5.0
+# A healthy catalog has no leader during an election, and seems to have none when its leadership goes to a node that was
+# just asked. So all are asked again for some election time-outs.
+LEADER_WAIT_S = 3.0
+ROUND_PAUSE_S = 0.05
+
+
+class Operator:
+    """Channels to all nodes of a cluster; close it."""
+
+    def __init__(
+        self,
+        nodes: Sequence[NodeSettings],
+        commands: Commands = DEFAULT_COMMANDS,
+        leader_wait_s: float = LEADER_WAIT_S,
+        *,
+        certificates: Certificates | None = None,
+    ) -> None:
+        """`commands`: what a person types for this cluster (ClusterFolder.commands)."""
+        self._commands = commands
+        self._leader_wait_s = leader_wait_s
+        self._channels = node_channels(nodes, certificates)
+
+    def __enter__(self) -> Operator:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._channels.close()
+
+    def sweep(self) -> int:
+        """Delete the expired items of all partitions and return their number.
+
+        A partition whose leader changes during the sweep is swept again, and so is the new half of one that
+        splits. Raises CommandError if a node does not respond or a partition stays without a leader.
+        """
+        deleted, deadline_s, swept = 0, 0.0, set[int]()
+        request = pb.SweepRequest()
+        while True:
+            replies, silent = list[pb.SweepReply](), []
+            for node, future in self._channels.start(ADMIN_SWEEP, request, pb.SweepReply, SWEEP_TIMEOUT_S).items():
+                try:
+                    replies.append(future.result())
+                except grpc.RpcError as error:
+                    silent.append(f"{node} ({_reason(error)})")
+            deleted += sum(reply.deleted for reply in replies)
+            failure = f"{counted(deleted, 'expired item')} deleted, but"
+            hint = self._hint(silent, "retry when every partition has a leader")
+            if silent:
+                raise CommandError(f"{failure} got no response from {', '.join(silent)}", hint=hint)
+            swept.update(one for reply in replies for one in reply.swept)
+            children = {one for reply in replies for one in reply.children} - swept
+            unswept = sorted(set.intersection(*(set(reply.unswept) for reply in replies)) | children)
+            if not unswept:
+                return deleted
+            if unswept != request.partitions:
+                request, deadline_s = pb.SweepRequest(partitions=unswept), SystemClock.monotonic() + self._leader_wait_s
+            elif SystemClock.monotonic() >= deadline_s:
+                raise CommandError(f"{failure} partition {unswept[0]} has no stable leader", hint=hint)
+            wait_for_end([], ROUND_PAUSE_S)
+
+    def set_index_delay(self, index_delay_ms: int) -> None:
+        """Set the delay through the catalog's leader, whoever it is. Raises CommandError when there is none."""
+        request = pb.IndexDelayRequest(index_delay_ms=index_delay_ms)
+        self._ask_catalog_leader(ADMIN_SET_INDEX_DELAY, request, pb.IndexDelayReply, "cannot set the delay")
+
+    def tune(self, tunable: catalog_pb2.Tunable, value: int | None) -> None:
+        """Replace a setting of cluster.yaml; None: let it hold again. Raises CommandError when there is no leader."""
+        request = catalog_pb2.Tuning(tunable=tunable, value=value)
+        self._ask_catalog_leader(ADMIN_TUNE, request, pb.TuneReply, "cannot change the setting")
+
+    def roll_over(self, region: str, table_name: str) -> None:
+        """Ask for new shards of a table's stream. Raises CommandError when the catalog has no leader."""
+        request = catalog_pb2.RollOverStream(region=region, table_name=table_name)
+        self._ask_catalog_leader(ADMIN_ROLL_OVER, request, pb.TuneReply, "cannot roll over the shards")
+
+    def move(self, partition: int, target: Sequence[str]) -> None:
+        """Let the catalog say where the replicas of a partition shall be. Raises CommandError with why it does not."""
+        request = pb.MoveRequest(partition=partition, target_replicas=target)
+        reply: pb.MoveReply = self._ask_catalog_leader(
+            ADMIN_MOVE, request, pb.MoveReply, f"cannot move partition {partition}"
+        )
+        if not reply.accepted:
+            raise CommandError(f"cannot move partition {partition}: {reply.reason}", hint=self._commands.status)
+
+    def split(self, partition: int, first_hash: bytes) -> int:
+        """Plan a split, and return the id of the new partition. Raises CommandError if the catalog refuses."""
+        failure = f"cannot split partition {partition}"
+        request = pb.SplitRequest(partition=partition, first_hash=first_hash)
+        reply: pb.SplitReply = self._ask_catalog_leader(ADMIN_SPLIT, request, pb.SplitReply, failure)
+        if not reply.accepted:
+            is_at_limit = "partitions.count_max" in reply.reason
+            hint = "raise partitions.count_max in the settings, and restart the cluster"
+            raise CommandError(f"{failure}: {reply.reason}", hint=hint if is_at_limit else self._commands.status)
+        return reply.child
+
+    def change_node(self, node_id: str, change: catalog_pb2.NodeChange, failure: str, hint: str) -> None:
+        """Drain, remove or resume a node. Raises CommandError with `failure` and the reason if the cluster refuses."""
+        request = catalog_pb2.ChangeNode(node_id=node_id, change=change)
+        reply: pb.NodeReply = self._ask_catalog_leader(ADMIN_SET_NODE, request, pb.NodeReply, failure)
+        if not reply.accepted:
+            raise CommandError(f"{failure}: {reply.reason}", hint=hint)
+
+    def finish_upgrade(self, without: Sequence[str] = ()) -> int:
+        """Let the cluster rise to the level of the running programs; the level. Raises CommandError with who lags."""
+        request = pb.FinishUpgradeRequest(without=without)
+        reply: pb.FinishUpgradeReply = self._ask_catalog_leader(
+            ADMIN_FINISH_UPGRADE, request, pb.FinishUpgradeReply, "cannot finish the upgrade"
+        )
+        if not reply.accepted:
+            raise CommandError(f"the cluster stays at level {reply.level}: {reply.reason}", hint=self._commands.upgrade)
+        return reply.level
+
+    def _ask_catalog_leader(self, method: str, request: Any, reply_type: Any, failure: str) -> Any:
+        """The answer of the catalog's leader, whoever it is. Raises CommandError when there is none."""
+        deadline_s = None
+        while True:
+            refusals, silent, is_final = [], list[str](), False
+            for node, channel in self._channels.items():
+                try:
+                    reply = channel.start(method, request, reply_type, COMMAND_TIMEOUT_S).result()
+                except grpc.RpcError as error:
+                    refusals.append(f"{node}: {_reason(error)}")
+                    is_final |= error.code() == grpc.StatusCode.FAILED_PRECONDITION
+                    silent.append(refusals[-1])
+                    continue
+                if reply.accepted or getattr(reply, "reason", ""):
+                    return reply
+                refusals.append(f"{node} is not the catalog leader")
+            now_s = SystemClock.monotonic()
+            deadline_s = deadline_s or now_s + self._leader_wait_s
+            if is_final:
+                # The cluster's level does not allow the command, so asking again would not help.
+                raise CommandError(f"{failure}: {', '.join(refusals)}", hint=self._commands.finish_upgrade)
+            is_stopped = len(silent) == len(self._channels) and not any(TIMED_OUT in reason for reason in silent)
+            if is_stopped or now_s >= deadline_s:
+                hint = self._hint(silent, "retry when the catalog has a leader")
+                raise CommandError(f"{failure}: {', '.join(refusals)}", hint=hint)
+            wait_for_end([], ROUND_PAUSE_S)
+
+    def _hint(self, silent: Sequence[str], otherwise: str) -> str:
+        """What to do; `silent` has a reason for each node that did not answer."""
+        if any(TLS_ERROR in reason for reason in silent):
+            return f"check the certificates with `{TRIZONE} certs show`"
+        if any(TIMED_OUT in reason for reason in silent):
+            return busy_hint(self._commands)
+        return f"start the cluster: {self._commands.up}" if len(silent) == len(self._channels) else otherwise
+
+
+def busy_hint(commands: Commands) -> str:
+    """What to do about nodes that have timed out."""
+    return f"a node that times out may be busy, paused or cut off; retry, or see `{commands.status}`"
+
+
+def _reason(error: grpc.RpcError) -> str:
+    # Every error of a call is also the call, which the type stubs do not say.
+    code: grpc.StatusCode = error.code()
+    is_refusal = code in (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.PERMISSION_DENIED)
+    if is_refusal or str(error.details()).startswith(TLS_ERROR):
+        # Refused with a text for people.
+        return str(error.details())
+    return TIMED_OUT if has_timed_out(error) else code.name.lower().replace("_", " ")

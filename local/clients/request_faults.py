@@ -1,0 +1,92 @@
+"""Sets and ends the rules for single requests on the running routers of all regions.
+
+Invariant: a rule lives in a router's memory, so a router that is down has none and is skipped.
+"""
+
+from __future__ import annotations
+
+import secrets
+from contextlib import suppress
+from pathlib import Path
+
+from local.base.errors import EXIT_USAGE, CommandError, unknown_name
+from local.clients.console_api import Json, Refused, Unanswered
+from local.clients.router_apis import RouterApis, apis_by_region
+from local.data_dir.folder import ClusterFolder
+
+
+def _marker(cluster: RouterApis) -> Path:
+    """Exists if a rule may have been set since the last clearing. Checking it is cheaper than asking the routers."""
+    return cluster.folder.run_path / "request-faults"
+
+
+def _send(cluster: RouterApis, command: Json) -> tuple[dict[str, Json], str]:
+    """The responses by router, and why the last of the other routers gave none. Raises CommandError."""
+    routers, responses, problem = cluster.settings().routers, {}, ""
+    command = command | {"token": cluster.folder.fault_token()}
+    for router in routers:
+        try:
+            responses[router.id] = cluster.post(router, "request-faults", command)
+        except Unanswered as error:
+            problem = str(error)
+        except Refused as error:
+            hint = "see the rules in docs/guides/request_faults.md"
+            raise CommandError(str(error), hint=hint, exit_code=EXIT_USAGE) from error
+    return responses, problem
+
+
+class RequestFaults:
+    """For one cluster, or all clusters in a directory of `up --regions`. Close it. Methods raise CommandError."""
+
+    def __init__(self, folder: ClusterFolder) -> None:
+        self._status = folder.first_cluster().commands.status
+        self._clusters = apis_by_region(folder)
+
+    def close(self) -> None:
+        for cluster in self._clusters.values():
+            cluster.close()
+
+    def add(self, rule: Json) -> str:
+        """Returns the rule's id. A rule with a `region` applies only there."""
+        clusters = list(self._clusters.values())
+        if "" not in self._clusters and isinstance(region := rule.get("region"), str):
+            if region not in self._clusters:
+                raise unknown_name("region", region, self._clusters)
+            clusters, rule = [self._clusters[region]], rule | {"region": None}
+        rule_id, is_set, problem = f"request-{secrets.token_hex(4)}", False, ""
+        for cluster in clusters:
+            responses, problem = _send(cluster, {"command": "add", "id": rule_id, "rule": rule})
+            is_set = is_set or bool(responses)
+            if responses and not rule.get("lasting"):
+                # Without write access to the data directory, the rule ends only when it is cleared or expires.
+                with suppress(OSError):
+                    _marker(cluster).touch()
+        if not is_set:
+            raise CommandError(f"cannot set the rule: {problem}", hint=f"check the cluster with `{self._status}`")
+        return rule_id
+
+    def remove(self, rule_id: str) -> None:
+        self._send_to_all({"command": "remove", "id": rule_id})
+
+    def clear(self) -> None:
+        """End all rules."""
+        self._send_to_all({"command": "clear"})
+
+    def clear_unless_lasting(self) -> None:
+        """Sends nothing to a cluster on which no such rule was set."""
+        for cluster in self._clusters.values():
+            with suppress(FileNotFoundError):
+                _marker(cluster).unlink()
+                _send(cluster, {"command": "clear", "keep_lasting": True})
+
+    def injections(self, rule_id: str) -> int:
+        """How many requests have got the rule's fault, also after it has ended."""
+        return sum(one["injections"] for _, one in self._send_to_all({"command": "list", "id": rule_id}))
+
+    def describe(self) -> list[Json]:
+        """The rules that can still inject, each with its `router`, `id`, `text`, `injections` and `ms_left`."""
+        responses = self._send_to_all({"command": "list"})
+        return [rule | {"router": name} for name, one in responses for rule in one["rules"]]
+
+    def _send_to_all(self, command: Json) -> list[tuple[str, Json]]:
+        return [response for cluster in self._clusters.values() for response in _send(cluster, command)[0].items()]

@@ -1,0 +1,71 @@
+"""Shows and sets the throttling switches of a running cluster, through the admin port of one of its routers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, Literal
+
+from local.base.errors import EXIT_USAGE, CommandError
+from local.clients.console_api import Json, Refused, Unanswered, best_api
+from local.data_dir.folder import ClusterFolder
+from runtime.plurals import counted
+from runtime.texts import printable
+from topology.throttling import Switches
+from wire import catalog_pb2, data_pb2
+from wire.levels import CAPACITY_LEVEL
+
+# Longer than a router waits for the catalog and for the other routers, so that its own error arrives.
+TIMEOUT_S: Final = 60.0
+
+# `default`: a table follows the cluster's switch, and the cluster follows `capacity.throttling`.
+State = Literal["on", "off", "default"]
+
+
+def summary_of(statuses: Iterable[data_pb2.NodeStatus], *, setting: bool) -> Json | None:
+    """Whether throttling is `on` in general, and for how many tables that differs. None if no table is throttled."""
+    newest = max(statuses, key=lambda status: status.catalog_version, default=data_pb2.NodeStatus())
+    switches = Switches(catalog_pb2.Catalog(throttling=newest.throttling), setting=setting)
+    if not switches.is_any_on or newest.cluster_level < CAPACITY_LEVEL:
+        return None
+    is_on = switches.default.is_on
+    return {"on": is_on, "exceptions": sum(entry.is_on != is_on for entry in switches.exceptions().values())}
+
+
+def summary_line(summary: Json, command: str) -> str:
+    """The line of `trizone status`."""
+    scope = counted(summary["exceptions"], "table")
+    if summary["on"]:
+        scope = f"all but {scope}" if summary["exceptions"] else "all tables"
+    return f"throttling is on for {scope}; for details: {command}"
+
+
+class NotFound(CommandError):
+    """The table or the index does not exist."""
+
+
+class Throttler:
+    """For the cluster of one data directory. Methods raise CommandError."""
+
+    def __init__(self, folder: ClusterFolder) -> None:
+        self._folder = folder
+
+    def show(self) -> Json:
+        """The response of /api/throttling."""
+        return self._post("throttling", None, "show")
+
+    def set(self, state: State, **members: object) -> Json:
+        """Send a request to /api/throttle. When this returns, the reachable routers obey the new switch."""
+        return self._post("throttle", {"state": state, **members}, "change")
+
+    def _post(self, path: str, request: Json | None, verb: str) -> Json:
+        folder = self._folder
+        try:
+            return best_api(folder.settings(), folder.cluster_id(), TIMEOUT_S).post(path, request)
+        except Refused as error:
+            text = printable(str(error))
+            if "not found" in text:
+                raise NotFound(text, hint="check the name and the region", exit_code=EXIT_USAGE) from error
+            raise CommandError(text, hint="fix the error and try again", exit_code=EXIT_USAGE) from error
+        except Unanswered as error:
+            hint = f"check the cluster with `{folder.commands.status}`, then try again"
+            raise CommandError(printable(f"cannot {verb} throttling: {error}"), hint=hint) from error

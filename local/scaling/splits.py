@@ -1,0 +1,122 @@
+"""Splits a partition on request, for `trizone partition split`, the pytest fixture and the test harness.
+
+Invariant: the split point is chosen once, before anything is sent, so a request that is repeated cannot split twice.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import Commands
+from local.clients.console_api import Refused, Unanswered, best_api
+from local.data_dir.folder import ClusterFolder
+from local.status.member_discovery import Survey, Surveyor
+from local.status.node_changes import cluster_obstacle, move_obstacle
+from runtime.texts import printable
+from topology.family import family_of
+from topology.moves import find
+from topology.placement import CATALOG_PARTITION
+from topology.progress import moves_in_progress
+from topology.splits import child_at, middle_of, ring_of
+from wire import catalog_pb2
+from wire.levels import SPLITS_LEVEL
+
+LOCATE_TIMEOUT_S = 15.0
+
+
+@dataclass(frozen=True, slots=True)
+class Split:
+    """A split that the catalog has accepted."""
+
+    parent: int
+    child: int
+    # The catalog already had the child, so nothing has changed.
+    is_repeat: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SplitProgress:
+    # The catalog has the child, and the child has a leader.
+    is_complete: bool
+    waits_for_move: bool = False
+    # Why it is not complete. Empty while a move that it waits for can continue.
+    obstacle: str = ""
+
+
+def hash_of_key(folder: ClusterFolder, region: str, table: str, key: str) -> bytes:
+    """The hash of a partition key. Only routers know the secret in the hashes of an encrypted table."""
+    try:
+        api = best_api(folder.settings(), folder.cluster_id(), LOCATE_TIMEOUT_S)
+        return bytes.fromhex(api.post("key-hash", {"table": table, "key": key}, region)["hash"])
+    except Unanswered as error:
+        raise CommandError(printable(f"cannot look up the key: {error}"), hint=folder.commands.status) from error
+    except Refused as error:
+        hint = "name a table in this region, and a value of its partition key (in base64 if it is binary)"
+        raise CommandError(printable(str(error)), hint=hint, exit_code=EXIT_USAGE) from error
+
+
+def layout_to_split(surveyor: Surveyor) -> catalog_pb2.Catalog:
+    """The current layout. Raises CommandError if the cluster is down, or cannot split partitions yet."""
+    survey = surveyor.poll_running()
+    require_splits(survey, surveyor.folder.commands)
+    return survey.layout
+
+
+def require_splits(survey: Survey, commands: Commands) -> None:
+    """Raises CommandError unless the cluster's level allows splits."""
+    runs_old_program = any(status.program_level < SPLITS_LEVEL for status in survey.statuses.values())
+    if not survey.layout.nodes and not runs_old_program:
+        raise CommandError("cannot split a partition: the cluster is still starting", hint=commands.status)
+    if survey.layout.level < SPLITS_LEVEL:
+        hint = commands.upgrade if runs_old_program else commands.finish_upgrade
+        raise CommandError("cannot split a partition until the cluster's upgrade is finished", hint=hint)
+
+
+def choose_point(layout: catalog_pb2.Catalog, partition: int | None, first_hash: bytes) -> tuple[int, bytes]:
+    """The partition to split and the first hash of its child. Pure. Raises CommandError.
+
+    The partition defaults to the owner of `first_hash`, or else to the widest one. The hash defaults to its middle.
+    """
+    ring = ring_of(layout)
+    if partition is not None and partition not in ring.ids:
+        reason = "it holds the catalog" if partition == CATALOG_PARTITION else "it does not exist"
+        hint = f"use a partition from 1 to {max(ring.ids)}" if len(ring.ids) > 1 else "use partition 1"
+        if max(ring.ids) > len(ring.ids):  # a recovery of the catalog has skipped ids
+            hint = f"use one of the partitions {', '.join(map(str, sorted(ring.ids)))}"
+        raise CommandError(f"cannot split partition {partition}: {reason}", hint=hint, exit_code=EXIT_USAGE)
+    if not first_hash:
+        partition = partition or max(family_of(layout), key=lambda member: member.share).id
+        return partition, middle_of(layout, partition)
+    owner = ring.locate(first_hash)
+    # If the split has already happened, the hash belongs to the child.
+    parent = next((one for one in ring.ids if child_at(layout, one, first_hash)), owner)
+    if partition not in (None, parent, owner):
+        text = f"cannot split partition {partition} at this key, which is in partition {owner}"
+        raise CommandError(text, hint="omit the partition number", exit_code=EXIT_USAGE)
+    return parent, first_hash
+
+
+def start_split(surveyor: Surveyor, layout: catalog_pb2.Catalog, partition: int | None, first_hash: bytes) -> Split:
+    """Have the catalog plan a split. The arguments are those of `choose_point`. Raises CommandError."""
+    parent, first_hash = choose_point(layout, partition, first_hash)
+    with surveyor.operator() as operator:
+        child = operator.split(parent, first_hash)
+    return Split(parent, child, is_repeat=find(layout, child) is not None)
+
+
+def split_progress(survey: Survey, split: Split) -> SplitProgress:
+    """How far a split has come. Pure."""
+    if find(survey.layout, split.child) is not None:
+        is_led = split.child in survey.leaders
+        return SplitProgress(is_led, obstacle="" if is_led else f"partition {split.child} has no leader")
+    parent = find(survey.layout, split.parent)
+    if parent is not None and parent.split.child != split.child and not cluster_obstacle(survey):
+        return SplitProgress(False, obstacle="the catalog no longer has this split, because it has lost recent writes")
+    moves = [one for one in moves_in_progress(survey.layout, survey.statuses.values()) if one.partition == split.parent]
+    if obstacle := cluster_obstacle(survey) or move_obstacle(survey, moves):
+        return SplitProgress(False, obstacle=obstacle)
+    if moves:
+        return SplitProgress(False, waits_for_move=True)
+    state = "is waiting for open transactions" if split.parent in survey.leaders else "has no leader"
+    return SplitProgress(False, obstacle=f"partition {split.parent} {state}")

@@ -1,0 +1,108 @@
+"""Finds the root key of a data directory, and checks it before a process is started.
+
+Invariant: nothing here creates, changes or deletes a key or a store.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable
+from pathlib import Path
+
+from local.base.errors import EXIT_USAGE, CommandError
+from local.data_dir.folder import ClusterFolder
+from local.data_dir.member_record import local_nodes
+from node.encryption.keys import FILE_NAME, check_store_keys
+from runtime.files import write_atomically
+from runtime.root_key import VARIABLE, RootKeyUnavailable, open_root_key, root_key_path
+from topology.settings import ClusterSettings
+
+# In the data directory. It names the file that the environment of `trizone up` pointed to.
+_REMEMBERED = "root-key-path"
+
+
+class CannotDecrypt(CommandError):
+    """The root key or a store's own key file is missing or wrong."""
+
+
+def _chosen(folder: ClusterFolder, settings: ClusterSettings | None) -> str:
+    """The path that the user has chosen, now or at an earlier `trizone up`. Empty if the default applies."""
+    if given := (settings.security.root_key_file if settings else "") or os.environ.get(VARIABLE):
+        return given
+    try:
+        return os.fsdecode((folder.path / _REMEMBERED).read_bytes()).removesuffix("\n")
+    except (FileNotFoundError, NotADirectoryError):
+        return ""
+
+
+def key_path(folder: ClusterFolder, settings: ClusterSettings | None) -> Path:
+    """The root key file of this cluster. `settings` is None if they cannot be read."""
+    return root_key_path(_chosen(folder, settings))
+
+
+def remember_key_path(folder: ClusterFolder) -> None:
+    """Let commands in other shells find the file that this environment names."""
+    if os.environ.get(VARIABLE):
+        write_atomically(folder.path / _REMEMBERED, f"{root_key_path()}\n")
+
+
+def _stores(folder: ClusterFolder, settings: ClusterSettings) -> dict[str, Path]:
+    return {node.id: folder.path / node.data_folder for node in local_nodes(settings)}
+
+
+def is_encrypted(store: Path) -> bool:
+    """Whether the store in this directory needs the root key."""
+    return os.path.isfile(store / FILE_NAME)
+
+
+def encrypted_stores(folder: ClusterFolder, settings: ClusterSettings) -> dict[str, Path]:
+    """By node, the stores on this machine that need the root key."""
+    return {name: store for name, store in _stores(folder, settings).items() if is_encrypted(store)}
+
+
+def cannot_decrypt(nodes: Iterable[str], error: RootKeyUnavailable) -> CannotDecrypt:
+    """The error for a failure of node.encryption, whose messages end with a semicolon and the remedy."""
+    cause, _, remedy = str(error).rpartition("; ")
+    return CannotDecrypt(f"cannot decrypt the data of {', '.join(nodes)}: {cause}", hint=remedy)
+
+
+def require_outside(folder: ClusterFolder, settings: ClusterSettings, *, is_in_use: bool = False) -> None:
+    """Raises CommandError if the root key is inside the data directory of the cluster or of one of its nodes."""
+    # The default path may be inside the data directory of a cluster that never encrypts anything.
+    if not (_chosen(folder, settings) or settings.security.encryption == "all" or is_in_use):
+        return
+    path = key_path(folder, settings)
+    for directory in ((folder.regions_root or folder).path, *_stores(folder, settings).values()):
+        refuse_inside(path, directory)
+
+
+def refuse_inside(path: Path, directory: Path) -> None:
+    """Raises CommandError if the root key at `path` is inside this data directory."""
+    if Path(os.path.realpath(path)).is_relative_to(os.path.realpath(directory)):
+        raise CommandError(
+            f"the root key {path} is inside the data directory {directory}, so a copy of the data would include it",
+            hint=f"set security.root_key_file or {VARIABLE} to a path outside it, and move any existing key there",
+            exit_code=EXIT_USAGE,
+        )
+
+
+def require_matching(folder: ClusterFolder, settings: ClusterSettings, names: Collection[str]) -> None:
+    """Raises CommandError unless the root key opens the stores of the processes `names`.
+
+    Routers and new nodes have no store to check the key with, so it must open the store of some other node.
+    """
+    root_key, stores = open_root_key(str(key_path(folder, settings))), encrypted_stores(folder, settings)
+    failures: dict[str, RootKeyUnavailable] = {}
+    for name, store in stores.items():
+        try:
+            check_store_keys(store, root_key)
+        except RootKeyUnavailable as error:
+            failures[name] = error
+    if failures and (failures.keys() & names or len(failures) == len(stores)):
+        raise cannot_decrypt(failures, next(iter(failures.values())))
+
+
+def require_root_key(folder: ClusterFolder, settings: ClusterSettings, names: Collection[str]) -> None:
+    """Raises CommandError unless the processes `names` may start with this cluster's root key."""
+    require_outside(folder, settings)
+    require_matching(folder, settings, names)

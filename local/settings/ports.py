@@ -1,0 +1,145 @@
+"""Questions about this machine's ports, for local.settings.resolve.
+
+Invariant: a port is called free only after it was really bound.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import socket
+from collections.abc import Callable, Collection, Mapping
+from contextlib import ExitStack
+from hashlib import blake2b
+from pathlib import Path
+
+from local.base.errors import EXIT_USAGE, CommandError
+from runtime.listening import reachable_host
+from runtime.system.ports import BIND_FINDS_ALL_LISTENERS, claim_port, first_ephemeral_port, remove_stale_claims
+
+# Chosen ports begin here. They end below the range of ports that the kernel gives to outgoing connections: a router
+# that dials a dead node's port again and again would sooner or later be given that very port as its own and hold it
+# (TCP connects to itself), and the node could not start again.
+CHOSEN_PORT_MIN = 10_000
+# FIRST-LAST replaces that range. A port is probed some time before its process binds it, so clusters that start at the
+# same time need ranges that do not overlap.
+RANGE_VARIABLE = "TRIZONE_PORT_RANGE"
+# Where the kernel does not say: the first port of Linux's default range. That of macOS begins at 49152.
+EPHEMERAL_MIN = 32_768
+_CONNECT_TIMEOUT_S = 0.25
+
+
+def is_free(host: str, port: int) -> bool:
+    """Can a server bind this port now? True for a host that is not of this machine: its process will say so itself."""
+    try:
+        addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    except OSError:
+        return True
+    for family, kind, protocol, _, address in addresses:
+        with socket.socket(family, kind, protocol) as probe:
+            # As servers do: a port whose last connections are in TIME_WAIT is free.
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                probe.bind(address)
+                # Two sockets may bind with SO_REUSEADDR; only one may listen.
+                probe.listen(1)
+            except OSError as error:
+                if error.errno in _BUSY:
+                    return False
+                continue
+        if not BIND_FINDS_ALL_LISTENERS and _accepts_connections(family, reachable_host(str(address[0])), port):
+            return False
+    return True
+
+
+def _accepts_connections(family: socket.AddressFamily, host: str, port: int) -> bool:
+    with socket.socket(family) as probe:
+        probe.settimeout(_CONNECT_TIMEOUT_S)
+        # A socket that is given the same port as its own connects to itself.
+        return probe.connect_ex((host, port)) == 0 and probe.getsockname()[1] != port
+
+
+class PortClaims:
+    """Keeps other clusters from choosing ports that nothing listens on at the moment; close it.
+
+    A port is probed some time before its process binds it, and is free again while that process is down. A claim ends
+    with its process.
+    """
+
+    def __init__(self) -> None:
+        self._ports: set[int] = set()
+        self._held = ExitStack()
+        remove_stale_claims()
+
+    def __enter__(self) -> PortClaims:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._ports.clear()
+        self._held.close()
+
+    def claim(self, port: int) -> bool:
+        """False if another cluster has claimed the port."""
+        if port not in self._ports and claim_port(port, self._held):
+            self._ports.add(port)
+        return port in self._ports
+
+
+def free_ports(folder: Path, host: str, count: int, taken: Collection[int], claim: Callable[[int], bool]) -> int:
+    """The first of `count` consecutive free ports for the routers of a data directory. Raises CommandError."""
+    # The search for the directory's other ports starts elsewhere.
+    ports = spare_ports(folder / "http")
+    usable = set(ports).difference(taken)
+    for port in ports:
+        if all(one in usable and is_free(host, one) and claim(one) for one in range(port, port + count)):
+            return port
+    raise CommandError(
+        f"cannot find {count} consecutive free ports between {min(ports)} and {max(ports)}",
+        hint=f"stop the processes that use these ports, or set {RANGE_VARIABLE}",
+    )
+
+
+def is_own_host(host: str) -> bool:
+    """Whether a name or address belongs to this machine."""
+    try:
+        family, _, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
+        socket.create_server(address, family=family).close()
+    except OSError:
+        return False
+    return True
+
+
+# In use, or below 1024 and not for us.
+_BUSY = frozenset((errno.EADDRINUSE, errno.EACCES))
+
+
+def spare_ports(folder: Path, environment: Mapping[str, str] = os.environ) -> list[int]:
+    """The ports that a cluster may choose, in the order to try them. Raises CommandError for an invalid range.
+
+    The order starts at another port for each folder, and is the same at each call.
+    """
+    ports = _chosen_range(environment.get(RANGE_VARIABLE, ""))
+    digest = blake2b(str(folder).encode(), digest_size=8).digest()
+    start = int.from_bytes(digest, "big") % len(ports)
+    return [*ports[start:], *ports[:start]]
+
+
+def _chosen_range(text: str) -> range:
+    if not text:
+        return range(CHOSEN_PORT_MIN, ephemeral_begin())
+    found = re.fullmatch(r"([0-9]{1,5})-([0-9]{1,5})", text)
+    if found is None or not 1 <= int(found[1]) <= int(found[2]) <= 65535:
+        raise CommandError(
+            f"invalid {RANGE_VARIABLE} {text!r}: expected FIRST-LAST with ports from 1 to 65535",
+            hint=f"for example {RANGE_VARIABLE}=20000-20499",
+            exit_code=EXIT_USAGE,
+        )
+    return range(int(found[1]), int(found[2]) + 1)
+
+
+def ephemeral_begin() -> int:
+    """The first port the kernel gives to outgoing connections, where chosen ports must end."""
+    begin = first_ephemeral_port() or EPHEMERAL_MIN
+    # A machine tuned for clients may leave nothing below its range.
+    return begin if begin > CHOSEN_PORT_MIN + 1000 else EPHEMERAL_MIN

@@ -1,0 +1,80 @@
+"""From one cluster.yaml to those of several regions on one machine. Pure.
+
+Invariant: regions share nothing that one of them writes for itself: no port, no node's folder, no archive.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from pathlib import PurePath
+from typing import Final
+
+from local.base.errors import EXIT_USAGE, CommandError
+from local.settings.resolve import CACHE_NODE_PORTS, NODE_PORTS, ROUTER_PORTS, link_ports
+from local.settings.security import SECURITY_DIRECTORY
+from topology.region_settings import REGION_NAME, REGION_NAME_RULE, OtherRegion
+from topology.settings import ClusterSettings
+
+# Each is four processes or more.
+REGIONS_MAX: Final = 8
+_FILES: Final = ("lock", "settings-file", SECURITY_DIRECTORY)
+EXAMPLE: Final = "--regions us-east-1,us-west-1"
+
+
+def region_names(text: str) -> list[str]:
+    """Those of `--regions`. Raises CommandError."""
+    names = [name.strip() for name in text.split(",")]
+    problems = [
+        *(f"{name!r} must be {REGION_NAME_RULE}" for name in names if not REGION_NAME.fullmatch(name)),
+        *(f"{name!r} must not begin with -" for name in names if name.startswith("-")),
+        *(f"{name!r} is reserved for a file in the data directory" for name in names if name in _FILES),
+        *(f"{name} is listed twice" for name in names if names.count(name) > 1),
+    ]
+    if not 2 <= len(names) <= REGIONS_MAX:
+        problems.append(f"expected 2 to {REGIONS_MAX} regions, got {len(names)}")
+    if problems:
+        raise CommandError(f"--regions: {problems[0]}", hint=f"for example {EXAMPLE}", exit_code=EXIT_USAGE)
+    return names
+
+
+def for_region(settings: ClusterSettings, name: str) -> ClusterSettings:
+    """The same with a subfolder `name` wherever nodes or the archive are outside of the data folder."""
+    nodes = tuple(
+        node.model_copy(update={"data": f"{node.data}/{name}"}) if PurePath(node.data).is_absolute() else node
+        for node in settings.nodes
+    )
+    archive = settings.archive
+    if archive.url:
+        archive = archive.model_copy(update={"url": f"{archive.url.rstrip('/')}/{name}"})
+    return settings.model_copy(update={"nodes": nodes, "archive": archive})
+
+
+def ports_of(clusters: Iterable[ClusterSettings]) -> set[int]:
+    """All that their processes listen at."""
+    ports: set[int] = set()
+    for settings in clusters:
+        ports |= {getattr(node, key) for node in settings.nodes for key in NODE_PORTS}
+        ports |= {getattr(router, key) for router in settings.routers for key in ROUTER_PORTS}
+        ports |= {getattr(node, key) for node in settings.dax.nodes for key in CACHE_NODE_PORTS}
+        ports |= link_ports(settings)
+    return ports
+
+
+def connected(resolved: Mapping[str, ClusterSettings], token: str) -> dict[str, ClusterSettings]:
+    """The same by region, each naming all others."""
+    entries = [
+        OtherRegion(
+            name=name,
+            routers=tuple(router.grpc_address for router in settings.routers),
+            endpoint=settings.endpoint_of(settings.routers[0]),
+            console=settings.console_of(settings.routers[0]),
+        )
+        for name, settings in resolved.items()
+    ]
+
+    def one(name: str, settings: ClusterSettings) -> ClusterSettings:
+        others = tuple(entry for entry in entries if entry.name != name)
+        regions = settings.regions.model_copy(update={"own": name, "token": token, "others": others})
+        return settings.model_copy(update={"regions": regions})
+
+    return {name: one(name, settings) for name, settings in resolved.items()}

@@ -1,0 +1,354 @@
+"""From the cluster.yaml a person wrote to the one the processes read: absolute folders, free ports, no `auto`.
+
+Called by `trizone up`. Pure: whether a port is free is asked through a function. Invariants: a data folder keeps its
+ports from one `up` to the next, and a file that no longer fits the data in the folder is refused before anything
+starts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from local.base.errors import EXIT_USAGE, CommandError
+from local.base.invocation import DEFAULT_COMMANDS, Commands
+from topology.settings import ClusterSettings
+
+# (host, port) -> may a process bind it now?
+IsFree = Callable[[str, int], bool]
+
+HTTP_PORT = "http_port"
+GRPC_PORT = "port"
+NODE_PORTS = (GRPC_PORT, "metrics_port")
+ROUTER_PORTS = (HTTP_PORT, "grpc_port", "metrics_port")
+CACHE_NODE_PORTS = ("port", "peer_port", "metrics_port")
+# From a router's HTTP port to that of its door for the SDK, where the file names none.
+SDK_PORT_DISTANCE = 100
+
+
+@dataclass(frozen=True, slots=True)
+class PortUse:
+    """One port of one process: what the file asks for and what the process gets."""
+
+    member: str
+    key: str
+    asked: int
+    given: int
+
+    @property
+    def name(self) -> str:
+        """`n1.port`, the key under which a folder remembers it."""
+        return f"{self.member}.{self.key}"
+
+
+@dataclass(frozen=True, slots=True)
+class Previous:
+    """What a data folder remembers of its last `up`."""
+
+    settings: ClusterSettings
+    ports: Mapping[str, PortUse]
+
+
+@dataclass(frozen=True, slots=True)
+class Resolved:
+    """The settings to run with, and the ports to remember."""
+
+    settings: ClusterSettings
+    ports: dict[str, PortUse]
+
+
+@dataclass(slots=True)
+class _Chooser:
+    """Finds free ports, none of them twice."""
+
+    is_free: IsFree
+    spare_ports: Sequence[int]
+    # Whatever the host: different names can mean the same address.
+    taken: set[int]
+
+    def choose(self, host: str) -> int:
+        for port in self.spare_ports:
+            if port not in self.taken and self.is_free(host, port):
+                self.taken.add(port)
+                return port
+        raise CommandError(
+            f"no free port on {host} between {min(self.spare_ports)} and {max(self.spare_ports)}",
+            hint="stop the processes that use these ports",
+        )
+
+
+def _leaders_of(folder: ClusterSettings) -> Literal["spread", "one_az"]:
+    """Where leaders are preferred in a folder that was made with these settings."""
+    # Who does not say comes from before there was a choice.
+    return "one_az" if folder.partitions.leaders == "one_az" else "spread"
+
+
+def _choose_leaders(wanted: ClusterSettings, cores: int) -> Literal["spread", "one_az"]:
+    """Where leaders shall be preferred in a new folder.
+
+    With fewer cores than nodes no node has one to itself: leaders on several would only send more messages.
+    """
+    if wanted.partitions.leaders != "auto":
+        return wanted.partitions.leaders
+    is_one_machine = len({node.host for node in wanted.nodes}) == 1
+    return "one_az" if is_one_machine and cores < len(wanted.nodes) else "spread"
+
+
+def differences(previous: ClusterSettings, wanted: ClusterSettings) -> list[str]:
+    """What in `wanted` does not fit data that was written under `previous`, one line each."""
+    found = []
+    if previous.account_id != wanted.account_id:
+        found.append(f"account_id: was {previous.account_id}, now {wanted.account_id}")
+    if previous.partitions.count != wanted.partitions.count:
+        found.append(f"partitions.count: was {previous.partitions.count}, now {wanted.partitions.count}")
+    leaders = _leaders_of(previous)
+    if wanted.partitions.leaders not in ("auto", leaders):
+        found.append(f"partitions.leaders: was {leaders}, now {wanted.partitions.leaders}")
+    before = {node.id: node for node in previous.nodes}
+    after = {node.id: node for node in wanted.nodes}
+    found += [f"node {name}: is missing" for name in before if name not in after]
+    found += [f"node {name}: is new" for name in after if name not in before]
+    for name in before.keys() & after.keys():
+        for key in ("az", "host"):
+            was, now = getattr(before[name], key), getattr(after[name], key)
+            if was != now:
+                found.append(f"node {name}: {key} was {was}, now {now}")
+    return sorted(found)
+
+
+def resolve(
+    wanted: ClusterSettings,
+    *,
+    folder: Path,
+    previous: Previous | None,
+    http_port: int | None,
+    running: frozenset[str],
+    is_free: IsFree,
+    spare_ports: Sequence[int],
+    cores: int,
+    commands: Commands = DEFAULT_COMMANDS,
+    keeps_ports: bool = False,
+) -> Resolved:
+    """The settings to run `wanted` with in `folder` (absolute).
+
+    `http_port` is the first router's, the next ones count up. Members in `running` keep their ports. A port that
+    must be replaced becomes the first free one of `spare_ports`. `cores` are those that the cluster may use, when all
+    of it is on this machine. `commands`: what a person types for this folder. Raises CommandError when the file does
+    not fit the folder, or a port that cannot be replaced is in use. `keeps_ports`: others rely on those it had.
+    """
+    if previous is not None:
+        _check_fit(previous.settings, wanted, folder)
+    asked = list(_asked(wanted))
+    chooser = _Chooser(is_free, spare_ports, {use.asked for use, _ in asked} | link_ports(wanted))
+    ports: dict[str, PortUse] = {}
+    hosts = _hosts(wanted)
+    # By the host that others dial: members in containers all listen on 0.0.0.0.
+    given_before: set[tuple[str, int]] = set()
+    is_beside = _is_beside(wanted, previous, http_port)
+    # Clients know the ports of a cluster of which anything runs.
+    keeps = keeps_ports or is_beside or bool(running)
+    router_number = {router.id: number for number, router in enumerate(wanted.routers)}
+    cache_nodes = {node.id for node in wanted.dax.nodes}
+    for use, host in asked:
+        known = previous.ports.get(use.name) if previous is not None else None
+        if use.member in running and known is not None:
+            given = _running_port(use, known, http_port, router_number, commands)
+        elif use.key == HTTP_PORT:
+            given = _http_port(use, known, http_port, router_number[use.member])
+            _require_free(use, host, given, is_free, commands)
+        elif use.member in cache_nodes and running and known is not None:
+            given = known.given
+            _require_free_for_cache(use, host, given, is_free, commands)
+        elif use.member not in cache_nodes and use.key == GRPC_PORT and known is not None:
+            given = _known_grpc_port(use, known, folder)
+            _require_free(use, host, given, is_free, commands)
+        else:
+            # A busy metrics port is replaced, and a new folder's gRPC port, which nobody remembers yet.
+            is_new = known is None if use.member in cache_nodes else previous is None
+            candidates = () if is_beside and is_new else _candidates(use, known, keeps=keeps)
+            free = (
+                port for port in candidates if (hosts[use.member], port) not in given_before and is_free(host, port)
+            )
+            given = next(free, 0) or chooser.choose(host)
+        chooser.taken.add(given)
+        given_before.add((hosts[use.member], given))
+        ports[use.name] = PortUse(use.member, use.key, use.asked, given)
+    _check_unique(wanted, ports)
+    _check_links(wanted, previous, ports, running, is_free)
+    leaders = _leaders_of(previous.settings) if previous is not None else _choose_leaders(wanted, cores)
+    partitions = wanted.partitions.model_copy(update={"leaders": leaders})
+    given_ports = {name: use.given for name, use in ports.items()}
+    settings = with_ports(_with_folders(wanted, folder), given_ports)
+    return Resolved(settings.model_copy(update={"partitions": partitions}), ports)
+
+
+def _is_beside(wanted: ClusterSettings, previous: Previous | None, http_port: int | None) -> bool:
+    """Is this a second cluster beside the first? Then the file's ports belong to the first one, running or not."""
+    first = wanted.routers[0]
+    if previous is None:
+        return http_port is not None and http_port != first.http_port
+    known = previous.ports.get(f"{first.id}.{HTTP_PORT}")
+    return known is not None and known.given != known.asked
+
+
+def _candidates(use: PortUse, known: PortUse | None, *, keeps: bool) -> tuple[int, ...]:
+    """Ports to try before another one is chosen. One that was only chosen because the file's was taken goes back."""
+    if known is None or known.asked != use.asked:
+        return (use.asked,)
+    return (known.given,) if keeps else (use.asked, known.given)
+
+
+def _asked(settings: ClusterSettings) -> Iterator[tuple[PortUse, str]]:
+    """Every port of the file with its host; HTTP first, so that nothing chosen can stand in its way."""
+    for router in settings.routers:
+        yield PortUse(router.id, HTTP_PORT, router.http_port, 0), router.bind_host
+    for node in settings.nodes:
+        yield PortUse(node.id, GRPC_PORT, node.port, 0), node.bind_host
+        yield PortUse(node.id, "metrics_port", node.metrics_port, 0), node.bind_host
+    for router in settings.routers:
+        yield PortUse(router.id, "metrics_port", router.metrics_port, 0), router.bind_host
+    for router in settings.routers:
+        grpc_port = router.grpc_port or min(router.http_port + SDK_PORT_DISTANCE, 65535)
+        yield PortUse(router.id, "grpc_port", grpc_port, 0), router.bind_host
+    for cache_node in settings.dax.nodes:
+        for key in CACHE_NODE_PORTS:
+            yield PortUse(cache_node.id, key, getattr(cache_node, key), 0), cache_node.bind_host
+
+
+def _check_fit(previous: ClusterSettings, wanted: ClusterSettings, folder: Path) -> None:
+    found = differences(previous, wanted)
+    if found:
+        raise CommandError(
+            f"the settings are incompatible with the data in {folder}:\n" + "\n".join(f"  {line}" for line in found),
+            hint="undo these changes, or start a new cluster in another directory with --data DIR",
+            exit_code=EXIT_USAGE,
+        )
+
+
+def _running_port(
+    use: PortUse, known: PortUse, http_port: int | None, router_number: Mapping[str, int], commands: Commands
+) -> int:
+    if use.key == HTTP_PORT and http_port is not None and known.given != http_port + router_number[use.member]:
+        raise CommandError(
+            f"router {use.member} is already listening on port {known.given}",
+            hint=f"stop the cluster with `{commands.down}` before you change its port",
+            exit_code=EXIT_USAGE,
+        )
+    return known.given
+
+
+def _http_port(use: PortUse, known: PortUse | None, http_port: int | None, number: int) -> int:
+    if http_port is not None:
+        port = http_port + number
+        if port > 65535:
+            raise CommandError(
+                f"--http-port {http_port} leaves no port for router {use.member}",
+                hint="choose a lower port",
+                exit_code=EXIT_USAGE,
+            )
+        return port
+    return known.given if known is not None and known.asked == use.asked else use.asked
+
+
+def _known_grpc_port(use: PortUse, known: PortUse, folder: Path) -> int:
+    # The replicated catalog holds the nodes' addresses.
+    if use.asked not in (known.asked, known.given):
+        raise CommandError(
+            f"node {use.member}: port was {known.given} when {folder} was created, but is now {use.asked}",
+            hint=f"set it back to {known.asked}, or start a new cluster in another directory with --data DIR",
+            exit_code=EXIT_USAGE,
+        )
+    return known.given
+
+
+def _require_free(use: PortUse, host: str, port: int, is_free: IsFree, commands: Commands) -> None:
+    if is_free(host, port):
+        return
+    if use.key == HTTP_PORT:
+        raise CommandError(
+            f"port {port} for router {use.member} is in use by another process",
+            hint=f"stop that process, or choose another port: {commands.up} --http-port {min(port + 1000, 65000)}",
+        )
+    raise CommandError(
+        f"port {port} of node {use.member} is in use by another process",
+        hint="stop that process; the port cannot change, because other nodes and routers use it to reach this node",
+    )
+
+
+def _require_free_for_cache(use: PortUse, host: str, port: int, is_free: IsFree, commands: Commands) -> None:
+    """Processes that are running know the cache node by this port."""
+    if not is_free(host, port):
+        raise CommandError(
+            f"port {port} of cache node {use.member} is in use by another process",
+            hint=f"stop that process, or run `{commands.down}` so that the next start can choose another port",
+        )
+
+
+def _hosts(settings: ClusterSettings) -> dict[str, str]:
+    """By member, the host that others dial."""
+    hosts: dict[str, str] = {node.id: node.host for node in settings.nodes}
+    hosts |= {node.id: node.host for node in settings.dax.nodes}
+    return hosts | {router.id: router.http_host for router in settings.routers}
+
+
+def _check_unique(wanted: ClusterSettings, ports: Mapping[str, PortUse]) -> None:
+    """Remembered, asked and chosen ports come from different places: none may meet another one."""
+    hosts = _hosts(wanted)
+    seen: dict[tuple[str, int], str] = {}
+    for name, use in ports.items():
+        first = seen.setdefault((hosts[use.member], use.given), name)
+        if first != name:
+            raise CommandError(
+                f"{name} and {first} would both use port {use.given}",
+                hint="choose another --http-port, or change the port in the settings",
+                exit_code=EXIT_USAGE,
+            )
+
+
+def link_ports(settings: ClusterSettings) -> set[int]:
+    """The ports of all private links."""
+    return {port for link in settings.private_links for port in (link.http_port, link.grpc_port) if port}
+
+
+def _check_links(
+    wanted: ClusterSettings,
+    previous: Previous | None,
+    ports: Mapping[str, PortUse],
+    running: frozenset[str],
+    is_free: IsFree,
+) -> None:
+    """The ports of private links are never replaced, because another network depends on them."""
+    hosts = _hosts(wanted)
+    given = {(hosts[use.member], use.given): name for name, use in ports.items()}
+    for router in wanted.routers:
+        # A running router holds the ports of the links that it started with.
+        held = link_ports(previous.settings) if previous is not None and router.id in running else set()
+        for link in wanted.links_of(router.id):
+            for port in {link.http_port, link.grpc_port} - {0} - held:
+                other = given.get((link.host, port))
+                if other or not is_free(link.host, port):
+                    raise CommandError(
+                        f"port {port} of private link {link.name} is in use by {other or 'another process'}",
+                        hint="free the port, or change it in the settings file",
+                    )
+
+
+def with_ports(settings: ClusterSettings, ports: Mapping[str, int]) -> ClusterSettings:
+    """The same with these ports by name (`n1.port`); those that are not named stay."""
+
+    def named(member: str, keys: Sequence[str]) -> dict[str, int]:
+        return {key: ports[f"{member}.{key}"] for key in keys if f"{member}.{key}" in ports}
+
+    nodes = tuple(one.model_copy(update=named(one.id, NODE_PORTS)) for one in settings.nodes)
+    routers = tuple(one.model_copy(update=named(one.id, ROUTER_PORTS)) for one in settings.routers)
+    cache_nodes = tuple(one.model_copy(update=named(one.id, CACHE_NODE_PORTS)) for one in settings.dax.nodes)
+    dax = settings.dax.model_copy(update={"nodes": cache_nodes})
+    return settings.model_copy(update={"nodes": nodes, "routers": routers, "dax": dax})
+
+
+def _with_folders(settings: ClusterSettings, folder: Path) -> ClusterSettings:
+    # An absolute path in the file stays as it is.
+    nodes = tuple(one.model_copy(update={"data": str(folder / one.data_folder)}) for one in settings.nodes)
+    return settings.model_copy(update={"nodes": nodes})

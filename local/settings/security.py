@@ -1,0 +1,88 @@
+"""Decides the `security` section that a cluster runs with. Pure.
+
+Invariant: a data directory that had access control or TLS keeps them until the user turns them off explicitly.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final, TypeVar
+
+from local.base.errors import EXIT_USAGE, CommandError
+from topology.addresses import join_address
+from topology.sections import Section
+from topology.security_settings import SecuritySettings
+from topology.settings import ClusterSettings
+
+# Inside the data directory, for the files that `--secure` creates.
+SECURITY_DIRECTORY: Final = "security"
+DEFAULT_PATHS: Final = {
+    "access_file": f"{SECURITY_DIRECTORY}/access.yaml",
+    "certificates": f"{SECURITY_DIRECTORY}/certificates",
+}
+LINK_PATHS: Final = ("client_ca_file", "cert_file", "key_file", "policy_file")
+
+_S = TypeVar("_S", bound=Section)
+
+
+def with_absolute_paths(settings: ClusterSettings, base: Path) -> ClusterSettings:
+    """The settings of a file in the directory `base`, with paths that mean the same in any other directory."""
+
+    def absolute(section: _S, keys: Iterable[str]) -> _S:
+        paths = {key: str(base / os.path.expanduser(path)) for key in keys if (path := getattr(section, key))}
+        return section.model_copy(update=paths)
+
+    links = tuple(absolute(link, LINK_PATHS) for link in settings.private_links)
+    return settings.model_copy(update={"security": absolute(settings.security, DEFAULT_PATHS), "private_links": links})
+
+
+def is_secured(settings: ClusterSettings) -> bool:
+    """Whether the cluster has an access file, certificates, or both."""
+    return bool(settings.security.access_file or settings.security.certificates)
+
+
+def with_security(
+    wanted: ClusterSettings, previous: SecuritySettings | None, data: Path, *, secure: bool | None
+) -> ClusterSettings:
+    """Apply `--secure` (True), `--no-secure` (False) or neither (None). Raises CommandError.
+
+    `previous` is what the data directory `data` last ran with. Paths in `wanted` take precedence over those.
+    """
+    before, given = previous or SecuritySettings(), wanted.security
+    update = {key: getattr(given, key) or getattr(before, key) for key in DEFAULT_PATHS}
+    if secure:
+        update = {key: path or str(data / DEFAULT_PATHS[key]) for key, path in update.items()}
+    elif secure is not None:
+        update = dict.fromkeys(DEFAULT_PATHS, "")
+    was_secure = before.encryption == "all" and (before.access_file or before.certificates)
+    if secure or was_secure:
+        update["encryption"] = "all"
+    security = given.model_copy(update=update)
+    if wanted.private_links and not (security.access_file and security.certificates):
+        raise CommandError(
+            "private_links require both security.access_file and security.certificates",
+            hint="use --secure, set both in the settings file, or remove the private links",
+            exit_code=EXIT_USAGE,
+        )
+    return wanted.model_copy(update={"security": security})
+
+
+def changed_paths(before: SecuritySettings, after: SecuritySettings) -> list[str]:
+    """The settings that differ and that all processes of a cluster must agree on."""
+    return [f"security.{key}" for key in DEFAULT_PATHS if getattr(before, key) != getattr(after, key)]
+
+
+def link_rows(settings: ClusterSettings) -> list[dict[str, str]]:
+    """The private links with their routers and addresses, as JSON values."""
+    return [
+        {
+            "name": link.name,
+            "router": router.id,
+            "endpoint": f"https://{join_address(link.host, link.http_port)}",
+            "grpc_address": join_address(link.host, link.grpc_port) if link.grpc_port else "",
+        }
+        for router in settings.routers
+        for link in settings.links_of(router.id)
+    ]

@@ -1,0 +1,185 @@
+"""What `trizone up` does for each cluster, be it the only one or one of several regions."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import sys
+from collections.abc import Callable, Collection
+from pathlib import Path
+
+from local.base.errors import CommandError
+from local.base.invocation import Commands, shortest
+from local.base.processes import ProcessTable, usable_cores, wait_for_end
+from local.clients.node_admin import Operator
+from local.data_dir.folder import ClusterFolder
+from local.security.preparation import last_security, policy_warnings, prepare_files, require_files, require_stopped
+from local.security.root_key import key_path, require_root_key
+from local.settings.ports import is_free, spare_ports
+from local.settings.region_layout import ports_of
+from local.settings.resolve import Resolved, resolve
+from local.settings.security import is_secured, with_security
+from local.start.dax_choice import require_same_cache_nodes
+from local.supervision.supervisor import Say, Supervisor
+from runtime.clock import SystemClock
+from topology.addresses import is_loopback
+from topology.certificates import operator_certificates
+from topology.settings import ClusterSettings, FaultInjectionSettings
+
+FINISH_TIMEOUT_S = 3.0
+FINISH_POLL_S = 0.2
+
+
+def in_region(region: str, say: Say) -> Say:
+    """Prefix each line with the region's name, if there is one."""
+    return (lambda line: say(f"{region}: {line}")) if region else say
+
+
+def with_faults(settings: ClusterSettings) -> ClusterSettings:
+    """The same with fault injection."""
+    return settings.model_copy(update={"fault_injection": FaultInjectionSettings(enabled=True)})
+
+
+def running_in(folder: ClusterFolder, settings: ClusterSettings) -> frozenset[str]:
+    """The names of its live processes, including cache nodes that `settings` no longer has."""
+    names = set(folder.members().applied_to(settings).zones)
+    names |= {node.id for node in folder.founding_settings().dax.nodes} if folder.exists else set()
+    return frozenset(record.name for record in ProcessTable(folder.run_path).live(names))
+
+
+def resolve_here(
+    folder: ClusterFolder,
+    wanted: ClusterSettings,
+    http_port: int | None,
+    commands: Commands,
+    *,
+    taken: Collection[int] = (),
+    keeps_ports: bool = False,
+    secure: bool | None = None,
+    claim: Callable[[int], bool] = lambda _port: True,
+) -> Resolved:
+    """local.settings.resolve for this machine. `taken` are ports of clusters that may not listen yet.
+
+    `secure` is `--secure` or `--no-secure`. Afterwards, the files that the security settings name exist and are valid.
+    `claim` reserves a port against other clusters that are starting (local.settings.ports.PortClaims).
+    """
+    previous, members = folder.previous(), folder.members()
+    running = running_in(folder, wanted)
+    wanted = with_security(wanted, last_security(folder), folder.path, secure=secure)
+    require_stopped(folder, wanted, running)
+    retired: set[int] = set()
+    if previous is not None:
+        # Removed members keep their entries, but nothing will listen on their ports. Added members keep their ports.
+        founding, current = ports_of([previous.settings]), ports_of([members.applied_to(previous.settings)])
+        removed = {*members.removed_nodes, *members.removed_routers}
+        retired = {use.given for use in previous.ports.values() if use.member in removed}
+        remote = {node.port for node in members.remote_nodes}
+        taken = {*taken, *(current - founding - remote)}
+    resolved = resolve(
+        wanted,
+        folder=folder.path,
+        previous=previous,
+        http_port=http_port,
+        running=running,
+        is_free=lambda host, port: port in retired or (port not in taken and is_free(host, port) and claim(port)),
+        spare_ports=spare_ports(folder.path),
+        cores=usable_cores(),
+        commands=commands,
+        keeps_ports=keeps_ports,
+    )
+    require_same_cache_nodes(folder, resolved.settings, running)
+    # Settings that name the wrong root key must not replace the ones that work.
+    current_settings = members.applied_to(resolved.settings)
+    require_root_key(folder, current_settings, current_settings.zones)
+    prepare_files(current_settings, creates=bool(secure))
+    require_files(current_settings, current_settings.zones)
+    return resolved
+
+
+def warn_of_risks(settings: ClusterSettings, say: Say, *, is_temporary: bool = False) -> None:
+    """Say who else can change or break the cluster."""
+    listening = [f"{node.id} on {node.bind_host}" for node in settings.nodes if not is_loopback(node.bind_host)]
+    listening += [f"{node.id} on {node.bind_host}" for node in settings.dax.nodes if not is_loopback(node.bind_host)]
+    if listening and not settings.security.certificates:
+        say(
+            f"warning: other machines can reach nodes {', '.join(listening)}; gRPC is neither encrypted nor"
+            " authenticated, so anyone who can reach their ports can read and change all data"
+        )
+    if settings.security.access_file and not settings.security.certificates:
+        say("warning: security.certificates is not set, so anyone who can reach a node's port can bypass the policies")
+    for warning in policy_warnings(settings):
+        say(f"warning: {warning}")
+    if is_temporary and settings.archive.url:
+        say(
+            f"warning: the archive {settings.archive.url} is not temporary; backups written to it stay,"
+            " and DeleteBackup also deletes those of other clusters"
+        )
+    if settings.fault_injection.enabled and not is_temporary:
+        say(
+            "warning: fault injection is on; anyone who can read the data directory's fault-token can break the cluster"
+        )
+
+
+def bring_up(cluster: Supervisor, folder: ClusterFolder, say: Say) -> None:
+    """Start what is missing; if that is everything, an upgrade is finished with it."""
+
+    def finish_upgrade() -> None:
+        settings = folder.settings()
+        with Operator(settings.nodes, folder.commands, certificates=operator_certificates(settings)) as operator:
+            finish_after_start(operator, say)
+
+    cluster.up(before_cache_nodes=None if cluster.running() else finish_upgrade)
+    settings = folder.settings()
+    if settings.security.encryption == "all" and not folder.is_temporary:
+        say(
+            f"the root key is {key_path(folder, settings)};"
+            " back it up, because encrypted tables and their backups cannot be read without it"
+        )
+
+
+def installed_client() -> str:
+    """How to call the AWS CLI, on the path or beside this Python; else `curl`; empty if neither is installed."""
+    if shutil.which("aws"):
+        return "aws"
+    if beside := shutil.which("aws", path=Path(sys.executable).parent):
+        return shlex.quote(str(shortest(Path(beside))))
+    return "curl" if shutil.which("curl") else ""
+
+
+def first_command(settings: ClusterSettings, client: str) -> str:
+    """A command that lists the cluster's tables with `client`, a result of `installed_client`.
+
+    For a secure cluster, it relies on the variables of `trizone env`.
+    """
+    region, endpoint = settings.regions.own or "us-east-1", settings.endpoint_of(settings.routers[0])
+    if not client:
+        return f"any DynamoDB client with endpoint {endpoint} and region {region}; `pip install awscli` installs one"
+    if is_secured(settings):
+        return f"{'aws' if client == 'curl' else client} dynamodb list-tables"
+    if client == "curl":
+        return (
+            f"curl {shlex.quote(endpoint)} --aws-sigv4 aws:amz:{region}:dynamodb --user local:local"
+            " -H 'Content-Type: application/x-amz-json-1.0' -H 'X-Amz-Target: DynamoDB_20120810.ListTables' -d '{}'"
+        )
+    return (
+        f"AWS_ACCESS_KEY_ID=local AWS_SECRET_ACCESS_KEY=local {client} dynamodb list-tables"
+        f" --region {region} --endpoint-url {endpoint}"
+    )
+
+
+def finish_after_start(operator: Operator, say: Callable[[str], None]) -> None:
+    """All processes were started together, so none from before is left: let the cluster use this version at once.
+
+    Routers are known to the catalog's leader a moment after they serve. Without success the cluster works as before.
+    """
+    clock = SystemClock()
+    deadline = clock.monotonic() + FINISH_TIMEOUT_S
+    while True:
+        try:
+            operator.finish_upgrade()
+            return
+        except CommandError as error:
+            if clock.monotonic() > deadline:
+                say(f"{error}; {error.hint}")
+                return
+        wait_for_end([], FINISH_POLL_S)

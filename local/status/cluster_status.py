@@ -1,0 +1,350 @@
+"""The state of a cluster as values and JSON, from what its processes answered.
+
+Called by `trizone status` and at the end of `trizone up`. Pure. Invariant: nothing is invented: what no process said is
+shown as unknown, and a leader is only who says so itself, in the highest term.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from typing import Any
+
+from local.clients.cache_nodes import CacheNodeAnswer
+from local.clients.status_probe import NodeAnswer, RouterAnswer
+from local.data_dir.member_record import local_nodes
+from topology import balance, progress
+from topology.catalog import bootstrap_catalog
+from topology.condition import Figures, best_informed, leader_of, role_of
+from topology.family import Member, family_of
+from topology.settings import ClusterSettings
+from wire import catalog_pb2
+from wire import data_pb2 as pb
+from wire.channels import TIMED_OUT
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicaRow:
+    """One replica. Indexes are of the partition's log; None: its node did not answer."""
+
+    node: str
+    # leader, follower, candidate, installing, rebuilding, learner; deposed: it has a successor and does not know it
+    # yet; leaving: the group does not count it; down
+    role: str
+    commit_index: int | None
+    applied_index: int | None
+    last_index: int | None
+    lag: int | None  # entries the leader has and this replica has not applied; None: not known
+    # Records of streams that it keeps, and its share of streams.node_bytes_max.
+    history_bytes: int | None = None
+    history_bytes_max: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionRow:
+    """One Raft group. Partition 0 is the catalog and owns no hashes."""
+
+    id: int
+    first_hash: str
+    leader: str
+    term: int
+    replicas: tuple[ReplicaRow, ...]
+    # Changes that its global indexes lack, and the age of the oldest; None: no leader said so.
+    index_backlog_records: int | None = None
+    index_lag_ms: int | None = None
+    # Where its replicas are being moved; empty: nowhere.
+    target_replicas: tuple[str, ...] = ()
+    # Since when writes may be missing for good, in milliseconds since the Unix epoch: no disk had them. 0: none are.
+    missing_since_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRow:
+    id: str
+    az: str
+    address: str
+    up: bool
+    reason: str
+    pid: int | None
+    leads: int
+    peers: tuple[str, ...]
+    routers: int
+    uptime_s: float
+    # Can it be told to break things, and what it was told (node.faults)?
+    fault_injection: bool = False
+    faults: tuple[str, ...] = ()
+    # Why its store was set aside when it started; empty: it was whole.
+    damage: str = ""
+    compiled: bool = False
+    # active, joining, draining, drained, leaving or lost; empty if no node reported a layout.
+    state: str = ""
+    # It is lost, drained or leaving and holds no replicas, so the cluster is whole without it.
+    retired: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class RouterRow:
+    id: str
+    az: str
+    endpoint: str
+    # For the SDK; empty without that door.
+    grpc_address: str
+    # It serves eventual reads at least.
+    ready: bool
+    # Why not everything; empty: everything.
+    reason: str
+    pid: int | None
+    # Can every partition be written through it?
+    takes_writes: bool = False
+    compiled: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class CacheNodeRow:
+    id: str
+    az: str
+    endpoint: str
+    up: bool
+    caching: bool
+    # Why it is not caching.
+    reason: str
+    pid: int | None
+    # leader or replica; empty if it is not caching.
+    role: str
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterStatus:
+    """Everything `trizone status` shows."""
+
+    cluster: str
+    cluster_id: str
+    nodes: tuple[NodeRow, ...]
+    routers: tuple[RouterRow, ...]
+    partitions: tuple[PartitionRow, ...]
+    # The AZ in which leaders are preferred; empty: they are spread.
+    leaders_az: str = ""
+    moves: tuple[progress.Move, ...] = ()
+    # The number of moves that have not started yet.
+    planned_moves: int = 0
+    zones_in_need: tuple[str, ...] = ()
+    cache_nodes: tuple[CacheNodeRow, ...] = ()
+    # The data partitions in the order of the ring. Empty if no node reported a layout.
+    ranges: tuple[Member, ...] = ()
+    # The newest that a node reported. It is not part of the JSON.
+    layout: catalog_pb2.Catalog | None = None
+
+    @property
+    def figures(self) -> Figures:
+        """What is counted of it, as the console does."""
+        return Figures(
+            nodes=sum(node.up or not node.retired for node in self.nodes),
+            nodes_up=sum(node.up for node in self.nodes),
+            routers=len(self.routers),
+            routers_serving=sum(router.takes_writes for router in self.routers),
+            leaders={partition.id: partition.leader for partition in self.partitions},
+        )
+
+    @property
+    def with_leader(self) -> int:
+        """How many data partitions have a leader."""
+        return self.figures.with_leader
+
+    @property
+    def catalog_leader(self) -> str:
+        """Who leads the catalog group; empty: nobody."""
+        return self.figures.catalog_leader
+
+    @property
+    def is_led(self) -> bool:
+        """Does every partition, the catalog included, have a leader? All that is known where no router was asked."""
+        return self.figures.is_led
+
+    @property
+    def healthy(self) -> bool:
+        """Can clients write to every partition?"""
+        return self.figures.takes_writes
+
+    @property
+    def may_be_handing_over(self) -> bool:
+        """Whether the cluster is unhealthy with all nodes up, as it is for a moment during a leadership transfer."""
+        all_up = all(node.up or node.retired for node in self.nodes)
+        return not self.healthy and all_up and any(router.ready for router in self.routers)
+
+    @property
+    def expects_hand_over(self) -> bool:
+        """Whether the preferred leader of some partition could lead it but does not yet."""
+        preferred = {one.id: one.preferred_leader for one in self.layout.partitions} if self.layout is not None else {}
+        return any(
+            replica.node == preferred.get(partition.id) and replica.role in ("follower", "candidate")
+            for partition in self.partitions
+            for replica in partition.replicas
+        )
+
+    def to_json(self) -> dict[str, Any]:
+        """The whole status as JSON values."""
+        values = asdict(replace(self, layout=None))
+        del values["layout"]
+        if not self.cache_nodes:
+            del values["cache_nodes"]
+        return {"healthy": self.healthy, **values}
+
+
+def collect(
+    settings: ClusterSettings,
+    cluster_id: str,
+    nodes: Sequence[NodeAnswer],
+    routers: Sequence[RouterAnswer],
+    pids: Mapping[str, int],
+    cache_nodes: Sequence[CacheNodeAnswer] = (),
+) -> ClusterStatus:
+    """The status of the cluster from its processes' answers; `pids` are those of live processes by name."""
+    statuses = [answer.status for answer in nodes if answer.status is not None]
+    layout = progress.newest_layout(statuses)
+    by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {}
+    for answer in nodes:
+        for replica in answer.status.replicas if answer.status is not None else ():
+            by_partition.setdefault(replica.partition, {})[answer.node_id] = replica
+    # If no replica responds, the layout says where the replicas are, or else the placement of a new cluster.
+    catalog = layout or bootstrap_catalog(settings, cluster_id)
+    first = {part.id: part for part in catalog.partitions}
+    partitions = tuple(
+        _partition_row(
+            number,
+            first[number].first_hash.hex() if number in first and number != 0 else "",
+            by_partition.get(number, {}),
+            first[number].replicas if number in first else (),
+        )
+        for number in sorted(first.keys() | by_partition.keys())
+    )
+    router_answers = {answer.router_id: answer for answer in routers}
+    return ClusterStatus(
+        cluster=settings.cluster.name,
+        cluster_id=cluster_id,
+        nodes=_node_rows(settings, layout or catalog_pb2.Catalog(), nodes, partitions, pids),
+        routers=tuple(
+            RouterRow(
+                id=router.id,
+                az=router.az,
+                endpoint=settings.endpoint_of(router),
+                grpc_address=router.grpc_address,
+                ready=router.id in router_answers and router_answers[router.id].ready,
+                reason=router_answers[router.id].reason if router.id in router_answers else "not queried",
+                pid=pids.get(router.id),
+                takes_writes=router.id in router_answers and router_answers[router.id].takes_writes,
+                compiled=router.id in router_answers and router_answers[router.id].compiled,
+            )
+            for router in settings.routers
+        ),
+        partitions=partitions,
+        leaders_az=settings.leaders_az,
+        moves=tuple(progress.moves_in_progress(catalog, statuses)),
+        planned_moves=len(balance.planned_moves(catalog)),
+        zones_in_need=tuple(balance.zones_in_need(catalog)),
+        cache_nodes=tuple(_cache_node_row(settings, answer, pids.get(answer.node_id)) for answer in cache_nodes),
+        ranges=() if layout is None else tuple(family_of(layout, statuses)),
+        layout=layout,
+    )
+
+
+def _not_running(reason: str) -> str:
+    """The reason for a silent process without a known pid. One that times out may have been started in another way."""
+    return reason if reason == TIMED_OUT else f"not running ({reason})"
+
+
+def _cache_node_row(settings: ClusterSettings, answer: CacheNodeAnswer, pid: int | None) -> CacheNodeRow:
+    node, status = settings.dax.node(answer.node_id), answer.status
+    role = "leader" if status is not None and status.leader_id == node.id else "replica"
+    return CacheNodeRow(
+        id=node.id,
+        az=node.az,
+        endpoint=settings.dax_endpoint_of(node),
+        up=status is not None,
+        caching=not answer.problem,
+        reason=_not_running(answer.problem) if status is None and pid is None else answer.problem,
+        pid=pid,
+        role="" if answer.problem else role,
+    )
+
+
+def _partition_row(
+    number: int, first_hash: str, replicas: Mapping[str, pb.ReplicaStatus], placed: Sequence[str]
+) -> PartitionRow:
+    leader = leader_of(replicas)
+    known = replicas.get(leader)
+    last_index = known.last_index if known is not None else None
+    told = best_informed(replicas)
+    members = {*told.voters, *told.learners} if told is not None else set(placed)
+    return PartitionRow(
+        id=number,
+        first_hash=first_hash,
+        leader=leader,
+        term=known.term if known is not None else max((replica.term for replica in replicas.values()), default=0),
+        replicas=tuple(
+            _replica_row(node, replicas.get(node), last_index, is_member=node in members, is_leader=node == leader)
+            for node in sorted(members | set(replicas))
+        ),
+        index_backlog_records=known.index_backlog_records if known is not None else None,
+        index_lag_ms=known.index_lag_ms if known is not None else None,
+        target_replicas=tuple(told.target_replicas) if told is not None else (),
+        missing_since_ms=max((replica.missing_since_ms for replica in replicas.values()), default=0),
+    )
+
+
+def _replica_row(
+    node: str, replica: pb.ReplicaStatus | None, last_index: int | None, *, is_member: bool, is_leader: bool
+) -> ReplicaRow:
+    if replica is None:
+        return ReplicaRow(node, "down", None, None, None, None)
+    # The answers are taken one after the other: a replica may be seen later than its leader, and ahead of it.
+    lag = max(0, last_index - replica.applied_index) if last_index is not None else None
+    if not is_member:
+        # Its group goes on without it: what it lacks is of no interest, and it is about to be deleted.
+        return ReplicaRow(node, "leaving", replica.commit_index, replica.applied_index, replica.last_index, None)
+    role = role_of(replica, is_leader=is_leader)
+    indexes = (replica.commit_index, replica.applied_index, replica.last_index)
+    return ReplicaRow(node, role, *indexes, lag, replica.history_bytes, replica.history_bytes_max)
+
+
+def _node_rows(
+    settings: ClusterSettings,
+    layout: catalog_pb2.Catalog,
+    answers: Sequence[NodeAnswer],
+    partitions: Sequence[PartitionRow],
+    pids: Mapping[str, int],
+) -> tuple[NodeRow, ...]:
+    local = {node.id for node in local_nodes(settings)}
+    places = {node.id: (node.az, node.address) for node in settings.nodes if node.id not in layout.former_nodes}
+    places |= {node.id: (node.az, node.address) for node in layout.nodes if node.id not in local}
+    by_node = {answer.node_id: answer for answer in answers}
+    states, retired = progress.node_states(layout), progress.retired_nodes(layout)
+    rows = []
+    for name, (az, address) in places.items():
+        answer = by_node.get(name, NodeAnswer(name, None, "not queried"))
+        if answer.status is None and name in local and name not in pids:
+            answer = replace(answer, reason=_not_running(answer.reason))
+        row = _node_row(answer, az, address, partitions, pids)
+        rows.append(replace(row, state=states.get(name, ""), retired=name in retired))
+    return tuple(rows)
+
+
+def _node_row(
+    answer: NodeAnswer, az: str, address: str, partitions: Sequence[PartitionRow], pids: Mapping[str, int]
+) -> NodeRow:
+    name, status = answer.node_id, answer.status
+    return NodeRow(
+        id=name,
+        az=az,
+        address=address,
+        up=status is not None,
+        reason=answer.reason,
+        pid=status.pid if status is not None and status.pid else pids.get(name),
+        leads=sum(1 for partition in partitions if partition.leader == name),
+        peers=tuple(sorted(status.connected_peers)) if status is not None else (),
+        routers=status.connected_routers if status is not None else 0,
+        uptime_s=status.uptime_s if status is not None else 0.0,
+        fault_injection=status is not None and status.fault_injection,
+        faults=tuple(status.faults) if status is not None else (),
+        damage=status.damage if status is not None else "",
+        compiled=status is not None and status.compiled,
+    )

@@ -1,0 +1,129 @@
+"""Asks a cluster's nodes who its members are now, and keeps the data directory's record up to date.
+
+Used by every command that talks to nodes. Invariant: it works from a read-only directory too, because what it learns is
+also kept in memory.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from local.base.errors import CommandError
+from local.base.invocation import TRIZONE
+from local.clients.node_admin import Operator, busy_hint
+from local.clients.status_probe import PROBE_TIMEOUT_S, NodeAnswer, NodeProbe
+from local.data_dir.folder import ClusterFolder
+from local.data_dir.member_record import Members, RemoteNode
+from topology.certificates import command_certificates, remembered_directory
+from topology.placement import CATALOG_PARTITION
+from topology.progress import retired_nodes
+from topology.settings import ClusterSettings, NodeSettings
+from wire import catalog_pb2, data_pb2
+from wire.channels import TIMED_OUT
+from wire.http2.client import TLS_ERROR
+
+# For the second attempt of a command that cannot continue without a response.
+BUSY_TIMEOUT_S = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The newest layout that a node has reported, and the latest response of each member."""
+
+    # Empty if no node responded, or only nodes of an older version.
+    layout: catalog_pb2.Catalog
+    nodes: tuple[NodeSettings, ...]
+    answers: tuple[NodeAnswer, ...]
+
+    @property
+    def statuses(self) -> dict[str, data_pb2.NodeStatus]:
+        """By id, the nodes that responded."""
+        return {answer.node_id: answer.status for answer in self.answers if answer.status is not None}
+
+    @property
+    def leaders(self) -> dict[int, data_pb2.ReplicaStatus]:
+        """By partition, the status of its leader, if it has one."""
+        replicas = [one for status in self.statuses.values() for one in status.replicas if one.role == "leader"]
+        return {one.partition: one for one in sorted(replicas, key=lambda one: one.term)}
+
+    @property
+    def has_catalog_leader(self) -> bool:
+        return CATALOG_PARTITION in self.leaders
+
+    @property
+    def has_timeouts(self) -> bool:
+        return any(answer.reason == TIMED_OUT for answer in self.answers)
+
+    @property
+    def written_off(self) -> set[str]:
+        """The silent nodes that the cluster does not wait for, because they are lost or have been drained."""
+        lost = {node.id for node in self.layout.nodes if node.lost}
+        return (lost | retired_nodes(self.layout)) - self.statuses.keys()
+
+
+class Surveyor:
+    """Follows the members of one cluster, given its data directory or that of a node that joined it."""
+
+    def __init__(self, folder: ClusterFolder) -> None:
+        self.folder = folder
+        self._layout = catalog_pb2.Catalog()
+        self._own = folder.joined_node()
+        # A node's own directory has the cluster's settings too, unless the node is started with --config.
+        settings = None if self._own and not folder.exists else folder.founding_settings()
+        self._founders = settings.nodes if settings else ()
+        directory = settings.security.certificates if settings and not self._own else remembered_directory(folder.path)
+        # What commands present to the nodes; None without TLS.
+        self.certificates = command_certificates(directory)
+        self._cluster_id = self._own.cluster_id if self._own else folder.cluster_id()
+        self._members = Members()
+        if own := self._own:
+            self._members = Members(remote_nodes=(RemoteNode(id=own.id, az=own.az, host=own.host, port=own.port),))
+
+    def poll(self, patience_s: float = 0.0) -> Survey:
+        """Ask all known nodes, and then those that only they knew of. `patience_s` replaces the usual timeouts."""
+        if self._own is None:
+            self._members = self.folder.members().with_layout(self._layout, self._founders)
+        with NodeProbe(self._members.nodes(self._founders), self._cluster_id, self.certificates, patience_s) as probe:
+            answers = {answer.node_id: answer for answer in probe.ask_members(patience_s or PROBE_TIMEOUT_S)}
+        self._layout = max(self._layout, probe.layout, key=lambda layout: layout.version)
+        self._members = self._members.with_layout(self._layout, self._founders)
+        if self._own is None:
+            self.folder.record_layout(self._layout)
+        nodes = self._members.nodes(self._founders)
+        return Survey(self._layout, nodes, tuple(answers[node.id] for node in nodes))
+
+    def poll_running(self, patience_s: float = BUSY_TIMEOUT_S) -> Survey:
+        """Like `poll`, but waits longer for a busy leader of the catalog. Raises CommandError if no node responds."""
+        survey = self.poll()
+        if survey.has_timeouts and not survey.has_catalog_leader:
+            survey = self.poll(patience_s)
+        if not survey.statuses:
+            hint = "start the node first" if self._own else f"start the cluster: {self.folder.commands.up}"
+            if tls_errors := [one for one in survey.answers if one.reason.startswith(TLS_ERROR)]:
+                cause = f"cannot connect to node {tls_errors[0].node_id}: {tls_errors[0].reason}"
+                raise CommandError(
+                    cause, hint=f"check the certificates with `{TRIZONE} certs show{self.folder.option}`"
+                )
+            if survey.has_timeouts:
+                reasons = "; ".join(f"{one.node_id}: {one.reason}" for one in survey.answers)
+                cause = f"no node responded within {patience_s:g} s ({reasons})"
+                raise CommandError(cause, hint=busy_hint(self.folder.commands))
+            raise CommandError("no node is responding", hint=hint)
+        return survey
+
+    def operator(self) -> Operator:
+        """An operator for the current nodes, except for those that the cluster has written off."""
+        survey = self.poll()
+        gone = survey.written_off
+        nodes = [node for node in survey.nodes if node.id not in gone]
+        return Operator(nodes, self.folder.commands, certificates=self.certificates)
+
+
+def current_settings(folder: ClusterFolder) -> ClusterSettings:
+    """`folder.settings()` with the nodes that the cluster has now, as far as any node responds."""
+    return folder.settings().model_copy(update={"nodes": Surveyor(folder).poll().nodes})
+
+
+def operator_for(folder: ClusterFolder) -> Operator:
+    """An operator for the current nodes of the cluster in a data directory."""
+    return Surveyor(folder).operator()

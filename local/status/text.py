@@ -1,0 +1,285 @@
+"""The status of a cluster as tables and lines of text.
+
+Called by `trizone status` and at the end of `trizone up`. Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from datetime import UTC, datetime
+
+from rich.markup import escape
+
+from local.base.invocation import TRIZONE
+from local.base.text_tables import FittedTable
+from local.status.cluster_status import CacheNodeRow, ClusterStatus, NodeRow, RouterRow
+from runtime.compiled import COMPILED, INTERPRETED
+from topology import progress
+from topology.condition import named
+from topology.family import CAUSES, branches
+from wire.channels import TIMED_OUT
+from wire.router_health import OWN_REASONS
+
+HISTORY_WARNING_PERCENT = 80
+
+
+def process_table(status: ClusterStatus) -> FittedTable:
+    """Nodes, routers and cache nodes, one a line."""
+    table = FittedTable(
+        *("process", "AZ", "address", "pid", "state", "leads", "peers"),
+        title=f"cluster {escape(status.cluster)}",
+        numbers=("pid", "leads"),
+        wraps=("state",),
+        drops=("peers", "pid", "leads", "AZ"),
+    )
+    for node in status.nodes:
+        state = _node_state(node)
+        leads = str(node.leads) if node.up else ""
+        table.add_row(f"node {node.id}", node.az, node.address, _text(node.pid), state, leads, " ".join(node.peers))
+    for router in status.routers:
+        state = "[green]serving[/]" if router.takes_writes else f"[red]{escape(_state(router))}[/]"
+        table.add_row(f"router {router.id}", router.az, router.endpoint, _text(router.pid), state, "", "")
+        if router.grpc_address:
+            table.add_row("", "", f"{router.grpc_address} (SDK)", "", "", "", "")
+    for cache in status.cache_nodes:
+        table.add_row(f"cache {cache.id}", cache.az, cache.endpoint, _text(cache.pid), _cache_state(cache), "", "")
+    return table
+
+
+def silence(reason: str) -> str:
+    """The state of a process that gave no response for this reason."""
+    return "not responding" if reason == TIMED_OUT else "down"
+
+
+def _cache_state(node: CacheNodeRow) -> str:
+    if node.caching:
+        return f"[green]{node.role}[/]"
+    state = "[yellow]not caching[/]" if node.up else f"[red]{silence(node.reason)}[/]"
+    return f"{state}: {escape(node.reason)}"
+
+
+def _node_state(node: NodeRow) -> str:
+    change = "" if node.state in ("", "active") else f"[yellow]{node.state}[/], "
+    if node.up:
+        return f"{change}[green]up[/]"
+    state = silence(node.reason)
+    return f"{change}{state}" if node.retired else f"{change}[red]{state}[/]: {escape(node.reason)}"
+
+
+def _state(router: RouterRow) -> str:
+    """What is wrong with a router, to be read after its name."""
+    return (
+        router.reason
+        if router.ready or router.reason in OWN_REASONS
+        else f"is {silence(router.reason)}: {router.reason}"
+    )
+
+
+def partition_table(status: ClusterStatus) -> FittedTable:
+    """Every partition with its leader and, a line each, its replicas."""
+    numbers = ("term", "commit", "applied", "last", "lag")
+    table = FittedTable(
+        *("partition", "from hash", "leader", "term", "replica", "role", "commit", "applied", "last", "lag"),
+        title="partitions",
+        numbers=numbers,
+        drops=("from hash", "commit", "last", "term", "applied"),
+    )
+    for partition in status.partitions:
+        name = str(partition.id) if partition.id else "0 catalog"
+        leader = partition.leader or "[red]none[/]"
+        # Eight hex digits tell slices apart; --json has all thirty-two.
+        head = (name, partition.first_hash[:8], leader, str(partition.term))
+        for number, replica in enumerate(partition.replicas):
+            table.add_row(
+                *(head if number == 0 else ("", "", "", "")),
+                replica.node,
+                "[red]down[/]" if replica.role == "down" else replica.role,
+                *map(_text, (replica.commit_index, replica.applied_index, replica.last_index, replica.lag)),
+                end_section=number == len(partition.replicas) - 1,
+            )
+    return table
+
+
+def family_table(status: ClusterStatus) -> FittedTable:
+    """The data partitions as a tree, each below the one that it was split from."""
+    table = FittedTable(
+        *("partition", "hashes", "share", "MiB", "ops/s", "split by", "split at"),
+        title="hash ranges",
+        numbers=("share", "MiB", "ops/s"),
+        drops=("split at", "hashes", "split by"),
+    )
+    lines = branches(status.ranges)
+    for one in status.ranges:
+        table.add_row(
+            "".join(f"{line} " for line in lines[one.id]) + str(one.id),
+            one.range_text,
+            one.share_text,
+            "-" if one.size_bytes is None else f"{one.size_bytes / (1 << 20):.1f}",
+            "-" if one.operations_per_s is None else f"{one.operations_per_s:.0f}",
+            one.reason or "",
+            "" if one.created_at_ms is None else _moment(one.created_at_ms),
+        )
+    return table
+
+
+def split_lines(status: ClusterStatus) -> list[str]:
+    """A line for every pending split."""
+    return [
+        f"partition {one.id} is being split {CAUSES[plan.reason]}: "
+        f"partition {plan.child} will take the hashes {plan.first_hash[:8]}-{one.last_hash[:8]}"
+        for one in status.ranges
+        if (plan := one.pending_split)
+    ]
+
+
+def index_lag_table(status: ClusterStatus) -> FittedTable:
+    """How far the global indexes are behind the items of each data partition."""
+    table = FittedTable(
+        *("partition", "leader", "records", "oldest (ms)"),
+        title="pending global index changes",
+        numbers=("partition", "records", "oldest (ms)"),
+    )
+    for partition in status.partitions:
+        if partition.id != 0:
+            leader = partition.leader or "[red]none[/]"
+            numbers = map(_text, (partition.index_backlog_records, partition.index_lag_ms))
+            table.add_row(str(partition.id), leader, *numbers)
+    return table
+
+
+def leader_lines(status: ClusterStatus) -> list[str]:
+    """Why one AZ leads everything, where that is wanted."""
+    return [f"leaders are preferred in {status.leaders_az} (partitions.leaders: one_az)"] if status.leaders_az else []
+
+
+def cache_lines(status: ClusterStatus) -> list[str]:
+    """How many cache nodes are caching. Nothing, in a cluster without DAX."""
+    caching = sum(node.caching for node in status.cache_nodes)
+    return [f"DAX: {caching} of {len(status.cache_nodes)} cache nodes caching"] if status.cache_nodes else []
+
+
+def form_lines(status: ClusterStatus) -> list[str]:
+    """Which processes run compiled modules, and which their sources."""
+    answering = [(node.id, node.compiled) for node in status.nodes if node.up]
+    answering += [(router.id, router.compiled) for router in status.routers if router.ready]
+    by_form: dict[str, list[str]] = {}
+    for name, is_compiled in answering:
+        by_form.setdefault(COMPILED if is_compiled else INTERPRETED, []).append(name)
+    return [f"{form}: {', '.join(names)}" for form, names in by_form.items()]
+
+
+def damage_lines(status: ClusterStatus) -> list[str]:
+    """A line for every node whose store was found damaged when it started."""
+    return [
+        f"store of {node.id} was damaged and rebuilt from its peers: {node.damage}"
+        for node in status.nodes
+        if node.damage
+    ]
+
+
+def loss_lines(status: ClusterStatus) -> list[str]:
+    """A line for every partition whose replicas all forgot what they had acknowledged."""
+    return [
+        f"partition {partition.id}: writes since {_moment(partition.missing_since_ms)} may be missing"
+        " because no replica has them on disk"
+        for partition in status.partitions
+        if partition.missing_since_ms
+    ]
+
+
+def _moment(wall_ms: int) -> str:
+    return datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def move_lines(status: ClusterStatus) -> list[str]:
+    """A line for every move in progress, and one for those that have not started."""
+    lines = [
+        f"partition {move.partition} is being moved to {move.destination} from {move.source}: {move.progress}"
+        for move in status.moves
+    ]
+    # Older programs report no layout, only the target.
+    lines += [
+        f"partition {partition.id} is being moved to {', '.join(partition.target_replicas)}"
+        for partition in status.partitions
+        if partition.target_replicas and status.layout is None
+    ]
+    return [*lines, f"moves still planned: {status.planned_moves}"] if status.planned_moves else lines
+
+
+def advice_lines(status: ClusterStatus, replace_after_ms: int, option: str) -> list[str]:
+    """What will happen to nodes that are down or do not serve. `option` tells a command where the cluster is."""
+    if status.layout is None:
+        return []
+    responding = {node.id for node in status.nodes if node.up}
+    return progress.advice(status.layout, responding, replace_after_ms, lambda words: f"{TRIZONE} {words}{option}")
+
+
+def fault_lines(status: ClusterStatus) -> list[str]:
+    """A warning where fault injection is on, and a line for every fault in force."""
+    able = [node.id for node in status.nodes if node.fault_injection]
+    if not able:
+        return []
+    faults = [f"fault on {node.id}: {text}" for node in status.nodes for text in node.faults]
+    return [f"warning: fault injection is on in {', '.join(able)}", *faults]
+
+
+def history_lines(status: ClusterStatus, when_full: str) -> list[str]:
+    """A warning for every partition of which a replica is near its limit of stream records, or at it."""
+    effect = (
+        "writes to tables with a stream are rejected" if when_full == "throttle" else "the oldest are deleted early"
+    )
+    lines = []
+    for partition in status.partitions:
+        percents = {
+            replica.node: 100 * replica.history_bytes // replica.history_bytes_max
+            for replica in partition.replicas
+            if replica.history_bytes and replica.history_bytes_max
+        }
+        near = [node for node, percent in percents.items() if percent >= HISTORY_WARNING_PERCENT]
+        head = f"warning: stream records of partition {partition.id}"
+        # Shares may differ from node to node, and only the leader's has an effect.
+        if percents.get(partition.leader, 0) >= 100:
+            lines.append(f"{head} have reached their limit; {effect}")
+        elif near:
+            lines.append(f"{head} use {max(percents.values())} % of their limit on {', '.join(near)}")
+    if lines:
+        lines.append(f"raise streams.node_bytes_max, or shorten the retention with `{TRIZONE} stream retention`")
+    return lines
+
+
+def next_lines(status: ClusterStatus, local: Collection[str], option: str, up_option: str) -> list[str]:
+    """The commands that start the `local` processes that are down. The options tell them where the cluster is."""
+    silent: list[NodeRow | RouterRow | CacheNodeRow] = [node for node in status.nodes if not node.up]
+    silent += [router for router in status.routers if not router.ready and router.reason not in OWN_REASONS]
+    silent += [node for node in status.cache_nodes if not node.up]
+    # A process that has a pid or times out is paused or busy, so starting it would do nothing.
+    down = [one.id for one in silent if one.pid is None and one.reason != TIMED_OUT]
+    if len(down) == len(status.nodes) + len(status.routers) + len(status.cache_nodes):
+        return [f"next: {TRIZONE} up{up_option}"]
+    retired = {node.id for node in status.nodes if node.retired}
+    return [f"next: {TRIZONE} start {name}{option}" for name in down if name in local and name not in retired]
+
+
+def trouble_lines(status: ClusterStatus) -> list[str]:
+    """Why clients cannot write; nothing where they can."""
+    if status.healthy:
+        return []
+    leaderless = [partition.id for partition in status.partitions if not partition.leader]
+    if len(leaderless) == len(status.partitions):
+        return ["clients cannot write: no partition has a leader"]
+    if leaderless:
+        return [f"clients cannot write to some partitions: no leader for {named(leaderless)}"]
+    return [f"clients cannot write: {_listed([f'{router.id} {_state(router)}' for router in status.routers])}"]
+
+
+def summary(status: ClusterStatus) -> str:
+    """One line: is the cluster whole?"""
+    return status.figures.summary
+
+
+def _listed(names: Sequence[str]) -> str:
+    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
+
+
+def _text(value: int | None) -> str:
+    return "-" if value is None else str(value)
