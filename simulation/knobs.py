@@ -71,7 +71,7 @@ _MIXES = (_LEADERSHIP, _DURABILITY, _CATCHING_UP, _CLOCKS, _OPERATING, _REBUILDI
 # The events at which faults can be aimed. The last two are messages, and the others are logged.
 AIMS = (
     *("partition_split", "membership_proposed", "replica_closed", "replica_rebuilt", "leadership_hand_over"),
-    *("partition_split", "writes_may_be_missing", "snapshot_chunk", "vote_of_all_request"),
+    *("partition_split", "writes_may_be_missing", "snapshot_chunk", "recovery_vote_request"),
 )
 
 

@@ -93,7 +93,7 @@ _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
         "a snapshot over a shared prefix": lambda event: event.shares_rows(event["target"]),
         "a snapshot to a learner": lambda event: event["target"] in event.group.membership.learners,
     },
-    "vote_of_all_request": {"an election by all voters": None},
+    "recovery_vote_request": {"an election by all voters": None},
     "vote_granted": {
         "a vote from an empty child": lambda event: (
             event.is_child and event.group.journal.last_index == FIRST_POSITION[0]

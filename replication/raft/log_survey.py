@@ -18,9 +18,9 @@ from dataclasses import dataclass
 class LogCondition(enum.IntEnum):
     """How much of its log a replica still has. The numbers are part of the wire format."""
 
-    WHOLE = 0  # all that it ever acknowledged
-    CUT = 1  # all up to some moment
-    LOST = 2  # it lost its disk
+    INTACT = 0  # all that it ever acknowledged
+    TAIL_LOST = 1  # all up to some moment
+    DISK_LOST = 2  # it lost its disk
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,8 +43,8 @@ def successor(
     if not voters or not said.keys() >= set(voters):
         return None
     majority = len(voters) // 2 + 1
-    with_log = [voter for voter in voters if said[voter].memory is not LogCondition.LOST]
-    whole = [voter for voter in with_log if said[voter].memory is LogCondition.WHOLE]
+    with_log = [voter for voter in voters if said[voter].memory is not LogCondition.DISK_LOST]
+    whole = [voter for voter in with_log if said[voter].memory is LogCondition.INTACT]
     # Intact voters that all lack that entry count by the previous membership, in which they may be no majority.
     can_elect = len(whole) >= majority and any(said[voter].position >= voters_since for voter in whole)
     if can_elect or len(with_log) < majority:

@@ -109,12 +109,12 @@ class RevivingReplica(ElectingReplica):
         return position < self._best_position and self._monotonic() < self._best_until
 
     def _standing(self) -> VoterReport:
-        memory = LogCondition.WHOLE
+        memory = LogCondition.INTACT
         if self.rebuild is not None:
             memory = (
-                LogCondition.CUT
+                LogCondition.TAIL_LOST
                 if self.journal.has_lost_tail and self.journal.covers_previous_replica
-                else LogCondition.LOST
+                else LogCondition.DISK_LOST
             )
         return VoterReport(self.term, self.journal.newest_position, memory)
 
@@ -140,7 +140,7 @@ class RevivingReplica(ElectingReplica):
             self.send(node, answer, durable=True)
 
     def _on_census_answer(self, node: ReplicaNode, message: Message) -> None:
-        if message.sequence == LogCondition.CUT:
+        if message.sequence == LogCondition.TAIL_LOST:
             self._knows_of_cut = True
         if message.flag:
             self._note_candidate(message)

@@ -36,5 +36,5 @@ class DiskContents:
 
     def condition(self, group_id: int) -> LogCondition:
         if read_mark(self.store, group_id) is None:
-            return LogCondition.WHOLE
-        return LogCondition.CUT if has_lost_tail_mark(self.store, group_id) else LogCondition.LOST
+            return LogCondition.INTACT
+        return LogCondition.TAIL_LOST if has_lost_tail_mark(self.store, group_id) else LogCondition.DISK_LOST

@@ -22,10 +22,10 @@ def groups_on(disks: Disks) -> list[int]:
 def can_recover(disks: Disks, group_id: int, membership: Membership) -> bool:
     """Whether a majority is intact, or else all voters are present and a majority has a log."""
     conditions = [disks[voter].condition(group_id) for voter in membership.voters if voter in disks]
-    if conditions.count(LogCondition.WHOLE) >= membership.majority:
+    if conditions.count(LogCondition.INTACT) >= membership.majority:
         return True
     needed = membership.members if len(membership.voters) == 2 else membership.voters
-    with_log = len(conditions) - conditions.count(LogCondition.LOST)
+    with_log = len(conditions) - conditions.count(LogCondition.DISK_LOST)
     return all(node_id in disks for node_id in needed) and with_log >= membership.majority
 
 
@@ -72,6 +72,6 @@ def may_stop(disks: Disks, group_id: int) -> bool:
     best = [node_id for node_id, log in logs.items() if log.ends_with(newest.last_index, newest.last_term)]
     has_majority = [disks[one].condition(group_id) for one in membership.voters if one in disks]
     is_outdone = (
-        set(best).isdisjoint(membership.voters) and has_majority.count(LogCondition.WHOLE) < membership.majority
+        set(best).isdisjoint(membership.voters) and has_majority.count(LogCondition.INTACT) < membership.majority
     )
     return is_outdone or not can_recover(disks, group_id, membership)

@@ -51,7 +51,7 @@ def _voters(cluster: Cluster, disks: Disks) -> Iterator[tuple[int, tuple[str, ..
 
 
 def _has_majority(disks: Disks, healed: set[str], group_id: int, voters: tuple[str, ...]) -> bool:
-    intact = [one for one in voters if one in healed and disks[one].condition(group_id) is LogCondition.WHOLE]
+    intact = [one for one in voters if one in healed and disks[one].condition(group_id) is LogCondition.INTACT]
     return 2 * len(intact) > len(voters)
 
 

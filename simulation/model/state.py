@@ -13,7 +13,7 @@ NODES = ("a", "b", "c", "d")
 FOUNDERS, MOVED = ("a", "b", "c"), ("a", "b", "d")
 PARENT, CHILD = 0, 1
 GROUP_NAMES = ("parent", "child")
-WHOLE, CUT, LOST = LogCondition.WHOLE, LogCondition.CUT, LogCondition.LOST
+WHOLE, CUT, LOST = LogCondition.INTACT, LogCondition.TAIL_LOST, LogCondition.DISK_LOST
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -36,8 +36,8 @@ def standing(memory: LogCondition, term: int = 3, index: int = 10) -> VoterRepor
     return VoterReport(term, (term, index), memory)
 
 
-WHOLE, CUT, LOST = standing(LogCondition.WHOLE), standing(LogCondition.CUT), standing(LogCondition.LOST)
-NEWER = standing(LogCondition.CUT, index=11)
+WHOLE, CUT, LOST = standing(LogCondition.INTACT), standing(LogCondition.TAIL_LOST), standing(LogCondition.DISK_LOST)
+NEWER = standing(LogCondition.TAIL_LOST, index=11)
 
 
 @pytest.mark.parametrize(
@@ -45,9 +45,13 @@ NEWER = standing(LogCondition.CUT, index=11)
     [
         pytest.param({"a": CUT, "b": CUT, "c": CUT}, "a", id="the first of equals"),
         pytest.param({"a": CUT, "b": NEWER, "c": WHOLE}, "b", id="the newest log, whoever has it"),
-        pytest.param({"a": CUT, "b": standing(LogCondition.CUT, 4, 2), "c": NEWER}, "b", id="a later term is newer"),
+        pytest.param(
+            {"a": CUT, "b": standing(LogCondition.TAIL_LOST, 4, 2), "c": NEWER}, "b", id="a later term is newer"
+        ),
         pytest.param({"a": LOST, "b": CUT, "c": WHOLE}, "b", id="among equals, not one that lost its disk"),
-        pytest.param({"a": standing(LogCondition.LOST, 9, 9), "b": CUT, "c": WHOLE}, "a", id="it has copied the most"),
+        pytest.param(
+            {"a": standing(LogCondition.DISK_LOST, 9, 9), "b": CUT, "c": WHOLE}, "a", id="it has copied the most"
+        ),
         pytest.param({"a": CUT, "b": WHOLE, "c": WHOLE}, None, id="a majority remembers"),
         pytest.param({"a": CUT, "b": CUT}, None, id="one did not answer"),
         pytest.param({"a": LOST, "b": LOST, "c": CUT}, None, id="two disks are lost"),

@@ -50,11 +50,11 @@ def forget_the_rebuild_mark(patch: Patch) -> None:
     """A node that replays the Split entry after losing its disk starts the child as if it had never had it."""
     original = births.create_group
 
-    def begin_group(store: Any, group_id: int, *more: Any) -> None:
+    def create_group(store: Any, group_id: int, *more: Any) -> None:
         original(store, group_id, *more)
         clear_mark(store, group_id)
 
-    patch.setattr(births, "begin_group", begin_group)
+    patch.setattr(births, "create_group", create_group)
 
 
 # ---------------------------------------------------------------------- the range rule
