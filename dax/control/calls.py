@@ -8,6 +8,7 @@ from typing import Final
 
 from dax.control.nodes import Replies
 from dynamo.errors import DynamoError
+from runtime.pages import page_by_name
 from services.jobs.client import Json
 from services.jobs.table import JobTable
 from topology.settings import ClusterSettings
@@ -15,7 +16,6 @@ from topology.settings import ClusterSettings
 INVALID_VALUE: Final = "InvalidParameterValueException"
 _PAGE_ENTRIES_MIN: Final = 20
 _PAGE_ENTRIES_MAX: Final = 100
-_TOKEN_PREFIX: Final = "after:"
 _DESCRIPTION_CHARACTERS_MAX: Final = 255
 
 
@@ -51,15 +51,10 @@ def checked_description(text: str) -> str:
 
 
 def page_of(request: Json, member: str, entries: Mapping[str, Json]) -> Json:
-    """The response with the requested page of `entries`, in the order of their names. Raises DynamoError.
-
-    A token names the last entry of its page, so entries that are added or deleted meanwhile do not shift the next one.
-    """
-    size, token = request.get("MaxResults", _PAGE_ENTRIES_MAX), request.get("NextToken") or _TOKEN_PREFIX
+    """Return the response with the requested page of `entries`, in the order of their names. Raises DynamoError."""
+    size = request.get("MaxResults", _PAGE_ENTRIES_MAX)
     if not _PAGE_ENTRIES_MIN <= size <= _PAGE_ENTRIES_MAX:
         raise invalid_value(f"MaxResults must be between {_PAGE_ENTRIES_MIN} and {_PAGE_ENTRIES_MAX}.")
-    if not token.startswith(_TOKEN_PREFIX):
-        raise invalid_value("NextToken must be the NextToken of a previous response.")
-    names = sorted(name for name in entries if _TOKEN_PREFIX + name > token)
-    response: Json = {member: [entries[name] for name in names[:size]]}
-    return response | {"NextToken": _TOKEN_PREFIX + names[size - 1]} if len(names) > size else response
+    invalid = invalid_value("NextToken must be the NextToken of a previous response.")
+    page, token = page_by_name(entries, request.get("NextToken"), size, invalid)
+    return {member: page, "NextToken": token} if token else {member: page}

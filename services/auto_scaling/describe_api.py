@@ -1,7 +1,4 @@
-"""The Describe operations, with their filters and pages.
-
-A token names the last entry of its page, so entries that are added or deleted meanwhile do not shift the next page.
-"""
+"""The Describe operations, with their filters and pages."""
 
 from __future__ import annotations
 
@@ -10,13 +7,13 @@ from functools import partial
 from typing import Final
 
 from dynamo.errors import DynamoError, validation
+from runtime.pages import page_by_name
 from services.auto_scaling.calls import Handler, ScalingCall
 from services.auto_scaling.descriptions import describe_activity, describe_policy, describe_target
 from services.auto_scaling.targets import Target
 from services.jobs.client import Json
 
 PAGE_ENTRIES_MAX: Final = 50
-_TOKEN_PREFIX: Final = "after:"
 # Times are subtracted from this, so that the newest activity sorts first.
 _END_OF_TIME_MS: Final = 10**15
 
@@ -76,16 +73,13 @@ def _position(target: Target) -> str:
 
 def _page(request: Json, member: str, entries: Mapping[str, Callable[[], Json]]) -> Json:
     """`entries` maps positions to functions that describe the entries, so that only one page is described."""
-    size, token = request.get("MaxResults", PAGE_ENTRIES_MAX), request.get("NextToken") or _TOKEN_PREFIX
+    size = min(request.get("MaxResults", PAGE_ENTRIES_MAX), PAGE_ENTRIES_MAX)
     if size < 1:
         raise validation("MaxResults cannot be less than 1")
-    if not token.startswith(_TOKEN_PREFIX):
-        raise DynamoError("InvalidNextTokenException", "The NextToken value is not valid")
-    after = token.removeprefix(_TOKEN_PREFIX)
-    remaining = sorted(position for position in entries if position > after)
-    page = remaining[: min(size, PAGE_ENTRIES_MAX)]
-    response: Json = {member: [entries[position]() for position in page]}
-    return response | {"NextToken": _TOKEN_PREFIX + page[-1]} if len(page) < len(remaining) else response
+    invalid = DynamoError("InvalidNextTokenException", "The NextToken value is not valid")
+    page, token = page_by_name(entries, request.get("NextToken"), size, invalid)
+    response: Json = {member: [describe() for describe in page]}
+    return response | {"NextToken": token} if token else response
 
 
 HANDLERS: Final[dict[str, Handler]] = {

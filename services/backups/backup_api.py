@@ -10,6 +10,7 @@ from dynamo.errors import DynamoError
 from router.operations.call import Call
 from router.operations.change_table import TableChange, still_in_use
 from router.operations.tables import check_key, split_table_name
+from runtime.pages import page_after
 from services.archive.manifest import Manifest
 from services.backups.descriptions import backup_description, backup_details, backup_summary, source_table
 from services.backups.keys import DATA_KEYS, data_key_of, saved_form
@@ -75,12 +76,14 @@ async def list_backups(cluster: Cluster, call: Call, request: Json) -> Json:
     first_s, end_s = request.get("TimeRangeLowerBound", 0), request.get("TimeRangeUpperBound", math.inf)
 
     def is_wanted(one: Manifest) -> bool:
-        is_in_time = one.backup_id > after and first_s <= one.created_ms / 1000 < end_s
+        is_in_time = first_s <= one.created_ms / 1000 < end_s
         return is_in_time and one.arn.startswith(prefix) and request.get("BackupType", "USER") in ("ALL", one.type)
 
     found = [backup for backup in await all_backups(cluster, adopts=True) if is_wanted(backup.manifest)]
-    page = found[: request.get("Limit", PAGE_BACKUPS_MAX)]
-    more = {"LastEvaluatedBackupArn": page[-1].manifest.arn} if len(page) < len(found) else {}
+    page, has_more = page_after(
+        found, lambda one: one.manifest.backup_id, after, request.get("Limit", PAGE_BACKUPS_MAX)
+    )
+    more = {"LastEvaluatedBackupArn": page[-1].manifest.arn} if has_more else {}
     return {"BackupSummaries": [backup_summary(backup.manifest, backup.status) for backup in page], **more}
 
 

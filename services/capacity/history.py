@@ -77,9 +77,9 @@ async def _stored(cluster: Cluster, resource_id: int, between: tuple[str, str]) 
     if find_table(cluster) is None:
         return records
     size_bytes = 0
-    async for items in pages_of(cluster, resource_id, between, ("data",)):
-        records += [Record(item["name"]["S"], item["data"]["S"]) for item in items]
-        size_bytes += sum(len(item["data"]["S"]) for item in items)
+    async for page in pages_of(cluster, resource_id, between, ("data",)):
+        records += [Record(item["name"]["S"], item["data"]["S"]) for item in page["Items"]]
+        size_bytes += sum(len(item["data"]["S"]) for item in page["Items"])
         if size_bytes > READ_BYTES_MAX:
             raise validation(f"The history of this interval exceeds {READ_BYTES_MAX >> 20} MiB; request a shorter one")
     return records

@@ -37,7 +37,8 @@ def deleted_between(before: TablesByName, after: TablesByName) -> set[int]:
 
 async def delete_items(cluster: Cluster, resource_id: int, between: tuple[str, str] | None = None) -> None:
     """Delete all items with an id, or those between two names. Raises DynamoError."""
-    async for keys in pages_of(cluster, resource_id, between, ()):
+    async for page in pages_of(cluster, resource_id, between, ()):
+        keys = page["Items"]
         for at in range(0, len(keys), _BATCH_ITEMS):
             deletes = [{"DeleteRequest": {"Key": key}} for key in keys[at : at + _BATCH_ITEMS]]
             response = await cluster.client.call("BatchWriteItem", RequestItems={TABLE: deletes})

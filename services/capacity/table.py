@@ -5,9 +5,10 @@ Its partition key `id` is the id of a table or global index. Its sort key `name`
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from functools import partial
 from typing import Final
 
+from runtime.pages import Pages
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.hidden_tables import create_hidden_table
@@ -26,9 +27,7 @@ def find_table(cluster: Cluster) -> TableInfo | None:
     return cluster.copy.tables.active.get((SYSTEM_REGION, TABLE))
 
 
-async def pages_of(
-    cluster: Cluster, resource_id: int, between: tuple[str, str] | None, attributes: tuple[str, ...]
-) -> AsyncIterator[list[Json]]:
+def pages_of(cluster: Cluster, resource_id: int, between: tuple[str, str] | None, attributes: tuple[str, ...]) -> Pages:
     """The key and these attributes of all items with an id, or of those between two names. Raises DynamoError."""
     values = {":id": {"N": str(resource_id)}}
     if between is not None:
@@ -39,9 +38,4 @@ async def pages_of(
         "ExpressionAttributeNames": {f"#{name}": name for name in ("id", "name", *attributes)},
         "ExpressionAttributeValues": values,
     }
-    while True:
-        page = await cluster.client.call("Query", TableName=TABLE, ConsistentRead=True, **query)
-        yield page["Items"]
-        if "LastEvaluatedKey" not in page:
-            return
-        query["ExclusiveStartKey"] = page["LastEvaluatedKey"]
+    return Pages(partial(cluster.client.call, "Query", TableName=TABLE, ConsistentRead=True, **query))

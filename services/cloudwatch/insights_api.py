@@ -14,6 +14,7 @@ from dynamo.errors import resource_not_found, validation
 from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.change_table import TableChange, change_table
 from router.operations.tables import check_key, find_any
+from runtime.pages import page_after
 from services.cloudwatch.pages import position_of, token_of
 from services.cloudwatch.resources import Resource, resources_of
 from services.cloudwatch.rules import ALL_KEYS, enabled_in, insights_of, rules_of, settings_with
@@ -63,10 +64,10 @@ def list_contributor_insights(services: Services, call: Call, request: Json) -> 
         found = [resource for resource in resources_of(table) if insights_of(resource).mode]
     else:
         found = list(enabled_in(services.copy.tables, call.region))
-    found = [resource for resource in found if resource.names > after]
-    page = found[: max(0, request.get("MaxResults", 0)) or SUMMARIES_PER_PAGE_MAX]
+    limit = max(0, request.get("MaxResults", 0)) or SUMMARIES_PER_PAGE_MAX
+    page, has_more = page_after(found, lambda resource: resource.names, after, limit)
     response: Json = {"ContributorInsightsSummaries": [_summary(resource) for resource in page]}
-    if len(found) > len(page):
+    if has_more:
         response["NextToken"] = token_of(page[-1].names)
     call.succeed(orjson.dumps(response))
 

@@ -13,6 +13,7 @@ import orjson
 from access.callers import Caller
 from dynamo.errors import DynamoError
 from router.operations.tables import key_error
+from runtime.pages import page_after
 from services.capacity.history import read_keys
 from services.capacity.key_access import require_keys
 from services.capacity.minutes import MINUTE_MS
@@ -57,10 +58,9 @@ async def get_insight_rule_report(cluster: Cluster, caller: Caller, region: str,
 async def describe_insight_rules(cluster: Cluster, _caller: Caller, region: str, request: Json) -> Json:
     (after,) = position_of(request.get("NextToken"), ("",), invalid_next_token())
     rules = rules_in(cluster.copy.tables, region)
-    names = sorted(name for name in rules if name > after)
-    page = names[: request.get("MaxResults", RULES_PER_PAGE_MAX)]
+    page, has_more = page_after(rules, str, after, request.get("MaxResults", RULES_PER_PAGE_MAX))
     response: Json = {"InsightRules": [_description(rules[name]) for name in page]}
-    if len(names) > len(page):
+    if has_more:
         response["NextToken"] = token_of((page[-1],))
     return response
 

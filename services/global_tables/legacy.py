@@ -16,6 +16,7 @@ from router.operations.replicas.descriptions import member_status
 from router.operations.replicas.rules import REPLICAS_MAX, check_not_leaving, check_replica_limits
 from router.operations.replicas.shared_settings import Key, share
 from router.operations.table_description import describe
+from runtime.pages import page_after
 from services.global_tables.capacity import describe_capacity, set_capacity
 from services.global_tables.control import look_at
 from services.global_tables.encryption import prepare_regions
@@ -101,11 +102,12 @@ async def list_global_tables(cluster: Cluster, call: Call, request: Json) -> Jso
     start, limit = request.get("ExclusiveStartGlobalTableName", ""), request.get("Limit", PAGE_TABLES)
     found = [
         {"GlobalTableName": name, "ReplicationGroup": [{"RegionName": region} for region in replicas]}
-        for name, table in sorted(_replicas_here(cluster, call).items())
-        if name > start and request.get("RegionName", table.region) in (replicas := replicas_of(group_of(table)))
+        for name, table in _replicas_here(cluster, call).items()
+        if request.get("RegionName", table.region) in (replicas := replicas_of(group_of(table)))
     ]
-    more = {"LastEvaluatedGlobalTableName": found[limit - 1]["GlobalTableName"]} if len(found) > limit else {}
-    return {"GlobalTables": found[:limit], **more}
+    page, has_more = page_after(found, lambda one: one["GlobalTableName"], start, limit)
+    more = {"LastEvaluatedGlobalTableName": page[-1]["GlobalTableName"]} if has_more else {}
+    return {"GlobalTables": page, **more}
 
 
 async def describe_settings(cluster: Cluster, call: Call, request: Json) -> Json:

@@ -6,6 +6,7 @@ Invariant: a call runs the same operation as any client's; only here can its reg
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Any
 
 import orjson
@@ -19,6 +20,7 @@ from router.counts import Subject
 from router.operations.call import ClientWrite
 from router.operations.registry import Operations, target_of
 from router.operations.tables import SYSTEM_REGION
+from runtime.pages import Pages
 
 Json = dict[str, Any]
 
@@ -80,11 +82,6 @@ class LocalClient:
 
     async def shards(self, stream_arn: str) -> list[Json]:
         """All shards of a stream, parents first. Raises DynamoError."""
-        shards: list[Json] = []
-        after = None
-        while True:
-            page = await self.call("DescribeStream", StreamArn=stream_arn, ExclusiveStartShardId=after)
-            shards += page["StreamDescription"]["Shards"]
-            after = page["StreamDescription"].get("LastEvaluatedShardId")
-            if after is None:
-                return shards
+        describe = partial(self.call, "DescribeStream", StreamArn=stream_arn)
+        pages = Pages(describe, "LastEvaluatedShardId", "StreamDescription")
+        return [shard async for page in pages for shard in page["Shards"]]

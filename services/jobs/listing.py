@@ -14,6 +14,7 @@ from typing import Final
 import orjson
 
 from dynamo.errors import DynamoError, validation
+from runtime.pages import page_after
 from services.jobs.client import Json
 from services.jobs.table import Job, JobTable
 
@@ -98,12 +99,9 @@ def page_of(
     jobs: Iterable[Job], size: int | None, next_token: str | None, order: Callable[[Job], str] = lambda job: job.id
 ) -> tuple[list[Job], Json]:
     """A page in descending `order`, so the newest first, and the answer's NextToken member if more follow."""
-    rest = sorted(jobs, key=order, reverse=True)
-    if next_token is not None:
-        last = _place_of(next_token)
-        rest = [job for job in rest if order(job) < last]
-    page = rest[: size or PAGE_JOBS_MAX]
-    return page, {"NextToken": _token_of(order(page[-1]))} if len(page) < len(rest) else {}
+    after = None if next_token is None else _place_of(next_token)
+    page, has_more = page_after(jobs, order, after, size or PAGE_JOBS_MAX, descending=True)
+    return page, {"NextToken": _token_of(order(page[-1]))} if has_more else {}
 
 
 def _token_of(place: str) -> str:

@@ -11,6 +11,7 @@ import random
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import asdict, dataclass, field
+from functools import partial
 from typing import Any, Final
 
 import orjson
@@ -19,6 +20,7 @@ from dynamo.arns import table_arn
 from dynamo.errors import DynamoError, service_unavailable
 from router.operations.tables import SYSTEM_REGION
 from router.routing.catalog_copy import CatalogCopy
+from runtime.pages import Pages
 from services.jobs.client import Json, LocalClient
 from services.jobs.hidden_tables import create_hidden_table
 from topology.tables import JOBS_TABLE
@@ -134,12 +136,8 @@ class JobTable:
             query["FilterExpression"] = "is_active = :yes OR #owner <> :nobody"
             query["ExpressionAttributeNames"] = {"#owner": "owner"}
         with ignoring("ResourceNotFoundException"):
-            while True:
-                page = await self._call("Query", ConsistentRead=True, **query)
+            async for page in Pages(partial(self._call, "Query", ConsistentRead=True, **query)):
                 jobs += map(_job, page["Items"])
-                if "LastEvaluatedKey" not in page:
-                    break
-                query["ExclusiveStartKey"] = page["LastEvaluatedKey"]
         return jobs
 
     async def add(self, job: Job, check: Callable[[list[Job]], None] = lambda _others: None) -> None:

@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import Final
 
 from dynamo.errors import DynamoError, resource_in_use
+from runtime.pages import page_after
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job, ignoring
@@ -59,13 +60,15 @@ class Mappings:
         jobs = [
             job
             for job in await self._jobs.all_of(MAPPING)
-            if specs.region_of(job.spec) == region and job.id > request.get("Marker", "")
+            if specs.region_of(job.spec) == region
             if request.get("EventSourceArn") in (None, job.spec["EventSourceArn"])
             if not wanted or qualified_name(wanted) == qualified_name(job.spec["FunctionArn"])
         ]
-        limit = request.get("MaxItems", MAPPINGS_MAX)
-        more = {"NextMarker": jobs[limit - 1].id} if len(jobs) > limit else {}
-        return {"EventSourceMappings": [configuration(job) for job in jobs[:limit]], **more}
+        page, has_more = page_after(
+            jobs, lambda job: job.id, request.get("Marker"), request.get("MaxItems", MAPPINGS_MAX)
+        )
+        more = {"NextMarker": page[-1].id} if has_more else {}
+        return {"EventSourceMappings": [configuration(job) for job in page], **more}
 
     async def update(self, region: str, request: Json) -> Json:
         """UpdateEventSourceMapping."""

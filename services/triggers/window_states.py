@@ -9,8 +9,10 @@ from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Iterable
+from functools import partial
 from typing import Final
 
+from runtime.pages import Pages
 from services.jobs.client import Json, LocalClient
 from services.jobs.table import TABLE
 
@@ -48,10 +50,6 @@ class WindowStates:
     async def _items(self, prefix: str, **query: object) -> AsyncIterator[Json]:
         query["KeyConditionExpression"] = "kind = :kind" + (" AND begins_with(id, :prefix)" if prefix else "")
         query["ExpressionAttributeValues"] = {":kind": _KIND} | ({":prefix": {"S": prefix}} if prefix else {})
-        while True:
-            page = await self._client.call("Query", TableName=TABLE, ConsistentRead=True, **query)
+        async for page in Pages(partial(self._client.call, "Query", TableName=TABLE, ConsistentRead=True, **query)):
             for item in page["Items"]:
                 yield item
-            if "LastEvaluatedKey" not in page:
-                return
-            query["ExclusiveStartKey"] = page["LastEvaluatedKey"]

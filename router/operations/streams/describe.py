@@ -6,6 +6,7 @@ children. Invariant: shards are in the order of their ids, in which a parent com
 
 from __future__ import annotations
 
+from operator import itemgetter
 from typing import Any
 
 import orjson
@@ -15,6 +16,7 @@ from dynamo.limits import STREAM_LIST_MAX
 from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.streams.partitions import fetch_shards, find_stream, stream_arn_in
 from router.operations.streams.shards import ShardsByPartition, listed_shards
+from runtime.pages import page_after
 from topology.streams import StreamInfo
 
 
@@ -68,10 +70,6 @@ def _description(stream: StreamInfo, request: dict[str, Any], stored: ShardsByPa
 
 def _page(request: dict[str, Any], member: str, key: str, listed: list[dict[str, Any]]) -> dict[str, Any]:
     """The part of `listed` that a request asks for, in the order of `key`, and where to go on."""
-    after = request.get(f"ExclusiveStart{key}", "")
-    limit = request.get("Limit", STREAM_LIST_MAX)
-    rest = sorted((one for one in listed if one[key] > after), key=lambda one: one[key])
-    page: dict[str, Any] = {member: rest[:limit]}
-    if len(rest) > limit:
-        page[f"LastEvaluated{key}"] = rest[limit - 1][key]
-    return page
+    after, limit = request.get(f"ExclusiveStart{key}"), request.get("Limit", STREAM_LIST_MAX)
+    page, has_more = page_after(listed, itemgetter(key), after, limit)
+    return {member: page, f"LastEvaluated{key}": page[-1][key]} if has_more else {member: page}

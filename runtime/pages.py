@@ -1,0 +1,66 @@
+"""Pagination as AWS's APIs do it: a server cuts a page with `page_after`, and a client reads all with `Pages`.
+
+A token identifies the last entry of its page, so entries that are added or deleted later do not shift the next page.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Final, TypeVar
+
+from runtime.json_type import Json
+
+_Entry = TypeVar("_Entry")
+_TOKEN_PREFIX: Final = "after:"
+
+
+def page_after(
+    entries: Iterable[_Entry], key: Callable[[_Entry], Any], after: Any, limit: int, *, descending: bool = False
+) -> tuple[list[_Entry], bool]:
+    """Return up to `limit` entries that follow `after` in the order of `key`, and whether more remain.
+
+    If `after` is None, the page starts with the first entry.
+    """
+    rest = [one for one in entries if after is None or (key(one) < after if descending else key(one) > after)]
+    return sorted(rest, key=key, reverse=descending)[:limit], len(rest) > limit
+
+
+def page_by_name(
+    entries: Mapping[str, _Entry], token: str | None, limit: int, invalid: Exception
+) -> tuple[list[_Entry], str | None]:
+    """Return a page in the order of the names, and the next token or None. Raises `invalid` for a malformed token."""
+    if token and not token.startswith(_TOKEN_PREFIX):
+        raise invalid
+    names, has_more = page_after(entries, str, (token or "").removeprefix(_TOKEN_PREFIX), limit)
+    return [entries[name] for name in names], _TOKEN_PREFIX + names[-1] if has_more else None
+
+
+class Pages:
+    """The pages of a paginated operation. Iterate with `async for` if `fetch` is a coroutine function, else with `for`.
+
+    `fetch` is called with the start of the page as a keyword argument. `last` is the member that has the token in a
+    response. `within` is the member that wraps the page, if there is one.
+    """
+
+    def __init__(self, fetch: Callable[..., Any], last: str = "LastEvaluatedKey", within: str = "") -> None:
+        self._fetch, self._last, self._within = fetch, last, within
+        # None after the last page.
+        self._start: Json | None = {}
+
+    def __iter__(self) -> Iterator[Json]:
+        while self._start is not None:
+            yield self._advance(self._fetch(**self._start))
+
+    def __aiter__(self) -> Pages:
+        return self
+
+    async def __anext__(self) -> Json:
+        if self._start is None:
+            raise StopAsyncIteration
+        return self._advance(await self._fetch(**self._start))
+
+    def _advance(self, response: Json) -> Json:
+        page: Json = response[self._within] if self._within else response
+        start = self._last.replace("LastEvaluated", "ExclusiveStart")
+        self._start = {start: page[self._last]} if self._last in page else None
+        return page
