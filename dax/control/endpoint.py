@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable
-from functools import cache, partial
+from functools import partial
 from typing import Final
 
 from access.callers import Caller, Need
@@ -12,12 +11,10 @@ from dax.control import cluster_api, group_api, refusals, tag_api
 from dax.control.calls import Control, Handler, invalid_value
 from dax.control.nodes import CacheNodes
 from dynamo.arns import cache_arn
-from dynamo.errors import DynamoError
-from dynamo.requests.model import dax_input_shape
 from runtime.threads import Threads
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
-from services.jobs.json_endpoint import JsonService, parse_body
+from services.jobs.json_endpoint import JsonService, parse_call
 
 HANDLERS: Final[dict[str, Handler]] = {
     **cluster_api.HANDLERS,
@@ -27,17 +24,9 @@ HANDLERS: Final[dict[str, Handler]] = {
 }
 # Each name is authorized on the event loop.
 _CLUSTER_NAMES_MAX: Final = 100
-_shape_of: Final = cache(dax_input_shape)
 
 # Raises AccessDeniedException unless the caller has these permissions in this region.
 Require = Callable[[Caller, Iterable[Need], str], None]
-
-
-def _parse_request(operation: str, body: bytes) -> Json:
-    request = parse_body(_shape_of(operation), body)
-    if len(request.get("ClusterNames", ())) > _CLUSTER_NAMES_MAX:
-        raise invalid_value(f"ClusterNames can have at most {_CLUSTER_NAMES_MAX} names.")
-    return request
 
 
 def _resources_of(region: str, operation: str, request: Json) -> list[str]:
@@ -56,11 +45,9 @@ async def run_operation(
     control: Control, require: Require, caller: Caller, region: str, operation: str, body: bytes
 ) -> Json:
     """The response. Raises DynamoError."""
-    if operation not in HANDLERS:
-        message = f"The DAX operation {operation} is not supported by this version of Trizone"
-        raise DynamoError("UnknownOperationException", message)
-    # The first call reads the service model from the disk.
-    request = await asyncio.to_thread(_parse_request, operation, body)
+    request = await parse_call("dax", "DAX", HANDLERS, operation, body)
+    if len(request.get("ClusterNames", ())) > _CLUSTER_NAMES_MAX:
+        raise invalid_value(f"ClusterNames can have at most {_CLUSTER_NAMES_MAX} names.")
     require(caller, [Need(f"dax:{operation}", arn) for arn in _resources_of(region, operation, request)], region)
     return await HANDLERS[operation](control, region, request)
 

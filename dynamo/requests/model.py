@@ -108,32 +108,9 @@ def input_shape(operation: str) -> Shape:
     return _Builder(model["shapes"], echoes_values=not is_of_streams).build(model["operations"][operation])
 
 
-def lambda_input_shape(operation: str) -> Shape:
-    """The request shape of an operation of Lambda."""
-    return _other_input_shape("lambda", operation)
-
-
-def kms_input_shape(operation: str) -> Shape:
-    """The request shape of an operation of KMS."""
-    return _other_input_shape("kms", operation)
-
-
-def dax_input_shape(operation: str) -> Shape:
-    """The request shape of a management operation of DAX."""
-    return _other_input_shape("dax", operation)
-
-
-def auto_scaling_input_shape(operation: str) -> Shape:
-    """The request shape of an operation of Application Auto Scaling."""
-    return _other_input_shape("application-autoscaling", operation)
-
-
-def cloudwatch_input_shape(operation: str) -> Shape:
-    """The request shape of an operation of CloudWatch."""
-    return _other_input_shape("cloudwatch", operation)
-
-
-def _other_input_shape(service: Service, operation: str) -> Shape:
+@cache
+def service_input_shape(service: Service, operation: str) -> Shape:
+    """Return the request shape of another service's operation. The first call reads the model from disk."""
     model = load_service_model(service)
     return _Builder(model["shapes"]).build(model["operations"][operation])
 

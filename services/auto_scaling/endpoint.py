@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
-from functools import cache, partial
+from functools import partial
 from typing import Final
 
 from access.callers import Caller
 from dynamo.errors import DynamoError, validation
-from dynamo.requests.model import auto_scaling_input_shape
 from services.auto_scaling import describe_api, policy_api, target_api
 from services.auto_scaling.calls import Handler, ScalingCall
 from services.auto_scaling.targets import NAMESPACE
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
-from services.jobs.json_endpoint import JsonService, parse_body
+from services.jobs.json_endpoint import JsonService, parse_call
 
 HANDLERS: Final[dict[str, Handler]] = target_api.HANDLERS | policy_api.HANDLERS | describe_api.HANDLERS
 _INTERNAL_ERROR: Final = "InternalServiceException"
-_shape_of: Final = cache(auto_scaling_input_shape)
 
 
 def auto_scaling_service(cluster: Cluster) -> JsonService:
@@ -30,19 +27,10 @@ def auto_scaling_service(cluster: Cluster) -> JsonService:
     )
 
 
-def _parse_request(operation: str, body: bytes) -> Json:
-    request = parse_body(_shape_of(operation), body)
+async def _run(cluster: Cluster, caller: Caller, region: str, operation: str, body: bytes) -> Json:
+    request = await parse_call("application-autoscaling", "Application Auto Scaling", HANDLERS, operation, body)
     if request.get("ServiceNamespace", NAMESPACE) != NAMESPACE:
         raise validation(f"Trizone supports only the service namespace {NAMESPACE}, not {request['ServiceNamespace']}")
-    return request
-
-
-async def _run(cluster: Cluster, caller: Caller, region: str, operation: str, body: bytes) -> Json:
-    if operation not in HANDLERS:
-        message = f"The Application Auto Scaling operation {operation} is not supported by this version of Trizone"
-        raise DynamoError("UnknownOperationException", message)
-    # The first call reads the service model from the disk.
-    request = await asyncio.to_thread(_parse_request, operation, body)
     try:
         await cluster.confirm()
         return await HANDLERS[operation](ScalingCall(cluster, caller, region, operation, request))

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from functools import cache, partial
+from functools import partial
 from typing import Final
 
 from access.callers import Caller, Need
 from dynamo.arns import own_account
 from dynamo.errors import DynamoError
-from dynamo.requests.model import cloudwatch_input_shape
+from dynamo.requests.model import service_input_shape
 from router.http import cloudwatch
 from router.http.exchange import Exchange
 from runtime.tasks import TaskOwner
@@ -32,7 +32,6 @@ BODY_BYTES_MAX: Final = 512 * 1024
 CALLS_MAX: Final = 64
 # The others wait, because each can hold a long history and occupy a thread for seconds.
 RUNNING_MAX: Final = 2
-_shape_of: Final = cache(cloudwatch_input_shape)
 
 
 class CloudWatchEndpoint(JsonEndpoint):
@@ -69,7 +68,7 @@ class CloudWatchEndpoint(JsonEndpoint):
 
 def parse_request(operation: str, body: bytes) -> Json:
     """A request that satisfies the service model. The first call reads that from the disk. Raises DynamoError."""
-    shape = _shape_of(operation)
+    shape = service_input_shape("cloudwatch", operation)
     request = read_body(shape, body)
     for member in shape.members:
         if member.required and member.name not in request:

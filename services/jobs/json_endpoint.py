@@ -1,14 +1,16 @@
-"""Serves another AWS service's JSON 1.1 protocol on the router's HTTP endpoint.
+"""Serves other AWS services, such as KMS, on the router's HTTP endpoint.
 
 Invariants: every request that is accepted gets a response. Bodies may contain secrets, so they are never logged.
 """
 
 from __future__ import annotations
 
+import asyncio
 from base64 import b64decode, b64encode
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Container
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from typing import Final
 
 import orjson
@@ -16,7 +18,7 @@ import orjson
 from access.callers import Caller
 from dynamo.errors import DynamoError, serialization, validation
 from dynamo.requests.constraints import violation_error, violations
-from dynamo.requests.model import Shape
+from dynamo.requests.model import Service, Shape, service_input_shape
 from dynamo.requests.reading import read
 from router.http.answers import JSON_1_1_TYPE
 from router.http.exchange import Exchange
@@ -43,8 +45,17 @@ class JsonService:
     calls_max: int = CALLS_MAX
 
 
-def parse_body(shape: Shape, body: bytes) -> Json:
-    """A request that satisfies its shape, with its blobs as bytes. Raises DynamoError."""
+async def parse_call(service: Service, title: str, supported: Container[str], operation: str, body: bytes) -> Json:
+    """Reject an unsupported operation, or parse its request on a thread, because the model may have to be read."""
+    if operation not in supported:
+        message = f"The {title} operation {operation} is not supported by this version of Trizone"
+        raise DynamoError("UnknownOperationException", message)
+    return await asyncio.to_thread(parse_body, service, operation, body)
+
+
+def parse_body(service: Service, operation: str, body: bytes) -> Json:
+    """Return a request that satisfies the service model, with its blobs as bytes. Raises DynamoError."""
+    shape = service_input_shape(service, operation)
     request = read_body(shape, body)
     check_constraints(shape, request)
     return request
@@ -75,13 +86,38 @@ def _encoded(value: bytes | datetime) -> str | float:
     return value.timestamp() if isinstance(value, datetime) else b64encode(value).decode()
 
 
+@dataclass(slots=True)
+class CallRunner:
+    """Runs each call of a service as a task, counts the calls in flight, and responds with `fail` if one raises."""
+
+    service_name: str
+    internal_error_code: str
+    fail: Callable[[Exchange, DynamoError], None]
+    tasks: TaskOwner
+    in_flight: int = 0
+
+    def start(self, exchange: Exchange, operation: str, serve: Callable[[], Awaitable[None]]) -> None:
+        self.in_flight += 1
+        self.tasks.start(f"{self.service_name.lower()}-call", self._run(exchange, operation, serve))
+
+    async def _run(self, exchange: Exchange, operation: str, serve: Callable[[], Awaitable[None]]) -> None:
+        try:
+            await serve()
+        except DynamoError as error:
+            self.fail(exchange, error)
+        except Exception as error:
+            log.error("operation_failed", target=operation, exc_info=error)
+            self.fail(exchange, DynamoError(self.internal_error_code, "Internal server error", status=500))
+        finally:
+            self.in_flight -= 1
+
+
 class JsonEndpoint:
     """A service with another protocol overrides `operation_of`, `serve` and `fail`."""
 
     def __init__(self, service: JsonService, tasks: TaskOwner) -> None:
         self.service = service
-        self._tasks = tasks
-        self._calls = 0
+        self._calls = CallRunner(service.name, service.internal_error_code, self.fail, tasks)
 
     def take(self, exchange: Exchange, method: bytes, path: bytes) -> bool:
         """Start to respond to a request; False if it is not for this service."""
@@ -90,12 +126,11 @@ class JsonEndpoint:
             return False
         if len(exchange.body) > service.body_bytes_max:
             self.fail(exchange, validation(f"A {service.name} request can have at most {service.body_bytes_max} bytes"))
-        elif self._calls >= service.calls_max:
+        elif self._calls.in_flight >= service.calls_max:
             self.fail(exchange, DynamoError("ThrottlingException", "Rate exceeded"))
         else:
-            self._calls += 1
             name = operation.decode("latin-1")[:_NAME_CHARACTERS_MAX]
-            self._tasks.start(f"{service.name.lower()}-call", self._respond(exchange, name))
+            self._calls.start(exchange, name, partial(self.serve, exchange, name))
         return True
 
     def operation_of(self, path: bytes, target: bytes) -> bytes | None:
@@ -112,14 +147,3 @@ class JsonEndpoint:
     def fail(self, exchange: Exchange, error: DynamoError) -> None:
         body = orjson.dumps({"__type": error.code, "message": error.message})
         exchange.respond(500 if error.status >= 500 else 400, body, content_type=JSON_1_1_TYPE)
-
-    async def _respond(self, exchange: Exchange, operation: str) -> None:
-        try:
-            await self.serve(exchange, operation)
-        except DynamoError as error:
-            self.fail(exchange, error)
-        except Exception as error:
-            log.error("operation_failed", target=operation, exc_info=error)
-            self.fail(exchange, DynamoError(self.service.internal_error_code, "Internal server error", status=500))
-        finally:
-            self._calls -= 1

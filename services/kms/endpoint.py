@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
-from functools import cache, partial
+from functools import partial
 from typing import Final
 
 from access.callers import Caller
 from dynamo.errors import DynamoError
-from dynamo.requests.model import kms_input_shape
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
-from services.jobs.json_endpoint import JsonService, parse_body
+from services.jobs.json_endpoint import JsonService, parse_call
 from services.kms import alias_api, crypto_api, errors, key_api, permissions
 from services.kms.external import external_kms
 from services.kms.port import AWS_MANAGED_ALIAS, KmsRefused, KmsUnavailable
@@ -23,12 +21,6 @@ HANDLERS: Final[dict[str, Callable[[Cluster, str, Json], Awaitable[Json]]]] = {
     **crypto_api.HANDLERS,
 }
 _INTERNAL_ERROR: Final = "KMSInternalException"
-_shape_of: Final = cache(kms_input_shape)
-
-
-def parse_request(operation: str, body: bytes) -> Json:
-    """A request that satisfies the service model, with its blobs as bytes. Raises DynamoError."""
-    return parse_body(_shape_of(operation), body)
 
 
 def kms_service(cluster: Cluster) -> JsonService:
@@ -54,11 +46,7 @@ async def run_operation(cluster: Cluster, caller: Caller, region: str, operation
     external = cluster.settings.kms.endpoint
     if external and operation != "DescribeKey":
         raise _use_external(external)
-    if operation not in HANDLERS:
-        message = f"The KMS operation {operation} is not supported by this version of Trizone"
-        raise KmsRefused("UnknownOperationException", message)
-    # The first call reads the service model from the disk.
-    request = await asyncio.to_thread(parse_request, operation, body)
+    request = await parse_call("kms", "KMS", HANDLERS, operation, body)
     request = await permissions.authorize(cluster, caller, region, operation, request)
     if external:
         return await _describe_external(cluster, region, request)

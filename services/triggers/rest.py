@@ -8,27 +8,24 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Awaitable, Callable
-from functools import cache
+from functools import partial
 from typing import Final
 from urllib.parse import parse_qs, unquote
 
 import orjson
 
-from dynamo.errors import DynamoError, internal_server_error, serialization
-from dynamo.requests.constraints import violation_error, violations
-from dynamo.requests.model import lambda_input_shape
+from dynamo.errors import DynamoError, serialization
+from dynamo.requests.model import service_input_shape
 from dynamo.requests.reading import read
 from router.http.answers import REST_TYPE, error_status
 from router.http.exchange import Exchange
-from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
+from services.jobs.json_endpoint import CallRunner, check_constraints
 from services.triggers import permissions
 from services.triggers.mappings import Mappings
 from services.triggers.specs import MAPPINGS_PATH, STATUS_PATH
-
-log = get_logger()
 
 BODY_BYTES_MAX: Final = 512 * 1024
 CALLS_MAX: Final = 64
@@ -48,15 +45,13 @@ _ROUTES: Final[dict[tuple[bytes, str | None], tuple[str, int, Callable[[Mappings
     (b"POST", "Resource"): ("TagResource", 204, Mappings.change_tags),
     (b"DELETE", "Resource"): ("UntagResource", 204, Mappings.change_tags),
 }
-_shape_of: Final = cache(lambda_input_shape)
 
 
 class RestApi:
     def __init__(self, cluster: Cluster, mappings: Mappings, tasks: TaskOwner) -> None:
         self._cluster = cluster
         self._mappings = mappings
-        self._tasks = tasks
-        self._calls = 0
+        self._calls = CallRunner("Lambda", "ServiceException", _fail, tasks)
 
     def take(self, exchange: Exchange, method: bytes, target: bytes) -> bool:
         """Begin to answer a request; False: it is none of these calls."""
@@ -71,32 +66,24 @@ class RestApi:
         if len(exchange.body) > BODY_BYTES_MAX:
             text = f"Request must be smaller than {BODY_BYTES_MAX} bytes"
             _fail(exchange, DynamoError("RequestTooLargeException", text, status=413))
-        elif self._calls >= CALLS_MAX:
+        elif self._calls.in_flight >= CALLS_MAX:
             _fail(exchange, DynamoError("TooManyRequestsException", "Rate exceeded", status=429))
         else:
-            self._calls += 1
-            self._tasks.start("lambda-call", self._answer(exchange, method, found, query))
+            name = _ROUTES[method, found.lastgroup][0]
+            self._calls.start(exchange, name, partial(self._serve, exchange, method, found, query))
         return True
 
-    async def _answer(self, exchange: Exchange, method: bytes, path: re.Match[str], query: str) -> None:
+    async def _serve(self, exchange: Exchange, method: bytes, path: re.Match[str], query: str) -> None:
         name, status, run = _ROUTES[method, path.lastgroup]
-        try:
-            if path[0] == STATUS_PATH:
-                await permissions.authorize(self._cluster, exchange.caller, exchange.region, permissions.STATUS, {})
-                answer = await self._mappings.status()
-            else:
-                # The first call reads the service model from the disk.
-                request = await asyncio.to_thread(_request, name, path, query, exchange.body)
-                await permissions.authorize(self._cluster, exchange.caller, exchange.region, name, request)
-                answer = await run(self._mappings, exchange.region, request)
-            _respond(exchange, status, b"" if status == 204 else orjson.dumps(answer))
-        except DynamoError as error:
-            _fail(exchange, error)
-        except Exception as error:
-            log.error("operation_failed", target=name, exc_info=error)
-            _fail(exchange, internal_server_error())
-        finally:
-            self._calls -= 1
+        if path[0] == STATUS_PATH:
+            await permissions.authorize(self._cluster, exchange.caller, exchange.region, permissions.STATUS, {})
+            response = await self._mappings.status()
+        else:
+            # The first call reads the service model from the disk.
+            request = await asyncio.to_thread(_request, name, path, query, exchange.body)
+            await permissions.authorize(self._cluster, exchange.caller, exchange.region, name, request)
+            response = await run(self._mappings, exchange.region, request)
+        _respond(exchange, status, b"" if status == 204 else orjson.dumps(response))
 
 
 def _request(operation: str, path: re.Match[str], query: str, body: bytes) -> Json:
@@ -112,10 +99,9 @@ def _request(operation: str, path: re.Match[str], query: str, body: bytes) -> Js
         raise serialization("The body must be a JSON object, and MaxItems a number") from error
     if path.lastgroup:
         given[path.lastgroup] = unquote(path[path.lastgroup])
-    shape = _shape_of(operation)
+    shape = service_input_shape("lambda", operation)
     request: Json = read(shape, given)
-    if found := violations(shape, request):
-        raise violation_error(found)
+    check_constraints(shape, request)
     return request
 
 

@@ -9,8 +9,8 @@ import orjson
 import pytest
 
 from dynamo.errors import DynamoError
+from services.jobs.json_endpoint import parse_body
 from services.kms import ciphertexts, key_requests, names
-from services.kms.endpoint import parse_request
 from services.kms.external import is_about_the_key
 from services.kms.keys import DELETED, ON_DEMAND_ROTATIONS_MAX, ROTATIONS_LISTED_MAX, Key
 from services.kms.pages import page_of
@@ -97,7 +97,7 @@ def test_the_managed_key_differs_by_cluster_and_region() -> None:
 
 def test_the_size_of_a_plaintext_is_that_of_its_bytes_and_it_is_never_quoted() -> None:
     def parse(size: int) -> dict:
-        return parse_request("Encrypt", orjson.dumps({"KeyId": "k", "Plaintext": b64encode(b"x" * size).decode()}))
+        return parse_body("kms", "Encrypt", orjson.dumps({"KeyId": "k", "Plaintext": b64encode(b"x" * size).decode()}))
 
     assert parse(4096)["Plaintext"] == b"x" * 4096
     with pytest.raises(DynamoError) as raised:
@@ -121,7 +121,7 @@ def test_the_size_of_a_plaintext_is_that_of_its_bytes_and_it_is_never_quoted() -
 )
 def test_a_malformed_request_is_refused_with_the_cause(body: bytes, message: str) -> None:
     with pytest.raises(DynamoError, match=message):
-        parse_request("Encrypt", body)
+        parse_body("kms", "Encrypt", body)
 
 
 @pytest.mark.parametrize(
@@ -136,7 +136,7 @@ def test_a_page_continues_after_an_entry_that_was_deleted() -> None:
     first = page_of({"Limit": 2}, "Names", {name: name for name in "a界b語"})
     assert (first["Names"], first["Truncated"]) == (["a", "b"], True)
     second = page_of({"Limit": 1, "Marker": first["NextMarker"]}, "Names", {name: name for name in "界語"})
-    request = parse_request("ListKeys", orjson.dumps({"Marker": second["NextMarker"]}))
+    request = parse_body("kms", "ListKeys", orjson.dumps({"Marker": second["NextMarker"]}))
     assert page_of(request, "Names", {name: name for name in "界語"}) == {"Names": ["語"], "Truncated": False}
     with pytest.raises(KmsRefused, match="InvalidMarkerException"):
         page_of({"Marker": "x"}, "Names", {})
