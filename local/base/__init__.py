@@ -1,0 +1,1 @@
+"""What all of local/ builds on: errors, hints, signals, operating system processes and text tables."""

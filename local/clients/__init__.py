@@ -1,0 +1,1 @@
+"""Clients that commands use to call the nodes, routers and cache nodes of a running cluster."""

@@ -1,0 +1,1 @@
+"""Adds and removes the nodes and routers of a running cluster, and splits its partitions."""

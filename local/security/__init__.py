@@ -1,0 +1,1 @@
+"""The access file, certificates, root key and credentials of a local cluster."""
