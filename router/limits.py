@@ -156,6 +156,7 @@ TRANSACTION_READ_WAIT_MS: Final = 2
 # Cached client tokens of the transactions that this router committed. The partitions store all tokens.
 TOKENS_MAX: Final = 16_384
 
+# --- Streams to nodes ------------------------------------------------------------------------------------------------
 RECONNECT_MS_MIN = 50
 RECONNECT_MS_MAX = 500
 # The reconnect interval after reaching the wrong node or cluster, which only an operator can fix.
