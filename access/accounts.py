@@ -17,7 +17,7 @@ from access.callers import ROOT, Principal
 from access.documents import invalid_file, read_document
 from access.policy import InvalidPolicy, Kind, Policy, parse_policy
 from dynamo.arns import own_account
-from topology.yaml_lines import Document, Path, Problem, render_path
+from topology.settings.yaml_lines import Document, Path, Problem, render_path
 
 SESSION_S_MIN: Final = 900
 SESSION_S_DEFAULT: Final = 3600

@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from topology import yaml_lines
-from topology.yaml_lines import Document, InvalidFile, Problem
+from topology.settings import yaml_lines
+from topology.settings.yaml_lines import Document, InvalidFile, Problem
 
 FILE_BYTES_MAX: Final = 1024 * 1024
 VALUES_MAX: Final = 100_000

@@ -16,7 +16,7 @@ from access.documents import invalid_file, read_document
 from access.keys import check_key, is_ever_set, key_names
 from access.patterns import Patterns, in_own_partition, no_keys
 from dynamo.arns import ACCOUNT_PATTERN, own_account
-from topology.yaml_lines import Path, Problem, render_path
+from topology.settings.yaml_lines import Path, Problem, render_path
 
 Kind = Literal["identity", "resource", "trust", "endpoint", "session"]
 

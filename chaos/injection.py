@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from chaos.targets.base import Target, TargetError
 from local.base.errors import CommandError
 from local.clients.faults import FaultClient
-from topology.addresses import join_address
+from topology.base.addresses import join_address
 from wire import faults_pb2
 
 

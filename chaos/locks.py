@@ -15,7 +15,7 @@ from chaos.metrics import AFTERMATH_S
 from chaos.result import FaultLock, FaultSpan, Locks
 from chaos.targets.base import Target
 from testbed.histories.percentiles import percentile
-from topology.addresses import join_address
+from topology.base.addresses import join_address
 from wire import data_pb2 as pb
 from wire.channels import Channels
 from wire.tls import Certificates

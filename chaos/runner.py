@@ -38,8 +38,8 @@ from local.base.errors import CommandError
 from runtime.plurals import counted
 from testbed.harness.machine_watch import MachineWatch
 from testbed.reports.machine_load import MachineLoad
-from topology.nodes import state_name
-from topology.splits import has_plans
+from topology.placement.nodes import state_name
+from topology.placement.splits import has_plans
 
 WHOLE_TIMEOUT_S = 60.0
 # Load before the first fault's time begins to count: caches and connections are warm.

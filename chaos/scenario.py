@@ -20,14 +20,14 @@ from chaos.faults.regions import KillRegion
 from chaos.faults.registry import FAULTS, word_of
 from local.settings.region_layout import REGIONS_MAX
 from testbed.harness.settings import settings_text
-from topology.function_settings import must_be
-from topology.reasons import reason_of
-from topology.region_settings import REGION_NAME, REGION_NAME_RULE
-from topology.sections import Section
-from topology.security_settings import SecuritySettings
-from topology.settings import ClusterSettings, MembershipSettings, SettingsError, load_settings
-from topology.yaml_lines import Document, InvalidFile, Problem, parse
-from topology.yaml_lines import Path as KeyPath
+from topology.settings.cluster import ClusterSettings, MembershipSettings, SettingsError, load_settings
+from topology.settings.error_messages import reason_of
+from topology.settings.functions import must_be
+from topology.settings.regions import REGION_NAME, REGION_NAME_RULE
+from topology.settings.security import SecuritySettings
+from topology.settings.values import Section
+from topology.settings.yaml_lines import Document, InvalidFile, Problem, parse
+from topology.settings.yaml_lines import Path as KeyPath
 
 FOLDER = Path(__file__).with_name("scenarios")
 SECONDS_MAX = 3600

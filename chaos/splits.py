@@ -13,7 +13,7 @@ from typing import NamedTuple
 from chaos.clients.log import Operation
 from chaos.clients.session import HOT
 from chaos.result import Split
-from topology.family import REASONS
+from topology.placement.partition_tree import REASONS
 from wire import catalog_pb2 as pb
 
 # The report counts the throttled requests of this long before and after each split.

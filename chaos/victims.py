@@ -23,7 +23,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from chaos.targets.roster import Member
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 
 GRAMMAR = (
     "a process (n2, r1), an AZ (az-b), `leader of partition 3`, `leader of the catalog`, `follower of partition 3`,"

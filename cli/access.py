@@ -23,7 +23,7 @@ from local.control.access import URL_VARIABLE, control_variables
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.security.credentials import DENIAL_HINT, client_environment, credentials_of
 from local.settings.security import is_secured, link_rows
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 TIMEOUT_S = 10.0
 _SECRETS = ("AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")

@@ -12,8 +12,8 @@ from cli.backup_lines import backup_warnings, warning_lines
 from local.base.invocation import TRIZONE
 from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered
 from runtime.clock import SystemClock
-from topology.problems import region_problems, trigger_problems
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
+from topology.status.problems import region_problems, trigger_problems
 
 # Longer than a router waits for a region that does not respond.
 REPORT_TIMEOUT_S = 3.5

@@ -11,11 +11,11 @@ from datetime import datetime
 from local.clients.console_api import Json
 from runtime.listening import reachable_host
 from runtime.texts import printable
-from topology.addresses import is_loopback
-from topology.archive_settings import S3_SCHEME
-from topology.problems import Problem, backup_problems, by_kind, failed_jobs
-from topology.problems import table_of as table_of
-from topology.settings import ClusterSettings
+from topology.base.addresses import is_loopback
+from topology.settings.archive import S3_SCHEME
+from topology.settings.cluster import ClusterSettings
+from topology.status.problems import Problem, backup_problems, by_kind, failed_jobs
+from topology.status.problems import table_of as table_of
 
 
 def local_time(time_ms: int | None) -> str:

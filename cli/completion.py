@@ -15,7 +15,7 @@ import typer
 
 from local.base.errors import CommandError
 from local.data_dir.folder import ClusterFolder, default_folder
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 Completer = Callable[[typer.Context, str], list[str]]
 

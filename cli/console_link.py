@@ -13,7 +13,7 @@ from local.base.errors import CommandError
 from local.data_dir.folder import ClusterFolder
 from local.settings.security import is_secured
 from runtime.system.machine import SOCKET_TABLES
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 # Whether a router can tell which user owns a connection. If so, it supplies the token itself.
 _KNOWS_USERS = bool(SOCKET_TABLES)

@@ -18,9 +18,9 @@ from local.base.text_tables import FittedTable
 from local.clients.console_api import Refused, Unanswered, best_api
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.texts import printable
-from topology.certificates import operator_certificates
-from topology.dax_settings import TTL_MS_MAX
-from topology.settings import ClusterSettings
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings
+from topology.settings.dax import TTL_MS_MAX
 
 TTL_TIMEOUT_S: Final = 30.0
 _CACHES: Final = {"item_cache": "item cache", "query_cache": "query cache"}

@@ -27,9 +27,9 @@ from local.clients.request_faults import RequestFaults
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.status.member_discovery import current_settings
 from runtime.listening import reachable_host
-from topology.addresses import join_address
-from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings
+from topology.base.addresses import join_address
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings
 from wire import fault_rules
 from wire import faults_pb2 as pb
 

@@ -21,7 +21,7 @@ from local.base.text_tables import FittedTable
 from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.texts import printable
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
 
 SAVE_TIMEOUT_S = 6.0
 REPORT_TIMEOUT_S = 60.0

@@ -24,7 +24,7 @@ from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.scaling.splits import Split, hash_of_key, layout_to_split, split_progress, start_split
 from local.status.member_discovery import Surveyor, operator_for
 from runtime.clock import SystemClock
-from topology.family import family_of
+from topology.placement.partition_tree import family_of
 from wire.catalog_pb2 import Catalog
 
 partition = typer.Typer(no_args_is_help=True, help="Split partitions, and move their replicas.")

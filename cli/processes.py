@@ -20,7 +20,7 @@ from local.security.root_key import require_root_key
 from local.status.member_discovery import current_settings
 from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 RebuildOption = Annotated[
     bool,

@@ -15,7 +15,7 @@ from cli.status import index_lag
 from local.base.errors import EXIT_USAGE, CommandError
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.status.member_discovery import operator_for
-from topology.settings import INDEX_WAIT_MS_MAX, REPLICA_DELAY_MS_MAX
+from topology.settings.cluster import INDEX_WAIT_MS_MAX, REPLICA_DELAY_MS_MAX
 from wire import catalog_pb2 as pb
 
 # A delay is for looking at staleness; an hour of changes would fill the outboxes of a busy cluster.

@@ -49,10 +49,10 @@ from local.status.text import (
     summary,
     trouble_lines,
 )
-from topology.addresses import is_loopback
-from topology.certificates import operator_certificates
-from topology.problems import space_problems
-from topology.settings import ClusterSettings
+from topology.base.addresses import is_loopback
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings
+from topology.status.problems import space_problems
 from wire.http2.client import TLS_ERROR
 from wire.tls import CertificateProblem
 

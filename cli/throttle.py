@@ -14,7 +14,7 @@ from local.base.invocation import TRIZONE
 from local.clients.console_api import Json
 from local.clients.throttling import State, Throttler
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
-from topology.throttling import LEFT_UNITS_MAX
+from topology.catalog.throttling import LEFT_UNITS_MAX
 
 _STATES: Final[dict[str, State]] = {"on": "on", "off": "off"}
 

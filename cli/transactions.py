@@ -19,9 +19,9 @@ from local.base.text_tables import FittedTable
 from local.clients.status_probe import PROBE_TIMEOUT_S, node_channels
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.status.member_discovery import current_settings
-from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings
-from topology.transaction_view import OpenRow, TransactionsView, view_of
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings
+from topology.status.transaction_view import OpenRow, TransactionsView, view_of
 from wire.transaction_reports import fetch_transactions
 
 ROWS_SHOWN = 20

@@ -41,7 +41,7 @@ from local.status.text import process_table
 from local.supervision.supervisor import Say, Supervisor
 from local.temporary.cluster import temporary_cluster
 from runtime import compiled
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 # How long `down` waits for a foreground `up` to stop everything, beyond what its processes may take.
 SUPERVISOR_MARGIN_S = 10.0

@@ -26,7 +26,7 @@ from local.status.cluster_status import ClusterStatus
 from local.status.member_discovery import Surveyor, current_settings
 from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
-from topology.certificates import operator_certificates
+from topology.settings.certificates import operator_certificates
 
 # A node that was away for a few seconds has little to catch up with; one that lacks more is waited for as well.
 CATCH_UP_TIMEOUT_S = 600.0

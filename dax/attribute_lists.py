@@ -21,7 +21,7 @@ from dynamo.limits import ITEM_BYTES_MAX
 from runtime.logs import get_logger
 from services.jobs.client import Json, LocalClient
 from services.jobs.table import TABLE, Job, JobTable, ignoring
-from topology.job_kinds import DAX_ATTRIBUTE_LIST, DAX_ATTRIBUTE_LIST_COUNT
+from topology.base.job_kinds import DAX_ATTRIBUTE_LIST, DAX_ATTRIBUTE_LIST_COUNT
 
 log = get_logger()
 

@@ -14,7 +14,7 @@ from dax.cache.pipes import PipeLink
 from dax.control.parameters import effective_ttls
 from dynamo.errors import DynamoError
 from services.jobs.table import JobTable
-from topology.dax_settings import DaxSettings
+from topology.settings.dax import DaxSettings
 from wire import services
 from wire.dax_pb2 import DaxAdminRequest, DaxFrame, DaxStatus
 from wire.http2.inbox import Inbox

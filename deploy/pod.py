@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from node.membership.home import removal_mark
-from topology.settings import ClusterSettings, SettingsError, load_settings
+from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
 from wire.http_client import HttpClient, HttpError
 
 API_TIMEOUT_S: Final = 3.0

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from topology.journals import BASE_SLOT, HEAD
+from topology.base.journals import BASE_SLOT, HEAD
 from wire import journal_pb2 as pb
 
 # Some milliseconds of the event loop.

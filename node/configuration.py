@@ -21,12 +21,12 @@ from replication.transport.grpc import QUEUED_BYTES_MAX
 from runtime import logs
 from runtime.fault_token import MissingFaultToken, read_token
 from runtime.system.memory import process_memory_bytes
-from topology.account import qualified
-from topology.addresses import join_address, split_address
-from topology.arguments import address_argument
-from topology.certificates import certificates_of, remembered_directory
-from topology.nodes import NAME
-from topology.settings import MIB, ClusterSettings, NodeSettings, SettingsError, load_settings
+from topology.base.addresses import join_address, split_address
+from topology.base.arguments import address_argument
+from topology.placement.nodes import NAME
+from topology.settings.account import qualified
+from topology.settings.certificates import certificates_of, remembered_directory
+from topology.settings.cluster import MIB, ClusterSettings, NodeSettings, SettingsError, load_settings
 from wire.tls import Certificates
 from wire.tls_roles import NODE
 

@@ -34,7 +34,7 @@ from replication.raft.replica import RaftReplica
 from runtime.clock import Clock
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2
 from wire.data_pb2 import READ_COLOCATED
 from wire.operation_kinds import EVENTUAL_READS, STRONG_READS

@@ -16,9 +16,9 @@ from prometheus_client.registry import Collector
 from node.host import NodeHost
 from node.transaction_report import open_votes
 from replication.transport.grpc import PeerLinks
-from topology.placement import CATALOG_PARTITION
-from topology.progress import node_states
-from topology.splits import data_partitions
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.splits import data_partitions
+from topology.status.node_progress import node_states
 from wire import catalog_pb2, data_pb2
 
 # A loop that is busy for longer must not keep the thread of a scrape.

@@ -14,8 +14,8 @@ import orjson
 from replication.log.group_records import retired_groups, stored_groups
 from replication.log.marks import mark_lost_tail, mark_rebuilding, read_mark
 from replication.ports import Family, Store, StoreReader
-from topology.account import account_in
-from topology.ring import PARTITIONS_MAX
+from topology.base.ring import PARTITIONS_MAX
+from topology.settings.account import account_in
 from wire.levels import LEVEL, STORAGE_FORMATS, storage_format
 
 _KEY = b"identity"

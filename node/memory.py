@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from replication.group import ReplicationSettings
-from topology.settings import MIB, ClusterSettings
+from topology.settings.cluster import MIB, ClusterSettings
 
 # Interpreter, libraries, threads and what a node of a few partitions holds while nobody asks anything.
 BASE_BYTES = 112 * MIB

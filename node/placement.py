@@ -14,7 +14,7 @@ from collections.abc import Set as AbstractSet
 
 from replication.membership import Membership, first_membership
 from replication.messages import Kind
-from topology.moves import names
+from topology.placement.moves import names
 from wire import catalog_pb2
 
 # What a leader sends to a replica that it believes in.

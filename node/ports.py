@@ -13,9 +13,9 @@ from typing import Concatenate, ParamSpec, Protocol, TypeVar
 
 from replication.group import ReplicationSettings
 from replication.messages import PeerMessage
-from topology.capacity_settings import CapacitySettings
-from topology.partition_settings import PartitionSettings, SplitSettings
-from topology.settings import MembershipSettings, StreamSettings
+from topology.settings.capacity import CapacitySettings
+from topology.settings.cluster import MembershipSettings, StreamSettings
+from topology.settings.partitions import PartitionSettings, SplitSettings
 
 
 class Links(Protocol):
@@ -82,7 +82,7 @@ class HostSettings:
     replication: ReplicationSettings
     proposals_in_flight_max: int
     durable: bool
-    # What cluster.yaml says; a command may have said something else (topology.tunables).
+    # What cluster.yaml says; a command may have said something else (topology.base.tunables).
     replica_delay_ms: int = 0
     index_wait_ms: int = 0
     streams: StreamSettings = field(default_factory=StreamSettings)

@@ -41,7 +41,7 @@ from replication.raft.replica import RaftReplica
 from runtime.clock import Clock
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2
 from wire.levels import KNOWN_MEMBERSHIPS_LEVEL
 

@@ -13,8 +13,8 @@ from node.ports import HostSettings
 from node.replica import Replica
 from node.sessions import RouterSession, mark_outdated
 from replication.raft.replica import RaftReplica
-from topology.placement import CATALOG_PARTITION
-from topology.tunables import in_force
+from topology.base.tunables import in_force
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2
 
 

@@ -30,11 +30,11 @@ from runtime import compiled
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from runtime.pacing import Pacer
-from topology import moves
-from topology.nodes import layout_of
-from topology.placement import CATALOG_PARTITION
-from topology.stream_readers import READ_STREAMS_MAX, READS_REMEMBERED_S
-from topology.streams import arn_of
+from topology.catalog.streams import arn_of
+from topology.placement import moves
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.nodes import layout_of
+from topology.status.stream_readers import READ_STREAMS_MAX, READS_REMEMBERED_S
 from wire import catalog_pb2, data_pb2, log_pb2, services
 from wire.http2 import direct
 from wire.http2.stream import Stream

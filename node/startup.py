@@ -33,7 +33,7 @@ from runtime import logs
 from runtime.clock import SystemClock
 from runtime.files import is_empty
 from runtime.root_key import RootKeyUnavailable, open_root_key
-from topology.catalog import bootstrap_catalog
+from topology.catalog.state_machine import bootstrap_catalog
 
 log = logs.get_logger()
 

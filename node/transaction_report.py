@@ -14,7 +14,7 @@ from typing import NamedTuple
 import orjson
 
 from node.host import NodeHost
-from topology.tables import key_schema_of
+from topology.catalog.tables import key_schema_of
 from wire import catalog_pb2, data_pb2, log_pb2
 
 OPEN_SHOWN_MAX = 100

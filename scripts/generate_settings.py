@@ -1,4 +1,5 @@
-"""Write docs/reference/settings.md, the reference of cluster.yaml, from topology.settings and scripts.setting_remarks.
+"""Write docs/reference/settings.md, the reference of cluster.yaml, from topology.settings.cluster and
+scripts.setting_remarks.
 
 Run by `make settings`. Invariant: ranges and defaults are read from the schema, and every refusal on the page is what
 the loader says to such a file; a test compares the page with `page()`.
@@ -16,7 +17,7 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from scripts.setting_remarks import REMARKS, TOGETHER
-from topology.settings import LISTS, ClusterSettings, SettingsError, load_settings
+from topology.settings.cluster import LISTS, ClusterSettings, SettingsError, load_settings
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "settings.md"
 # The last part of a key's name, and what it counts.

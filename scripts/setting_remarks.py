@@ -1,6 +1,6 @@
 """Descriptions of the keys of cluster.yaml, and examples of conflicting values.
 
-Used by scripts.generate_settings. Invariant: REMARKS has exactly the keys that topology.settings defines.
+Used by scripts.generate_settings. Invariant: REMARKS has exactly the keys that topology.settings.cluster defines.
 """
 
 from __future__ import annotations

@@ -31,9 +31,9 @@ from services.interception.holdback import Holdback
 from services.interception.injector import Injector
 from services.interception.log import RequestLog
 from services.jobs.feature import RestHandler
-from topology.addresses import join_address
-from topology.security_settings import PrivateLink
-from topology.settings import ClusterSettings, RouterSettings
+from topology.base.addresses import join_address
+from topology.settings.cluster import ClusterSettings, RouterSettings
+from topology.settings.security import PrivateLink
 from wire import api_pb2
 from wire.tls import Certificates, ServerTls
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from dynamo.arns import use_account
 from server.node_file import add_node_options
-from topology.account import qualified
-from topology.settings import ClusterSettings, load_settings
+from topology.settings.account import qualified
+from topology.settings.cluster import ClusterSettings, load_settings
 
 CLUSTER_ID_FILE = "cluster-id"
 

@@ -48,8 +48,8 @@ from services.global_tables.strong.port import StrongPort
 from services.jobs.cluster import Cluster
 from services.jobs.task_runner import TaskRunner
 from services.kms.names import is_managed_key
-from topology.account import qualified
-from topology.settings import ClusterSettings
+from topology.settings.account import qualified
+from topology.settings.cluster import ClusterSettings
 from wire.regions_pb2 import RegionHello
 from wire.services import OpenPipeChannel, open_pipe_channel
 

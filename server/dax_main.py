@@ -15,7 +15,7 @@ from runtime import logs
 from server.cluster_files import add_process_options, load_cluster
 from server.dax_process import run
 from server.node_file import NodeOptions
-from topology.settings import SettingsError
+from topology.settings.cluster import SettingsError
 
 
 def main(arguments: list[str] | None = None) -> int:

@@ -40,8 +40,8 @@ from server.core import RouterCore, build_core
 from services.archive.locations import stores_of
 from services.capacity.recorder import Recorder
 from services.kms.labels import LabelFollower
-from topology.dax_settings import CacheNodeSettings
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.dax import CacheNodeSettings
 from wire import services
 from wire.dax_pb2 import DaxStatus
 from wire.http2.server import PipeServer

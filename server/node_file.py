@@ -18,8 +18,8 @@ from router.routing.discovery import NodeSources
 from runtime.files import write_atomically
 from runtime.logs import get_logger
 from runtime.threads import Threads
-from topology.addresses import split_address
-from topology.arguments import address_argument
+from topology.base.addresses import split_address
+from topology.base.arguments import address_argument
 from wire import catalog_pb2
 
 log = get_logger()

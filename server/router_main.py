@@ -19,7 +19,7 @@ from server.admin.console import Identity
 from server.cluster_files import add_process_options, load_cluster
 from server.node_file import NodeOptions
 from server.router_process import run
-from topology.settings import SettingsError
+from topology.settings.cluster import SettingsError
 
 TAKE_OVER_OPTION = "--take-over"
 

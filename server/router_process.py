@@ -43,8 +43,8 @@ from services.interception.injector import Injector
 from services.interception.log import RequestLog
 from services.jobs.supervisor import WorkerSupervisor
 from services.kms.labels import LabelFollower
-from topology.certificates import certificates_of
-from topology.settings import ClusterSettings
+from topology.settings.certificates import certificates_of
+from topology.settings.cluster import ClusterSettings
 
 log = get_logger()
 

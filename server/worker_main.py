@@ -31,7 +31,7 @@ from services.capacity.recorder import Recorder
 from services.jobs.context import Context
 from services.jobs.delivery_reports import RouterChannel
 from services.jobs.worker import Worker
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 # A run is some 100,000 tuples, and a collection by the defaults would look through them again and again.
 _GC_THRESHOLDS = (50_000, 20, 50)

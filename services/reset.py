@@ -25,10 +25,10 @@ from services.kms.escrow import delete_from_archive
 from services.kms.store import key_of
 from services.triggers.specs import KINESIS, MAPPING
 from services.triggers.window_states import WindowStates
-from topology import job_kinds as kinds
-from topology.members import REPLICATION, others_of, own_member
-from topology.reset import is_needed
-from topology.tables import SYSTEM_REGION, TableInfo
+from topology.base import job_kinds as kinds
+from topology.catalog.global_tables import REPLICATION, others_of, own_member
+from topology.catalog.reset import is_needed
+from topology.catalog.tables import SYSTEM_REGION, TableInfo
 from wire import catalog_pb2 as pb
 from wire.levels import EMPTYING_LEVEL, is_command_allowed, needs_finished_upgrade
 

@@ -37,7 +37,7 @@ from simulation.splits.sums import RangeSums
 from simulation.transactions import TransactionChecks
 from simulation.trims import Trims
 from simulation.world import World
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, log_pb2
 
 if TYPE_CHECKING:

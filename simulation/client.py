@@ -22,7 +22,7 @@ from simulation.router import Reply, RouterMachine
 from simulation.sdk import NAMED_WRITES, SdkWriter
 from simulation.table import ring_over
 from simulation.world import World
-from topology.ring import HASH_BYTES, PartitionRing
+from topology.base.ring import HASH_BYTES, PartitionRing
 
 _LATENCY_S = (0.0002, 0.002)
 # Also what may be asked again soon: a transaction holds the item, or one with the same token is under way.

@@ -25,9 +25,9 @@ from simulation.services import NodeServices
 from simulation.splits.held_reports import HeldReports
 from simulation.transactions import held_items
 from simulation.world import World
-from topology.catalog import bootstrap_catalog
-from topology.encryption import is_encrypting
-from topology.settings import ClusterSettings, StreamSettings
+from topology.catalog.encryption import is_encrypting
+from topology.catalog.state_machine import bootstrap_catalog
+from topology.settings.cluster import ClusterSettings, StreamSettings
 from wire import catalog_pb2
 
 GRPC_PORTS = {router_id: 8201 + number for number, router_id in enumerate(ROUTERS)}

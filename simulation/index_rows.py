@@ -15,8 +15,8 @@ from dynamo.records import encode_record, record_json, record_size
 from dynamo.values import Item, decode_item, item_size
 from node.machine.state import PartitionState
 from simulation.table import TABLE_ID, TABLE_KEY, ring_over
-from topology.ring import PartitionRing
-from topology.tables import definition_of
+from topology.base.ring import PartitionRing
+from topology.catalog.tables import definition_of
 from wire import catalog_pb2, log_pb2
 
 Rows = dict[bytes, bytes]

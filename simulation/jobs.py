@@ -23,8 +23,8 @@ from services.jobs.worker import Worker
 from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS, Encryption, Fault, Knobs
 from simulation.router import RouterMachine, RouterProcess
-from topology.job_kinds import ENCRYPT_ARCHIVE, KEY_CHECKS, KMS_DELETION
-from topology.members import REPLICATION
+from topology.base.job_kinds import ENCRYPT_ARCHIVE, KEY_CHECKS, KMS_DELETION
+from topology.catalog.global_tables import REPLICATION
 
 # Times of a cluster of pace 1, in seconds. In a slow one a pause may outlast a lease.
 FAULT_INTERVAL_S = 1.5

@@ -11,9 +11,9 @@ import random
 from dataclasses import dataclass, field, replace
 
 from replication.group import ReplicationSettings
-from topology.archive_settings import ArchiveSettings
-from topology.region_settings import RegionSettings
-from topology.settings import MembershipSettings, StreamSettings
+from topology.settings.archive import ArchiveSettings
+from topology.settings.cluster import MembershipSettings, StreamSettings
+from topology.settings.regions import RegionSettings
 
 ROUTERS = ("r1", "r2")
 AUTOMATIC_SPLITS = 2

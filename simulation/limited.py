@@ -18,8 +18,8 @@ from services.archive import chain, runs
 from services.backups import copying, shipping
 from services.global_tables.strong import receipts, trimming
 from simulation.knobs import Knobs
-from topology import splits
-from topology.ring import PARTITIONS_MAX
+from topology.base.ring import PARTITIONS_MAX
+from topology.placement import splits
 
 
 @contextmanager

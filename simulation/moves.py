@@ -16,8 +16,8 @@ import grpc
 import grpc.aio
 
 from simulation.cluster import Cluster
-from topology.moves import find, wanted_replicas
-from topology.placement import CATALOG_PARTITION, REPLICAS
+from topology.placement.assignment import CATALOG_PARTITION, REPLICAS
+from topology.placement.moves import find, wanted_replicas
 from wire import data_pb2, services
 
 # Of a cluster of pace 1.

@@ -19,7 +19,7 @@ from simulation.moves import Operator
 from simulation.placed import unrest_of_nodes
 from simulation.process import CLUSTER_ID
 from simulation.world import World
-from topology import nodes
+from topology.placement import nodes
 from wire import catalog_pb2 as pb
 from wire import data_pb2, services
 

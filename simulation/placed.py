@@ -14,9 +14,9 @@ from replication.log.group_records import stored_groups
 from simulation.process import Machine, Process
 from simulation.splits.ranges import stray_record, unrest_of_ranges
 from simulation.world import World
-from topology import nodes
-from topology.moves import holders
-from topology.placement import REPLICAS
+from topology.placement import nodes
+from topology.placement.assignment import REPLICAS
+from topology.placement.moves import holders
 from wire import catalog_pb2
 
 

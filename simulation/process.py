@@ -44,8 +44,8 @@ from simulation.network import Network
 from simulation.safety.majorities import log_ends
 from simulation.situations import EMPTIED_FOUNDER_STOPPED
 from simulation.world import Violation, World
-from topology.partition_settings import SplitSettings
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.settings.partitions import SplitSettings
 from wire import catalog_pb2
 
 CLUSTER_ID = "simulated"

@@ -33,7 +33,7 @@ from simulation.objects import Objects
 from simulation.pipes import Pipes
 from simulation.process import RESTART_S
 from simulation.world import World
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 from wire.catalog_pb2 import Catalog
 from wire.regions_pb2 import RegionAnswer, RegionRequest
 

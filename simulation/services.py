@@ -23,7 +23,7 @@ from simulation.pipes import Pipes, Server
 from simulation.process import Process
 from simulation.safety.reads import watched_pipe
 from simulation.splits.held_reports import HeldReports, LateTableDaemon
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2, services
 
 T = TypeVar("T")

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 from replication.log.records import FIRST_POSITION
 from replication.raft.replica import RaftReplica
-from topology.moves import find
-from topology.placement import CATALOG_PARTITION, REPLICAS
+from topology.placement.assignment import CATALOG_PARTITION, REPLICAS
+from topology.placement.moves import find
 from wire import catalog_pb2
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ import orjson
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.records import encode_record, record_json
 from dynamo.values import Item
-from topology.ring import PartitionRing, initial_boundaries
+from topology.base.ring import PartitionRing, initial_boundaries
 from wire import catalog_pb2, log_pb2
 
 TABLE_ID = 7

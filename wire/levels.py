@@ -65,7 +65,7 @@ KNOWN_MEMBERSHIPS_LEVEL = 10
 REPORT_STREAMS_LEVEL = 10
 # A reset can empty tables by giving them new ids, and the catalog lists the old ids until their rows are dropped.
 EMPTYING_LEVEL = 10
-# Routers read from the leaders while the replica delay is topology.tunables.HELD_MS.
+# Routers read from the leaders while the replica delay is topology.base.tunables.HELD_MS.
 HELD_FOLLOWERS_LEVEL = 10
 # A recovery of the catalog skips partition ids.
 SKIPPED_PARTITION_IDS_LEVEL = 10

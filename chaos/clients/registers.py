@@ -21,7 +21,7 @@ from itertools import pairwise
 
 from dynamo.keys import KeyAttribute, KeySchema, partition_hash
 from testbed.harness.http import Answer, ConnectionLost, HttpConnection
-from topology.ring import PartitionRing, initial_boundaries
+from topology.base.ring import PartitionRing, initial_boundaries
 
 RECONNECT_PAUSE_S = 0.05
 THREAD_END_TIMEOUT_S = 30.0

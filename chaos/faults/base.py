@@ -18,7 +18,7 @@ from chaos.spans import SpanField
 from chaos.targets.base import Target, TargetError
 from chaos.victims import View
 from local.base.errors import CommandError
-from topology.sections import Section
+from topology.settings.values import Section
 
 # A step of a fault that takes long: others may act in between.
 Steps = Iterator[None]

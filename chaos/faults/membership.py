@@ -10,7 +10,7 @@ from collections import Counter
 from typing import ClassVar, Literal
 
 from chaos.faults.base import Arena, Fault, State, Steps, Victim, nodes_only
-from topology import nodes
+from topology.placement import nodes
 
 MOVES_TIMEOUT_S = 180.0
 EXIT_TIMEOUT_S = 30.0

@@ -12,8 +12,8 @@ from pydantic import Field
 from chaos.faults.base import Arena, Fault, State, Steps
 from chaos.targets.base import TargetError
 from local.clients.node_admin import Operator
-from topology.moves import find
-from topology.splits import middle_of
+from topology.placement.moves import find
+from topology.placement.splits import middle_of
 
 SPLIT_TIMEOUT_S = 60.0
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from access.signing import Credentials
 from local.security.credentials import client_tls, required_credentials
-from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings
 from wire.tls import Certificates
 
 

@@ -30,9 +30,9 @@ from local.status.cluster_status import ClusterStatus
 from runtime.files import write_atomically
 from testbed.harness.settings import HOST, free_http_port, with_leaders_spread
 from testbed.harness.waiting import NeverHappened, wait_until
-from topology import nodes as node_rules
-from topology.account import qualified
-from topology.settings import ClusterSettings, load_settings
+from topology.placement import nodes as node_rules
+from topology.settings.account import qualified
+from topology.settings.cluster import ClusterSettings, load_settings
 from wire import catalog_pb2
 
 START_TIMEOUT_S = 90.0

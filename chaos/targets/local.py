@@ -20,7 +20,7 @@ from local.status.cluster_status import ClusterStatus
 from testbed.harness.cluster import LocalCluster, processes_below
 from testbed.harness.settings import HOST
 from testbed.harness.waiting import NeverHappened
-from topology.archive_settings import ArchiveSettings
+from topology.settings.archive import ArchiveSettings
 from wire import data_pb2
 
 ROUTERS = 3

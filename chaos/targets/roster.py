@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from chaos.targets.access import access_of
 from local.clients.status_probe import NodeProbe
 from local.status.cluster_status import ClusterStatus, collect
-from topology.settings import ClusterSettings, NodeSettings
+from topology.settings.cluster import ClusterSettings, NodeSettings
 from wire import catalog_pb2 as pb
 
 

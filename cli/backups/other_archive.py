@@ -26,7 +26,7 @@ from services.archive.locations import open_store, stores_of
 from services.archive.manifest import Manifest, backup_ids, copy_backup, read_manifest
 from services.archive.runs import Damaged
 from services.archive.stores import BadName, BucketMissing, ObjectMissing, ObjectStore, StoreUnavailable
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 _FROM_HINT = "set --from to the directory or s3://bucket/prefix that contains `manifests`, such as data/archive"
 _ROOT_KEY_HINT = f"set security.root_key_file or {VARIABLE} to the root key of the cluster that made the backup"

@@ -27,7 +27,7 @@ from runtime.clock import SystemClock
 from runtime.plurals import counted
 from runtime.spelling import did_you_mean
 from runtime.texts import printable
-from topology.job_kinds import RESTORE
+from topology.base.job_kinds import RESTORE
 
 
 class _Source(NamedTuple):

@@ -19,8 +19,8 @@ from local.base.processes import ProcessTable
 from local.data_dir.folder import ClusterFolder
 from node.identity import READABLE_FORMATS, STORAGE_FORMAT
 from runtime.plurals import counted
-from topology.dax_settings import CacheNodeSettings
-from topology.settings import ClusterSettings, NodeSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, NodeSettings, RouterSettings
+from topology.settings.dax import CacheNodeSettings
 
 _Member = NodeSettings | RouterSettings | CacheNodeSettings
 

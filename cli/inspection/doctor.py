@@ -31,7 +31,7 @@ from local.data_dir.folder import DEFAULT_CONFIG, DEFAULT_FOLDER, ClusterFolder,
 from local.settings.ports import is_free
 from runtime.clock import SystemClock
 from runtime.plurals import counted
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 _COLOURS = {Level.OK: "green", Level.WARNING: "yellow", Level.PROBLEM: "bold red"}
 _ABOUT_WIDTH = 12

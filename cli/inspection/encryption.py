@@ -25,9 +25,9 @@ from local.status.encryption import EncryptionStatus, ask_encryption, encryption
 from node.storage.sync_mark import kept_logs
 from runtime.root_key import RootKeyUnavailable, open_root_key
 from runtime.texts import printable
-from topology.settings import ClusterSettings
-from topology.table_status import encryption_report
-from topology.tables import tables_of
+from topology.catalog.tables import tables_of
+from topology.settings.cluster import ClusterSettings
+from topology.status.table_status import encryption_report
 
 _KEY = "root key"
 _TABLES = "encryption"

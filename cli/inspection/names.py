@@ -12,7 +12,7 @@ from dynamo.indexes import IndexDefinition
 from dynamo.keys import key_text
 from dynamo.streams.names import stream_label
 from dynamo.values import Item
-from topology.tables import CAPACITY_TABLE, SYSTEM_REGION, TableInfo, TablesByName, tables_of
+from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2
 
 _CAPACITY_HISTORY: Final = SYSTEM_REGION, CAPACITY_TABLE

@@ -37,7 +37,7 @@ from replication.log.records import (
 )
 from replication.membership import Membership, from_entry
 from replication.ports import Family
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, log_pb2
 
 _Read = TypeVar("_Read")

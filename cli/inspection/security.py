@@ -18,7 +18,7 @@ from local.security.certificate_report import Entry, report
 from local.security.credentials import read_accounts
 from local.security.preparation import policy_warnings, require_link_files
 from runtime.plurals import counted
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 from wire.tls import KEY_FILE
 from wire.tls_files import utc_text
 

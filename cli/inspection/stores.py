@@ -25,7 +25,7 @@ from node.storage.linked_folder import lock_holder
 from node.storage.rocks import RocksView
 from replication.ports import StoreReader
 from runtime.root_key import RootKeyUnavailable, open_root_key
-from topology.settings import ClusterSettings, SettingsError, load_settings
+from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
 from wire import catalog_pb2
 
 NODES = "nodes"

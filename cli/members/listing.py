@@ -12,9 +12,9 @@ from local.status.member_discovery import Survey
 from local.status.node_changes import replicas_on
 from local.status.text import silence
 from runtime.plurals import counted
-from topology import balance, nodes
-from topology.progress import Move, moves_in_progress
-from topology.settings import NodeSettings
+from topology.placement import balance, nodes
+from topology.settings.cluster import NodeSettings
+from topology.status.node_progress import Move, moves_in_progress
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from access.keys import clock_keys, route_keys
 from access.policy import Kind, Policy, load_policy, warnings_of
 from cli.console import note
 from local.base.errors import EXIT_USAGE, CommandError
-from topology.yaml_lines import InvalidFile
+from topology.settings.yaml_lines import InvalidFile
 
 _Loaded = TypeVar("_Loaded")
 _TAG: Final = "aws:principaltag/"

@@ -23,7 +23,7 @@ from local.data_dir.folder import ClusterFolder
 from local.security.credentials import RouterClient, client_environment
 from local.temporary.environment import redirected
 from runtime.system.signals import is_in_foreground
-from topology.settings import RouterSettings
+from topology.settings.cluster import RouterSettings
 from wire.http_client import HttpError
 
 _TIMEOUT_S: Final = 30.0

@@ -36,7 +36,7 @@ from local.start.options import checked_account
 from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
 from runtime.texts import printable
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 _Named = TypeVar("_Named")
 _ACTION: Final = re.compile(r"([A-Za-z0-9-]+:)?[A-Za-z0-9]+")

@@ -21,7 +21,7 @@ from local.base.invocation import TRIZONE
 from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.texts import printable
-from topology.region_links import DELAY_MS_MAX
+from topology.catalog.region_links import DELAY_MS_MAX
 
 ANSWER_S_MAX = 30.0
 

@@ -36,10 +36,10 @@ from local.security.credentials import ca_file_of, credentials_of
 from local.status.member_discovery import Surveyor, operator_for
 from runtime.clock import SystemClock
 from runtime.listening import reachable_host
-from topology.addresses import join_address
-from topology.settings import DAY_MS, STREAM_DELAY_MS_MAX, STREAM_RETENTION_MS_MIN
-from topology.splits import data_partitions
-from topology.stream_readers import partial_read_warning, unread_partitions
+from topology.base.addresses import join_address
+from topology.placement.splits import data_partitions
+from topology.settings.cluster import DAY_MS, STREAM_DELAY_MS_MAX, STREAM_RETENTION_MS_MIN
+from topology.status.stream_readers import partial_read_warning, unread_partitions
 from wire import catalog_pb2 as pb
 
 ROLLOVER_TIMEOUT_S = 30.0

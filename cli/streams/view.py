@@ -16,8 +16,8 @@ from rich.markup import escape
 
 from dynamo.streams.names import partition_of
 from local.base.text_tables import FittedTable
-from topology.condition import best_informed
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.status.health import best_informed
 from wire import data_pb2 as pb
 
 

@@ -13,7 +13,7 @@ from local.clients.dynamo_client import DynamoClient, Json
 from local.clients.status_probe import ask_routers
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import DEFAULT_REGION
-from topology.certificates import operator_certificates
+from topology.settings.certificates import operator_certificates
 
 
 def key_members(keys: dict[str, str]) -> Json:

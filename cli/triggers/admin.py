@@ -28,8 +28,8 @@ from services.triggers.names import Names, name_in
 from services.triggers.processes import OUTPUT_BYTES_MAX, ProcessLimit, ProcessPool
 from services.triggers.programs import program_of
 from services.triggers.specs import MAPPING, MAPPINGS_PATH, STATUS_PATH, destination_of, function_arn
-from topology.certificates import operator_certificates
-from topology.function_settings import DestinationSettings, FunctionSettings
+from topology.settings.certificates import operator_certificates
+from topology.settings.functions import DestinationSettings, FunctionSettings
 from wire.http_client import HttpError
 
 ANSWER_S_MAX = 60.0

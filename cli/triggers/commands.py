@@ -29,7 +29,7 @@ from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from router.http.authorization import DEFAULT_REGION
 from services.jobs.client import Json
 from services.triggers.names import name_in
-from topology.function_settings import FunctionSettings, is_url
+from topology.settings.functions import FunctionSettings, is_url
 
 TRACEBACK_LINES_MAX = 40
 

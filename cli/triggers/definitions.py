@@ -21,8 +21,8 @@ from cli.triggers.admin import TriggerOperator
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
 from services.triggers.names import Named
-from topology.function_settings import DestinationSettings, FunctionSettings, handler_in, is_url
-from topology.reasons import reason_of
+from topology.settings.error_messages import reason_of
+from topology.settings.functions import DestinationSettings, FunctionSettings, handler_in, is_url
 
 _NOTATIONS: Final = "specify file.py:handler, module.handler or a URL"
 

@@ -22,7 +22,7 @@ from dax.cache.state import NodeState
 from dynamo.errors import SERVER_ERROR_STATUS, DynamoError, internal_server_error, service_unavailable
 from runtime.clock import Clock
 from services.jobs.waiting import wait_for_event
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 from wire.dax_pb2 import DaxCacheStatus, DaxEntry, DaxReply, DaxRequest, DaxStatus
 from wire.levels import LEVEL
 

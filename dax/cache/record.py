@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass
 from typing import Protocol
 
 from services.jobs.table import Job, JobTable
-from topology.job_kinds import DAX_LEADERSHIP
+from topology.base.job_kinds import DAX_LEADERSHIP
 
 
 @dataclass(frozen=True, slots=True)

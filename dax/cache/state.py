@@ -8,7 +8,7 @@ from dax.cache.doubts import Doubts
 from dax.cache.lru import Caches
 from dax.cache.session import Session
 from runtime.clock import Clock
-from topology.dax_settings import DaxSettings
+from topology.settings.dax import DaxSettings
 
 
 class NodeState:

@@ -11,7 +11,7 @@ from dynamo.errors import DynamoError
 from runtime.pages import page_by_name
 from services.jobs.client import Json
 from services.jobs.table import JobTable
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 INVALID_VALUE: Final = "InvalidParameterValueException"
 _PAGE_ENTRIES_MIN: Final = 20

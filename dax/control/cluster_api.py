@@ -13,9 +13,9 @@ from dax.control.parameters import Configuration, change_configuration, read_con
 from dynamo.arns import cache_arn, own_account
 from dynamo.errors import DynamoError
 from services.jobs.client import Json
-from topology.addresses import split_address
-from topology.dax_settings import CacheNodeSettings
-from topology.settings import ClusterSettings
+from topology.base.addresses import split_address
+from topology.settings.cluster import ClusterSettings
+from topology.settings.dax import CacheNodeSettings
 from wire.dax_pb2 import DaxStatus
 
 _NODE_TYPE: Final = "dax.trizone"

@@ -20,7 +20,7 @@ from dax.control.parameters import (
 )
 from dynamo.errors import DynamoError
 from services.jobs.client import Json
-from topology.dax_settings import TTL_MS_MAX
+from topology.settings.dax import TTL_MS_MAX
 
 # As on AWS. The default group does not count.
 GROUPS_MAX: Final = 20

@@ -7,8 +7,8 @@ from contextlib import closing
 from typing import Final
 
 from runtime.listening import reachable_host
-from topology.addresses import join_address
-from topology.dax_settings import CacheNodeSettings, DaxSettings
+from topology.base.addresses import join_address
+from topology.settings.dax import CacheNodeSettings, DaxSettings
 from wire.dax_admin import ask_cache_nodes, cache_node_channels
 from wire.dax_pb2 import DaxStatus
 from wire.services import DAX_FLUSH, DAX_RELOAD, DAX_STATUS

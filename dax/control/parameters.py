@@ -13,8 +13,8 @@ from typing import Final
 
 from dynamo.errors import service_unavailable
 from services.jobs.table import Job, JobTable
-from topology.dax_settings import DaxSettings
-from topology.job_kinds import DAX_CONFIGURATION
+from topology.base.job_kinds import DAX_CONFIGURATION
+from topology.settings.dax import DaxSettings
 
 DEFAULT_GROUP: Final = "default.dax1.0"
 _RECORD_ID: Final = "cluster"

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from dax.control.nodes import Replies
-from topology.dax_settings import CacheNodeSettings
-from topology.problems import Problem
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.dax import CacheNodeSettings
+from topology.status.problems import Problem
 from wire.channels import TIMED_OUT
 from wire.dax_admin import why_not_caching
 from wire.dax_pb2 import DaxCacheStatus, DaxStatus

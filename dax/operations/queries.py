@@ -11,7 +11,7 @@ import orjson
 from dax.cache.lru import QUERY_PREFIX
 from dax.cache.node import CacheNode
 from dax.operations.tables import ID_BYTES, Json, TableCall, Tables
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 _DIGEST_BYTES: Final = 24
 # Parameters that do not change the result, with the value that means the same as their absence.

@@ -31,8 +31,8 @@ from router.operations.tables import denied, find_active, locate_table
 from router.routing.pending import Pending
 from runtime.threads import RunBlocking
 from services.jobs.client import AwaitedCall
-from topology.region_settings import RegionSettings
-from topology.tables import SYSTEM_REGION, TableInfo
+from topology.catalog.tables import SYSTEM_REGION, TableInfo
+from topology.settings.regions import RegionSettings
 
 _CHECKS_MAX: Final = 4
 _INLINE_JSON_BYTES_MAX: Final = INLINE_BYTES_MAX * JSON_EXPANSION

@@ -13,7 +13,7 @@ from dax.operations.admission import Claim
 from dax.protocol.keys import encode_key, key_attributes_of
 from dynamo.errors import service_unavailable
 from dynamo.values import Item
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 Json = dict[str, Any]
 T = TypeVar("T")

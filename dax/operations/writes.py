@@ -18,7 +18,7 @@ from dax.operations.tables import ItemKey, Json, TableCall, TableReplaced, Table
 from dynamo.errors import SERVER_ERROR_STATUS, DynamoError
 from dynamo.throttling import THROTTLING_CODES
 from dynamo.values import Item
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 # The pauses before each retry of the unprocessed items of a batch.
 BATCH_RETRY_PAUSES_S: Final = (0.02, 0.1, 0.5)

@@ -15,7 +15,7 @@ from typing import Final
 
 from dax.cache.state import NodeState
 from dax.protocol.session import Endpoint
-from topology.dax_settings import CacheNodeSettings, DaxSettings
+from topology.settings.dax import CacheNodeSettings, DaxSettings
 
 # A container may get a new address when it restarts.
 RESOLVE_INTERVAL_S: Final = 1.0

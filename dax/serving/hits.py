@@ -13,7 +13,7 @@ from dax.protocol.methods import Method
 from dax.protocol.reader import Frame
 from dax.protocol.replies import item_reply
 from router.routing.catalog_copy import CatalogCopy
-from topology.tables import TablesByName
+from topology.catalog.tables import TablesByName
 
 TABLES_PER_CONNECTION_MAX: Final = 64
 

@@ -31,8 +31,8 @@ from runtime.memory import MemoryBudget
 from runtime.tasks import TaskOwner
 from services.jobs.cluster import Cluster
 from services.jobs.waiting import take_signal
-from topology.dax_settings import CacheNodeSettings
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.dax import CacheNodeSettings
 from wire.listening_sockets import ListeningSockets
 from wire.tls import Certificates
 

@@ -20,7 +20,7 @@ from dynamo.errors import DynamoError
 from router.access.authorizer import Authorizer
 from router.access.gate import AccessVersion, Gate, Login
 from router.http.authorization import DEFAULT_REGION
-from topology.dax_settings import DaxSettings
+from topology.settings.dax import DaxSettings
 
 # Clients sign again after at most 225 s.
 AUTHORIZATION_S: Final = 300.0

@@ -37,7 +37,7 @@ from local.temporary.cluster import temporary_cluster
 from runtime.files import write_atomically
 from runtime.listening import has_ipv6
 from runtime.root_key import VARIABLE as ROOT_KEY_VARIABLE
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
 
 ROUTER_STOP_TIMEOUT_S: Final = 5.0
 # Testcontainers for Rust and others wait for DynamoDB Local's first log line.

@@ -12,8 +12,8 @@ from local.base.errors import CommandError
 from local.settings.region_layout import connected, ports_of
 from local.settings.resolve import IsFree
 from local.start.options import FREE_PORT, StartOptions
-from topology.dynamodb_local_settings import DynamoDbLocalSettings
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
+from topology.settings.dynamodb_local import DynamoDbLocalSettings
 
 _PORT_MAX: Final = 65535
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from dax.control.nodes import call_cache_nodes
 from local.clients.status_probe import PROBE_TIMEOUT_S
-from topology.dax_settings import CacheNodeSettings
+from topology.settings.dax import CacheNodeSettings
 from wire import dax_admin
 from wire.dax_pb2 import DaxStatus
 from wire.services import DAX_STATUS

@@ -16,8 +16,8 @@ from local.base.errors import CommandError
 from local.clients.status_probe import ask_routers, no_router_text
 from local.security.credentials import client_tls, required_credentials, signed_headers
 from runtime.wsgi import KEEP_ALIVE
-from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings, RouterSettings
 from wire.http_client import HttpClient, HttpError, http_url
 from wire.tls import CertificateProblem
 from wire.tls_roles import NODE, ROUTER

@@ -19,8 +19,8 @@ from local.base.invocation import TRIZONE, Commands
 from local.security.credentials import DENIAL_HINT, DENIALS, RouterClient
 from runtime.clock import SystemClock
 from runtime.texts import printable
-from topology.region_settings import REGION_NAME
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
+from topology.settings.regions import REGION_NAME
 from wire.http_client import HttpError
 
 Json = dict[str, Any]

@@ -9,9 +9,9 @@ import asyncio
 import grpc.aio
 
 from runtime.listening import reachable_host
-from topology.addresses import join_address
-from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings
+from topology.base.addresses import join_address
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings
 from wire.data_pb2 import NodeStatus, StatusRequest
 from wire.http2.unary import RepeatedCall, UnaryChannel
 from wire.services import ADMIN_STATUSES

@@ -17,7 +17,7 @@ from local.base.processes import wait_for_end
 from local.clients.status_probe import node_channels
 from runtime.clock import SystemClock
 from runtime.plurals import counted
-from topology.settings import NodeSettings
+from topology.settings.cluster import NodeSettings
 from wire import catalog_pb2
 from wire import data_pb2 as pb
 from wire.channels import TIMED_OUT, has_timed_out

@@ -14,7 +14,7 @@ from local.clients.console_api import Json, Refused, Unanswered
 from local.clients.router_apis import RouterApis, apis_by_region
 from local.data_dir.folder import ClusterFolder
 from runtime.texts import printable
-from topology.settings import RouterSettings
+from topology.settings.cluster import RouterSettings
 
 # Of one router in one read, which would otherwise never end under load. It is more than a log holds.
 PAGES_MAX: Final = 50

@@ -8,7 +8,7 @@ from typing import Final
 from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import Members
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
 
 TIMEOUT_S: Final = 10.0
 

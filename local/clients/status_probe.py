@@ -14,11 +14,11 @@ from dataclasses import dataclass, replace
 import grpc
 
 from runtime.listening import reachable_host
-from topology.addresses import join_address
-from topology.certificates import operator_certificates
-from topology.condition import full_disks
-from topology.progress import newest_layout
-from topology.settings import ClusterSettings, NodeSettings, RouterSettings
+from topology.base.addresses import join_address
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings, NodeSettings, RouterSettings
+from topology.status.health import full_disks
+from topology.status.node_progress import newest_layout
 from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
 from wire.channels import TIMED_OUT, Channels, node_reply

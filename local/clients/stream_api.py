@@ -13,7 +13,7 @@ from typing import Any
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE, Commands
 from local.security.credentials import DENIAL_HINT, DENIALS, RouterClient
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
 from wire.http_client import HttpError
 
 CALL_TIMEOUT_S = 10.0

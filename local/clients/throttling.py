@@ -10,7 +10,7 @@ from local.clients.console_api import Json, Refused, Unanswered, best_api
 from local.data_dir.folder import ClusterFolder
 from runtime.plurals import counted
 from runtime.texts import printable
-from topology.throttling import Switches
+from topology.catalog.throttling import Switches
 from wire import catalog_pb2, data_pb2
 from wire.levels import CAPACITY_LEVEL
 

@@ -24,8 +24,8 @@ from local.data_dir.folder import ClusterFolder
 from local.scaling.splits import hash_of_key, layout_to_split, split_progress, start_split
 from local.status.member_discovery import Surveyor
 from local.supervision.supervisor import Supervisor
-from topology.certificates import operator_certificates
-from topology.snapshot import Snapshot
+from topology.settings.certificates import operator_certificates
+from topology.status.snapshot import Snapshot
 from wire import catalog_pb2, data_pb2
 from wire.services import ADMIN_TRANSFER
 

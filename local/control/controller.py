@@ -34,7 +34,7 @@ from local.reset.resetter import Resetter
 from local.security.credentials import DEFAULT_REGION, read_accounts
 from local.seed.model import Seed
 from local.seed.remembered import Source, environment_region, remember_seed, remembered_region, remembered_source
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 METHODS: Final = (
     *("describe", "reset", "watch", "capture", "repair", "lock"),

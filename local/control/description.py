@@ -11,8 +11,8 @@ from local.control.access import URL_VARIABLE
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import client_environment
 from local.temporary.environment import REMOVED, redirected
-from topology.addresses import join_address
-from topology.settings import ClusterSettings
+from topology.base.addresses import join_address
+from topology.settings.cluster import ClusterSettings
 
 _ALL_ADDRESSES = ("0.0.0.0", "::")
 

@@ -11,7 +11,7 @@ from typing import Final, Literal
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.clients.faults import ANY, OUT
-from topology.settings import REPLICA_DELAY_MS_MAX, ClusterSettings
+from topology.settings.cluster import REPLICA_DELAY_MS_MAX, ClusterSettings
 from wire.fault_rules import RulesByNode, az_rules, link_rule
 
 # The longest that a node keeps a fault rule.

@@ -17,7 +17,7 @@ from local.data_dir.folder import ClusterFolder
 from local.start.running import Running
 from local.supervision.supervisor import WATCH_INTERVAL_S, Supervisor
 from runtime.files import write_atomically
-from topology.addresses import is_loopback, join_address
+from topology.base.addresses import is_loopback, join_address
 
 BACKLOG = 256
 # The file that exists once the API has been called.

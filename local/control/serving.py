@@ -32,7 +32,7 @@ from local.forking.client import ForkServer
 from local.supervision.supervisor import Supervisor
 from runtime.garbage import end_start_up
 from runtime.spelling import did_you_mean
-from topology.certificates import certificates_of
+from topology.settings.certificates import certificates_of
 from wire.tls_roles import ROUTER
 
 # How often the routers are asked for a held write, while a failover waits for one.

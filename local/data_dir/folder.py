@@ -44,8 +44,8 @@ from local.settings.resolve import PortUse, Previous, Resolved, with_ports
 from local.settings.security import with_absolute_paths
 from runtime.files import write_atomically
 from services.archive.locations import with_absolute_folders
-from topology.account import qualified
-from topology.settings import ClusterSettings, FaultInjectionSettings, SettingsError, load_settings
+from topology.settings.account import qualified
+from topology.settings.cluster import ClusterSettings, FaultInjectionSettings, SettingsError, load_settings
 from wire import catalog_pb2
 
 DEFAULT_FOLDER = Path("data")

@@ -11,10 +11,10 @@ from collections.abc import Sequence
 
 from pydantic import BaseModel, ConfigDict
 
-from topology import balance
-from topology.addresses import split_address
-from topology.nodes import is_serving
-from topology.settings import ClusterSettings, NodeSettings, RouterSettings
+from topology.base.addresses import split_address
+from topology.placement import balance
+from topology.placement.nodes import is_serving
+from topology.settings.cluster import ClusterSettings, NodeSettings, RouterSettings
 from wire import catalog_pb2 as pb
 
 

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import encodings.idna  # noqa: F401
 
+import topology.catalog.state_machine.state_machine  # noqa: F401
+
 import access.accounts  # noqa: F401
-import topology.catalog  # noqa: F401
 import wire.channels  # noqa: F401
 from local.forking.client import ForkServer
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 
 def early_fork_server() -> ForkServer:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire.data_pb2 import NodeStatus
 
 # For each partition: its id, its leader's term, and the number of catalog changes or the log index of the last write.

@@ -23,7 +23,7 @@ from runtime.texts import printable
 if TYPE_CHECKING:
     from local.seed.loading import SeedLoader
     from local.seed.model import Seed
-    from topology.settings import ClusterSettings
+    from topology.settings.cluster import ClusterSettings
 
 # Longer than a router waits for the tables to disappear, so that its own error arrives.
 TIMEOUT_S: Final = 100.0

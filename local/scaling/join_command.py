@@ -19,8 +19,8 @@ from local.data_dir.member_record import zone_for_node
 from local.scaling.resize import check_az
 from local.security.root_key import refuse_inside
 from runtime.root_key import VARIABLE, root_key_path
-from topology.addresses import split_address
-from topology.certificates import certificates_in, remembered_directory
+from topology.base.addresses import split_address
+from topology.settings.certificates import certificates_in, remembered_directory
 from wire import catalog_pb2, data_pb2
 from wire.channels import Channels
 from wire.services import ADMIN_STATUS

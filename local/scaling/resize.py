@@ -22,8 +22,8 @@ from local.settings.region_layout import ports_of
 from local.status.member_discovery import Survey, Surveyor
 from local.supervision.supervisor import Supervisor
 from runtime.spelling import did_you_mean
-from topology import nodes
-from topology.settings import NodeSettings, RouterSettings
+from topology.placement import nodes
+from topology.settings.cluster import NodeSettings, RouterSettings
 from wire import catalog_pb2 as pb
 from wire.levels import MEMBERSHIP_LEVEL, needs_finished_upgrade
 

@@ -14,11 +14,11 @@ from local.data_dir.folder import ClusterFolder
 from local.status.member_discovery import Survey, Surveyor
 from local.status.node_changes import cluster_obstacle, move_obstacle
 from runtime.texts import printable
-from topology.family import family_of
-from topology.moves import find
-from topology.placement import CATALOG_PARTITION
-from topology.progress import moves_in_progress
-from topology.splits import child_at, middle_of, ring_of
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.moves import find
+from topology.placement.partition_tree import family_of
+from topology.placement.splits import child_at, middle_of, ring_of
+from topology.status.node_progress import moves_in_progress
 from wire import catalog_pb2
 from wire.levels import SPLITS_LEVEL
 

@@ -40,7 +40,7 @@ from local.security.authority import (
 from runtime.clock import SystemClock
 from runtime.files import write_atomically
 from runtime.listening import reachable_host
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 from wire.tls import CA_FILE, CERT_FILE, KEY_FILE, ROLE_CA_FILE
 from wire.tls_files import CertificateProblem, read_facts, read_file, utc_text
 from wire.tls_roles import NODE, ROLES, ROUTER, role_uri

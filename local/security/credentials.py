@@ -16,9 +16,9 @@ from access.accounts import Accounts, load_accounts
 from access.signing import Credentials, sign
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
 from runtime.clock import SystemClock
-from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings, RouterSettings
-from topology.yaml_lines import InvalidFile
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings, RouterSettings
+from topology.settings.yaml_lines import InvalidFile
 from wire.callers import CALLER_HEADER, OWN_CALLER
 from wire.http_client import HttpClient, Response, http_url
 from wire.tls_roles import ROUTER

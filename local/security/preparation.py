@@ -20,10 +20,10 @@ from local.data_dir.member_record import local_nodes
 from local.security.credentials import read_accounts
 from local.settings.security import DEFAULT_PATHS, LINK_PATHS, changed_paths
 from runtime.files import write_atomically
-from topology.certificates import certificates_of, operator_certificates
-from topology.security_settings import PrivateLink, SecuritySettings
-from topology.settings import ClusterSettings
-from topology.yaml_lines import InvalidFile
+from topology.settings.certificates import certificates_of, operator_certificates
+from topology.settings.cluster import ClusterSettings
+from topology.settings.security import PrivateLink, SecuritySettings
+from topology.settings.yaml_lines import InvalidFile
 from wire.tls import CA_FILE, CertificateProblem, Certificates
 from wire.tls_roles import NODE, ROUTER
 

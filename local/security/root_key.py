@@ -15,7 +15,7 @@ from local.data_dir.member_record import local_nodes
 from node.encryption.keys import FILE_NAME, check_store_keys
 from runtime.files import write_atomically
 from runtime.root_key import VARIABLE, RootKeyUnavailable, open_root_key, root_key_path
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 # In the data directory. It names the file that the environment of `trizone up` pointed to.
 _REMEMBERED = "root-key-path"

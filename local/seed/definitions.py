@@ -17,7 +17,7 @@ from dynamo.requests.throughput import PAY_PER_REQUEST, PROVISIONED, UNITS
 from local.seed.model import Replicas, SeedTable
 from local.seed.nodes import Node
 from runtime.spelling import did_you_mean
-from topology.region_settings import REGION_NAME, REGION_NAME_RULE
+from topology.settings.regions import REGION_NAME, REGION_NAME_RULE
 
 _WHOLE_NUMBER: Final = re.compile(r"(-?[0-9]{1,19})(?:\.0{1,2})?")
 _WRAPPERS: Final = ("Table", "TableDescription")

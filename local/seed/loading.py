@@ -25,7 +25,7 @@ from local.seed.model import Seed, SeedTable
 from local.seed.reading import read_source
 from local.seed.remembered import Source, environment_region, loading, remembered_region, remembered_seed
 from runtime.texts import printable
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 INCOMPLETE_TAG: Final = "trizone:seed-incomplete"
 _BATCH_ITEMS: Final = 25

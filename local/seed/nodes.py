@@ -11,8 +11,8 @@ from typing import Any, Final, TypeVar
 from local.base.errors import EXIT_USAGE, CommandError
 from runtime.texts import printable
 from services.imports.entries import Entry, excerpt
-from topology import yaml_lines
-from topology.yaml_lines import Flawed, Path, Problem, render_path
+from topology.settings import yaml_lines
+from topology.settings.yaml_lines import Flawed, Path, Problem, render_path
 
 # Each level of an intrinsic function counts twice. The limits also stop aliases that expand without end.
 YAML_DEPTH_MAX: Final = 100

@@ -12,8 +12,8 @@ from typing import Final
 from local.base.errors import EXIT_USAGE, CommandError
 from local.settings.resolve import CACHE_NODE_PORTS, NODE_PORTS, ROUTER_PORTS, link_ports
 from local.settings.security import SECURITY_DIRECTORY
-from topology.region_settings import REGION_NAME, REGION_NAME_RULE, OtherRegion
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.regions import REGION_NAME, REGION_NAME_RULE, OtherRegion
 
 # Each is four processes or more.
 REGIONS_MAX: Final = 8

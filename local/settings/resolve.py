@@ -14,7 +14,7 @@ from typing import Literal
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import DEFAULT_COMMANDS, Commands
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 # (host, port) -> may a process bind it now?
 IsFree = Callable[[str, int], bool]

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from local.base.errors import EXIT_USAGE, CommandError
-from topology.addresses import join_address
-from topology.sections import Section
-from topology.security_settings import SecuritySettings
-from topology.settings import ClusterSettings
+from topology.base.addresses import join_address
+from topology.settings.cluster import ClusterSettings
+from topology.settings.security import SecuritySettings
+from topology.settings.values import Section
 
 # Inside the data directory, for the files that `--secure` creates.
 SECURITY_DIRECTORY: Final = "security"

@@ -12,8 +12,8 @@ from typing import Final
 from local.base.errors import EXIT_USAGE, CommandError
 from local.data_dir.folder import ClusterFolder
 from runtime.files import write_atomically
-from topology.dax_settings import DaxSettings, built_in_cache_nodes
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.dax import DaxSettings, built_in_cache_nodes
 
 # In the data directory, from `--dax` until `--no-dax`.
 _MARKER: Final = "dax.enabled"

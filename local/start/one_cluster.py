@@ -22,9 +22,9 @@ from local.settings.security import is_secured, with_security
 from local.start.dax_choice import require_same_cache_nodes
 from local.supervision.supervisor import Say, Supervisor
 from runtime.clock import SystemClock
-from topology.addresses import is_loopback
-from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings, FaultInjectionSettings
+from topology.base.addresses import is_loopback
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings, FaultInjectionSettings
 
 FINISH_TIMEOUT_S = 3.0
 FINISH_POLL_S = 0.2

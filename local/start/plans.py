@@ -21,7 +21,7 @@ from local.settings.security import with_security
 from local.start.dax_choice import remember_dax, with_dax
 from local.start.one_cluster import resolve_here, running_in, with_faults
 from local.start.options import FREE_PORT, StartOptions, checked_account
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 # In place of a region's name, for a directory with a single cluster.
 SINGLE = ""

@@ -13,11 +13,12 @@ from typing import Any
 from local.clients.cache_nodes import CacheNodeAnswer
 from local.clients.status_probe import NodeAnswer, RouterAnswer
 from local.data_dir.member_record import local_nodes
-from topology import balance, progress
-from topology.catalog import bootstrap_catalog
-from topology.condition import Figures, best_informed, leader_of, role_of
-from topology.family import Member, family_of
-from topology.settings import ClusterSettings
+from topology.catalog.state_machine import bootstrap_catalog
+from topology.placement import balance
+from topology.placement.partition_tree import Member, family_of
+from topology.settings.cluster import ClusterSettings
+from topology.status import node_progress as progress
+from topology.status.health import Figures, best_informed, leader_of, role_of
 from wire import catalog_pb2
 from wire import data_pb2 as pb
 from wire.channels import TIMED_OUT

@@ -11,8 +11,8 @@ from dataclasses import asdict, dataclass, replace
 
 from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered
 from local.clients.status_probe import NodeAnswer, RouterAnswer
-from topology.problems import Problem, node_key_problems, router_key_problems, table_key_problems
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
+from topology.status.problems import Problem, node_key_problems, router_key_problems, table_key_problems
 from wire import data_pb2
 
 REPORT_TIMEOUT_S = 3.5
@@ -103,7 +103,9 @@ def ask_encryption(
 
 
 def encryption_status(report: Json, routers: Mapping[str, Json], nodes: Sequence[NodeAnswer]) -> EncryptionStatus:
-    """`report` is that of topology.table_status, and `routers` has the responses of /api/encryption by router."""
+    """`report` is that of topology.status.table_status, and `routers` has the responses of /api/encryption by
+    router.
+    """
     tables = tuple(
         EncryptedTable(
             *(row["Region"], row["TableName"], row["State"], row["TableStatus"]),

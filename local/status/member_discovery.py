@@ -14,10 +14,10 @@ from local.clients.node_admin import Operator, busy_hint
 from local.clients.status_probe import PROBE_TIMEOUT_S, NodeAnswer, NodeProbe
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import Members, RemoteNode
-from topology.certificates import command_certificates, remembered_directory
-from topology.placement import CATALOG_PARTITION
-from topology.progress import retired_nodes
-from topology.settings import ClusterSettings, NodeSettings
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.settings.certificates import command_certificates, remembered_directory
+from topology.settings.cluster import ClusterSettings, NodeSettings
+from topology.status.node_progress import retired_nodes
 from wire import catalog_pb2, data_pb2
 from wire.channels import TIMED_OUT
 from wire.http2.client import TLS_ERROR

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import Literal
 
 from local.status.member_discovery import Survey
-from topology import balance, nodes, splits
-from topology.progress import STALLED, WAITING, Move, moves_in_progress
+from topology.placement import balance, nodes, splits
+from topology.status.node_progress import STALLED, WAITING, Move, moves_in_progress
 from wire import catalog_pb2 as pb
 
 Goal = Literal["joined", "drained", "removed"]

@@ -14,9 +14,9 @@ from local.base.invocation import TRIZONE
 from local.base.text_tables import FittedTable
 from local.status.cluster_status import CacheNodeRow, ClusterStatus, NodeRow, RouterRow
 from runtime.compiled import COMPILED, INTERPRETED
-from topology import progress
-from topology.condition import named
-from topology.family import CAUSES, branches
+from topology.placement.partition_tree import CAUSES, branches
+from topology.status import node_progress as progress
+from topology.status.health import named
 from wire.channels import TIMED_OUT
 from wire.router_health import OWN_REASONS
 

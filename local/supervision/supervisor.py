@@ -34,8 +34,8 @@ from local.supervision.spawning import Launcher
 from runtime.clock import SystemClock
 from runtime.files import free_bytes, is_empty
 from runtime.root_key import VARIABLE as ROOT_KEY_VARIABLE
-from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings, NodeSettings
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings, NodeSettings
 
 START_TIMEOUT_S = 60.0
 LOOK_INTERVAL_S = 0.04

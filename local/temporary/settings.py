@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from topology.settings import ClusterSettings, FaultInjectionSettings
+from topology.settings.cluster import ClusterSettings, FaultInjectionSettings
 
 # A save of the capacity history is a write, after which the pytest fixture has to load its seed again.
 LONE_ROUTER_SAVE_INTERVAL_MS: Final = 60_000

@@ -28,7 +28,7 @@ from node.storage import keyspace
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from runtime.steady_clock import SteadyClock
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2
 
 log = get_logger()

@@ -15,7 +15,7 @@ from node.background.moves import preferred_leader
 from node.host import NodeHost
 from runtime.clock import Clock
 from runtime.logs import get_logger
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, log_pb2
 
 log = get_logger()

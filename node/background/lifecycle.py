@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Set
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from topology.encryption import is_encrypting
-from topology.placement import CATALOG_PARTITION
+from topology.catalog.encryption import is_encrypting
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, log_pb2
 
 # A node or router that did not report for this long is not waited for: it corrects itself before it serves again, for a

@@ -11,7 +11,7 @@ from collections.abc import Callable, Container
 from dataclasses import dataclass
 
 from replication.membership import ChangeKind, Membership, MembershipChange
-from topology.moves import find, wanted_replicas
+from topology.placement.moves import find, wanted_replicas
 from wire import catalog_pb2, data_pb2
 
 

@@ -13,8 +13,8 @@ import grpc
 import grpc.aio
 
 from node.host import NodeHost
-from topology.moves import find, holders
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.moves import find, holders
 from wire import data_pb2, services
 from wire.http2.unary import RepeatedCall, UnaryChannel
 from wire.levels import REPORT_STREAMS_LEVEL

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 
 from node.machine.history import History
 from node.machine.stream import StreamRecords
-from topology.placement import CATALOG_PARTITION
-from topology.stream_changes import RECORDING
+from topology.catalog.stream_changes import RECORDING
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, log_pb2
 
 # Records may outlive their retention by this part of it, 15 minutes of 24 hours: then one trim deletes many.

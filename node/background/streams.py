@@ -20,10 +20,10 @@ from node.machine.entries import STREAM_ENTRY_VERSION
 from node.machine.history import History
 from runtime.clock import Clock
 from runtime.steady_clock import SteadyClock
-from topology.placement import CATALOG_PARTITION
-from topology.settings import DAY_MS, StreamSettings
-from topology.stream_changes import UNSETTLED
-from topology.tunables import in_force
+from topology.base.tunables import in_force
+from topology.catalog.stream_changes import UNSETTLED
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.settings.cluster import DAY_MS, StreamSettings
 from wire import catalog_pb2, data_pb2, log_pb2
 
 STREAMS_PER_PASS = 64

@@ -45,8 +45,8 @@ from node.splitting.duties import split_commands, start_splits, unrecorded
 from node.splitting.watch import SplitWatch, granted_splits
 from runtime.clock import Clock
 from runtime.logs import get_logger
-from topology.placement import CATALOG_PARTITION
-from topology.splits import has_plans
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.splits import has_plans
 from wire import catalog_pb2, data_pb2, log_pb2
 from wire.http2.unary import UnaryChannel
 from wire.levels import DISK_SPACE_LEVEL, LEVEL, REPORT_STREAMS_LEVEL

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION
-from topology import encryption
-from topology.placement import CATALOG_PARTITION
+from topology.catalog import encryption
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
 from wire import data_pb2, log_pb2
 

@@ -16,8 +16,8 @@ from runtime.logs import get_logger
 from runtime.root_key import RootKeyUnavailable
 from runtime.tasks import TaskOwner
 from runtime.threads import RunBlocking
-from topology.placement import CATALOG_PARTITION
-from topology.tables import SYSTEM_REGION
+from topology.catalog.tables import SYSTEM_REGION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 

@@ -10,11 +10,11 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from topology.capacity import capacity_of, rules_of
-from topology.capacity_settings import CapacitySettings
-from topology.placement import CATALOG_PARTITION
-from topology.tables import tables_of
-from topology.throttling import Switches
+from topology.catalog.capacity import capacity_of, rules_of
+from topology.catalog.tables import tables_of
+from topology.catalog.throttling import Switches
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2 as pb
 
 # A step writes as much as the capacity allows in this time, but at least one item.

@@ -11,11 +11,11 @@ from typing import Protocol
 
 from node.disk_space import DiskSpace
 from node.indexing.backfill_pace import backfill_rates
-from topology.capacity_settings import CapacitySettings
-from topology.moves import holders
-from topology.ring import PartitionRing
-from topology.splits import founding_ring, ring_of
-from topology.tunables import in_force
+from topology.base.ring import PartitionRing
+from topology.base.tunables import in_force
+from topology.placement.moves import holders
+from topology.placement.splits import founding_ring, ring_of
+from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2
 from wire.partition_messages import PartitionMessage
 

@@ -21,7 +21,7 @@ from node.indexing.changes import (
 from node.indexing.cluster import CatalogUnknown
 from node.leader.evaluator import Evaluator
 from node.storage import keyspace
-from topology.capacity import key_range_of
+from topology.catalog.capacity import key_range_of
 from wire import data_pb2
 
 # What a write may do to all global indexes together before it counts as large: twenty copies of an item of 400 KB keep

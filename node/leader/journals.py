@@ -17,7 +17,7 @@ from node.leader.proposals import Proposal
 from node.leader.write_context import WriteContext
 from node.sessions import RouterSession
 from node.storage import keyspace
-from topology.journals import SCHEMA, row_key
+from topology.base.journals import SCHEMA, row_key
 from wire import data_pb2, journal_pb2
 
 

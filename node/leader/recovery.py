@@ -1,8 +1,9 @@
 """Transactions that their router has left: a leader asks all partitions for their votes and brings them to the end.
 
 Owned by node.leader.leadership, which gives it a moment at the end of each turn. Any partition's leader may do it, also
-several at once and beside a living router: all find the same votes, so the same end (topology.transactions). Invariant:
-it decides nothing by itself, and keeps nothing that a next leadership would need.
+several at once and beside a living router: all find the same votes, so the same end
+(topology.base.transaction_outcome). Invariant: it decides nothing by itself, and keeps nothing that a next leadership
+would need.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from node.indexing.cluster import ClusterView
 from node.leader.transactions import OpenVote, Transactions
 from node.machine.state import PartitionState
 from runtime.logs import get_logger
-from topology.transactions import commit_time
+from topology.base.transaction_outcome import commit_time
 from wire import data_pb2
 from wire.partition_messages import PartitionKind, PartitionMessage
 

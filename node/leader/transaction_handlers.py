@@ -20,7 +20,7 @@ from node.leader.write_context import OperationHandler, WriteContext, add_effect
 from node.sessions import RouterSession
 from node.splitting.range_rule import has_moved_part
 from node.storage import keyspace
-from topology.transactions import ID_BYTES
+from topology.base.transaction_outcome import ID_BYTES
 from wire import data_pb2, log_pb2
 
 

@@ -18,7 +18,7 @@ from node.machine.state import PartitionState
 from node.sessions import RouterSession
 from node.storage import keyspace
 from node.transaction_statistics import EndedTransaction, TransactionStatistics
-from topology.transactions import begun_of
+from topology.base.transaction_outcome import begun_of
 from wire import data_pb2, log_pb2
 
 # Of one partition: more wait until others have ended.

@@ -1,7 +1,7 @@
 """The state machine of the catalog group, whose log entries hold catalog commands instead of items.
 
 Driven like node.machine.state. Invariant: the whole catalog is one record, written with the applied index that produced
-it. The rules are in topology.catalog, which is pure and total.
+it. The rules are in topology.catalog.state_machine, which is pure and total.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from node.machine.state import PartitionState
 from node.storage import keyspace
 from replication.ports import Family, Store
 from runtime.hybrid_clock import HybridClock
-from topology.catalog import CatalogState
+from topology.catalog.state_machine import CatalogState
 from wire import catalog_pb2, log_pb2
 
 

@@ -18,8 +18,8 @@ from node.machine.lineage import Lineage
 from node.storage import keyspace
 from replication.ports import Family, Store
 from runtime.logs import get_logger
-from topology.ring import HASH_BYTES
-from topology.tables import definition_of, key_schema_of
+from topology.base.ring import HASH_BYTES
+from topology.catalog.tables import definition_of, key_schema_of
 from wire import catalog_pb2, log_pb2
 
 log = get_logger()

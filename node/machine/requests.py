@@ -15,7 +15,7 @@ from typing import Final
 
 from node.storage import keyspace
 from replication.ports import Family, Store
-from topology.requests import REQUEST_MEMORY_MS
+from topology.base.request_ids import REQUEST_MEMORY_MS
 from wire import data_pb2, log_pb2
 
 REQUEST_ID_BYTES: Final = 16

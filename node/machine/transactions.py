@@ -17,8 +17,8 @@ from node.machine.lineage import Lineage
 from node.storage import keyspace
 from node.storage.shared_rows import heads_in, tokens_section
 from replication.ports import Family, Store
-from topology.requests import REQUEST_MEMORY_MS
-from topology.transactions import TOKEN_MS, begun_of
+from topology.base.request_ids import REQUEST_MEMORY_MS
+from topology.base.transaction_outcome import TOKEN_MS, begun_of
 from wire import data_pb2, log_pb2
 from wire.fields import framed
 

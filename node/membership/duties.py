@@ -13,9 +13,9 @@ from node.membership import stalls
 from node.membership.planner import Planner
 from node.membership.sizes import Disk, Share, Size
 from runtime.logs import get_logger
-from topology import balance, nodes
-from topology.placement import CATALOG_PARTITION
-from topology.splits import founding_ring
+from topology.placement import balance, nodes
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.splits import founding_ring
 from wire import catalog_pb2, data_pb2, log_pb2
 
 log = get_logger()

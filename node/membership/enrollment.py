@@ -20,9 +20,9 @@ from node.membership.home import NodeDataDirectory, NodeRecord, Stage
 from node.membership.joining import RETRY_S, JoinFailed, OpenChannel, describe, join
 from runtime.files import write_atomically
 from runtime.listening import bind_hosts, has_ipv6
-from topology.addresses import join_address, split_address
-from topology.certificates import certificates_in
-from topology.settings import ClusterSettings, load_settings
+from topology.base.addresses import join_address, split_address
+from topology.settings.certificates import certificates_in
+from topology.settings.cluster import ClusterSettings, load_settings
 from wire import catalog_pb2, data_pb2
 from wire.http2.unary import UnaryChannel
 from wire.levels import MEMBERSHIP_LEVEL, needs_finished_upgrade

@@ -21,9 +21,9 @@ from node.identity import DataMismatch, identity_in
 from node.membership.joining import CALL_TIMEOUT_S, describe
 from replication.log.marks import read_mark
 from replication.ports import Family, Store, StoreReader
-from topology.certificates import certificates_of
-from topology.ring import PARTITIONS_MAX
-from topology.settings import ClusterSettings
+from topology.base.ring import PARTITIONS_MAX
+from topology.settings.certificates import certificates_of
+from topology.settings.cluster import ClusterSettings
 from wire import data_pb2
 from wire.http2.unary import UnaryChannel
 from wire.levels import DIRECTORY_IDS_LEVEL, storage_format

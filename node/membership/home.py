@@ -22,7 +22,7 @@ from typing import Final, Literal
 from node.damage import rebuild_begun
 from node.membership.joining import JoinFailed
 from runtime.files import is_finder_file, write_atomically
-from topology.certificates import REMEMBERED_FILE, remembered_directory
+from topology.settings.certificates import REMEMBERED_FILE, remembered_directory
 
 STORE: Final = "store"
 _RECORD: Final = "node.json"

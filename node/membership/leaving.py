@@ -15,7 +15,7 @@ from node.host import NodeHost
 from node.membership.planner import refusal
 from runtime.clock import Clock
 from runtime.logs import get_logger
-from topology import balance
+from topology.placement import balance
 from wire import catalog_pb2
 
 log = get_logger()

@@ -1,7 +1,7 @@
 """Decides on the catalog's leader which nodes are lost or can be forgotten, and which replicas move. Pure.
 
-Called by node.membership.duties; the moves come from topology.balance. Invariant: a node is declared lost only after
-this leader has been running, and has not heard from it, for the whole configured time.
+Called by node.membership.duties; the moves come from topology.placement.balance. Invariant: a node is declared lost
+only after this leader has been running, and has not heard from it, for the whole configured time.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Final
 
 from node.membership.stalls import STALL_S, StallWatch
-from topology import balance, nodes
-from topology.room import NodeLoad
+from topology.placement import balance, nodes
+from topology.placement.spare_cpu import NodeLoad
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import MEMBERSHIP_LEVEL, STALLED_MOVES_LEVEL

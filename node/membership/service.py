@@ -12,8 +12,8 @@ import grpc.aio
 
 from node.host import NodeHost
 from node.membership.planner import refusal
-from topology import nodes
-from topology.placement import CATALOG_PARTITION
+from topology.placement import nodes
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, levels
 
 Context = grpc.aio.ServicerContext[Any, Any]

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from node.storage import keyspace
 from replication.ports import Family
 from runtime.files import UNLIMITED_BYTES
-from topology.ring import HASH_BYTES, RING_SIZE
+from topology.base.ring import HASH_BYTES, RING_SIZE
 
 _HEAD: Final = keyspace.ITEM_HEAD_BYTES
 _PREFIX: Final = keyspace.PREFIX_BYTES

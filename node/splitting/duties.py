@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 
 from node.host import NodeHost
 from node.machine.lineage import Lineage
-from topology import splits
-from topology.moves import find
+from topology.placement import splits
+from topology.placement.moves import find
 from wire import catalog_pb2, data_pb2, log_pb2
 
 

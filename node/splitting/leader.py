@@ -15,7 +15,7 @@ from node.machine.entries import SPLIT_ENTRY_VERSION
 from replication.raft.replica import RaftReplica
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
-from topology.placement import REPLICAS
+from topology.placement.assignment import REPLICAS
 from wire import log_pb2
 
 log = get_logger()

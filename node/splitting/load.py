@@ -13,8 +13,8 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from topology.ring import HASH_BYTES
-from topology.split_policy import Sample
+from topology.base.ring import HASH_BYTES
+from topology.placement.split_policy import Sample
 from wire import data_pb2
 from wire.operation_kinds import KEYED
 

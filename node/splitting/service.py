@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable
 
 from node.host import NodeHost
 from node.membership.service import Context
-from topology import splits
-from topology.placement import CATALOG_PARTITION
+from topology.placement import splits
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2
 
 

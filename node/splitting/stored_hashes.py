@@ -11,8 +11,8 @@ from typing import Final
 
 from node.membership.sizes import Span
 from node.storage import keyspace
-from topology.ring import HASH_BYTES
-from topology.split_policy import Sample
+from topology.base.ring import HASH_BYTES
+from topology.placement.split_policy import Sample
 
 SAMPLES_PER_SPAN: Final = 16
 SAMPLES_MAX: Final = 2048

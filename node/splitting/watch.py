@@ -21,10 +21,10 @@ from node.storage.shared_rows import share_of, tables_section
 from replication.ports import Family, Store
 from runtime.clock import Clock
 from runtime.machine import Machine
-from topology import splits
-from topology.moves import find
-from topology.room import nodes_with_room
-from topology.split_policy import Sample, may_split, plan_split
+from topology.placement import splits
+from topology.placement.moves import find
+from topology.placement.spare_cpu import nodes_with_room
+from topology.placement.split_policy import Sample, may_split, plan_split
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import SPLITS_LEVEL

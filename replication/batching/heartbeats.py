@@ -22,7 +22,8 @@ from replication.raft.replica import RaftReplica
 
 # Where such messages are addressed to: no group has this number.
 ALL_GROUPS: Final = 0xFFFF_FFFF
-# As many must be missed in a row before a follower stands for election, as of other heartbeats (topology.relations).
+# As many must be missed in a row before a follower stands for election, as of other heartbeats
+# (topology.settings.cross_checks).
 ROUNDS_PER_ELECTION_TIMEOUT: Final = 3.2
 # A node that was not heard for so many rounds is looked after group by group.
 _ROUNDS_MISSED: Final = 2.5

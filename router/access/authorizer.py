@@ -29,7 +29,7 @@ from router.operations.call import Call, NeedsCatalog
 from router.operations.tables import denied
 from router.routing.catalog_copy import CatalogCopy
 from runtime.clock import Clock
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 DECISIONS_PER_CALLER_MAX: Final = 1024
 # No table, index or stream has a longer ARN, but a PartiQL statement may name one.

@@ -15,8 +15,8 @@ from access.documents import FILE_BYTES_MAX
 from access.policy import Policy, load_policy, warnings_of
 from router.access.policy_warnings import log_policy_warning
 from runtime.logs import get_logger
-from topology.security_settings import PrivateLink
-from topology.yaml_lines import InvalidFile
+from topology.settings.security import PrivateLink
+from topology.settings.yaml_lines import InvalidFile
 
 log = get_logger()
 

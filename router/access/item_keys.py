@@ -17,7 +17,7 @@ from dynamo.queries.filters import FILTER
 from dynamo.queries.key_conditions import KEY_CONDITION, key_conditions_of_expression
 from dynamo.values import canonical_value
 from router.access.needs import Json
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 Keys = dict[str, tuple[str, ...]]
 

@@ -9,7 +9,7 @@ from access.callers import Context
 from dynamo.arns import table_arn
 from router.operations.call import Call
 from router.operations.tables import locate_table
-from topology.tables import TableInfo, TablesByName
+from topology.catalog.tables import TableInfo, TablesByName
 
 Json = dict[str, Any]
 

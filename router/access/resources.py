@@ -16,7 +16,7 @@ from router.access.needs import resource_tag_keys
 from router.operations.resource_policy import SETTING
 from router.operations.resources import Resource
 from router.routing.catalog_copy import CatalogCopy
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 POLICIES_CACHED_MAX: Final = 512
 _ARN: Final = re.compile(

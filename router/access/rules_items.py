@@ -28,7 +28,7 @@ from router.access.needs import Json, Requirement, Rule, Scope, Target
 from router.operations.call import operation_of
 from router.operations.cancellation import NO_REASON
 from router.operations.statements.preparation import CURRENT_READ, BoundStatement, plan_select
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 _READS: Final = ("GetItem", "Query", "Scan")
 # Each of these operations uses a single table or index, so its decision can be cached by table and index name.

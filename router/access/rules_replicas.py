@@ -11,7 +11,7 @@ from typing import Final
 
 from dynamo.arns import own_account, table_arn
 from router.access.needs import Json, Requirement, Rule, Scope, Target
-from topology.members import replicas_of
+from topology.catalog.global_tables import replicas_of
 
 # The actions that a restore or replication performs on a table on behalf of its caller.
 ITEM_ACTIONS: Final = ("GetItem", "PutItem", "UpdateItem", "DeleteItem", "Query", "Scan", "BatchWriteItem")

@@ -12,9 +12,9 @@ from math import inf
 from typing import Final, NamedTuple
 
 from dynamo.throttling import Limit
-from topology.capacity import SLICES_MAX, Capacity, Rule, Rules, partition_of, rules_of
-from topology.capacity_settings import CapacitySettings
-from topology.throttling import Switch
+from topology.catalog.capacity import SLICES_MAX, Capacity, Rule, Rules, partition_of, rules_of
+from topology.catalog.throttling import Switch
+from topology.settings.capacity import CapacitySettings
 
 # Used in place of a key range for the buckets that every request is charged to.
 WHOLE: Final = -1

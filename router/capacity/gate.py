@@ -24,7 +24,7 @@ from router.counts import Subject
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.pending import Failure, Pending
 from router.routing.port import SubmitPort
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 _PUT: Final = data_pb2.PUT

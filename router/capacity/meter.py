@@ -12,9 +12,9 @@ from dynamo.throttling import THROTTLING_CODES
 from router.capacity.usage import Summary, Usage
 from router.counts import Subject
 from router.routing.catalog_copy import CatalogCopy
-from topology.capacity import account_id, capacity_of, rules_of
-from topology.capacity_settings import CapacitySettings
-from topology.tables import SYSTEM_REGION
+from topology.catalog.capacity import account_id, capacity_of, rules_of
+from topology.catalog.tables import SYSTEM_REGION
+from topology.settings.capacity import CapacitySettings
 from wire.levels import REQUEST_METRICS_LEVEL
 
 # Usage records between two drains. Further tables and indexes are not counted.

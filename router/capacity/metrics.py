@@ -18,8 +18,8 @@ from prometheus_client.registry import Collector
 from dynamo.indexes import IndexDefinition
 from dynamo.throttling import Limit
 from router.capacity.usage import Usage
-from topology.capacity import Capacity, capacity_of
-from topology.tables import SYSTEM_REGION, TableInfo, TablesByName
+from topology.catalog.capacity import Capacity, capacity_of
+from topology.catalog.tables import SYSTEM_REGION, TableInfo, TablesByName
 
 # How many tables and global indexes get their own series. The oldest are chosen, so that all processes agree.
 NAMED_MAX: Final = 200

@@ -9,10 +9,10 @@ from router.capacity.account import Account, AccountContext
 from router.capacity.buckets import Terms
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.partition_map import PartitionMap
-from topology.capacity import capacity_of
-from topology.capacity_settings import CapacitySettings
-from topology.tables import TableInfo
-from topology.throttling import Switch, Switches
+from topology.catalog.capacity import capacity_of
+from topology.catalog.tables import TableInfo
+from topology.catalog.throttling import Switch, Switches
+from topology.settings.capacity import CapacitySettings
 from wire.levels import CAPACITY_LEVEL
 
 

@@ -14,8 +14,8 @@ from dynamo.arns import table_arn
 from dynamo.throttling import Limit, Reason
 from router.capacity.account import Account
 from router.capacity.buckets import NO_RANGE
-from topology.capacity import key_range_of
-from topology.tables import TableInfo
+from topology.catalog.capacity import key_range_of
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 _INDEX_UNITS: Final = 1.0

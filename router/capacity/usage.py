@@ -12,8 +12,8 @@ import orjson
 
 from dynamo.throttling import Limit
 from dynamo.values import Item
-from topology.capacity import key_range_of
-from topology.tables import TableInfo
+from topology.catalog.capacity import key_range_of
+from topology.catalog.tables import TableInfo
 
 # At first every request is sampled. The sampling rate halves after each group of this many samples.
 SAMPLES_PER_RATE: Final = 128
@@ -116,7 +116,7 @@ class Usage:
         # The units of the cheapest and of the most expensive event; meaningless without events.
         self.smallest = float("inf")
         self.largest = 0.0
-        # Keyed by the result of topology.capacity.key_range_of.
+        # Keyed by the result of topology.catalog.capacity.key_range_of.
         self.range_units: dict[int, float] = {}
         self.keys = Sampler(random)
         self.throttled_events = 0

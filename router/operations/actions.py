@@ -23,7 +23,7 @@ from router.operations.cancellation import NO_REASON, fails_whole_request, reaso
 from router.operations.items import common_flags
 from router.operations.parameters import Expressions, ParameterNames
 from router.operations.tables import denied, find_active
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 _TOKEN_BYTES: Final = 16

@@ -18,7 +18,7 @@ from router.operations.call import Call, Services, note_units, operation_of
 from router.operations.items import result_error
 from router.operations.tables import denied, find_active
 from router.routing.pending import Failure
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 

@@ -26,7 +26,7 @@ from router.operations.metering import CAPACITY_MODES, Consumed
 from router.operations.parameters import Expressions, ParameterNames
 from router.routing.partition_map import PartitionMap
 from router.routing.pending import Failure
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 _PARAMETERS = ParameterNames(("ProjectionExpression",), ("AttributesToGet",))

@@ -27,7 +27,7 @@ from router.operations.call import Call, Services
 from router.operations.metering import CAPACITY_MODES, Consumed, collection_metrics_json, wants_collection_metrics
 from router.routing.partition_map import PartitionMap
 from router.routing.pending import Failure
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 

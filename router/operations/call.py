@@ -19,7 +19,7 @@ from router.routing.catalog_copy import CatalogCopy
 from router.routing.port import SubmitPort
 from router.transactions.outcome import TransactionOutcome
 from runtime.clock import Clock
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 

@@ -19,7 +19,7 @@ from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.catalog_command import submit_command
 from router.operations.replicas.table_settings import with_shared_change
 from router.operations.tables import check_key, denied, find_any
-from topology.tables import CREATING, DELETING, NO_TABLES, TableInfo, TablesByName, tables_of
+from topology.catalog.tables import CREATING, DELETING, NO_TABLES, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2 as pb
 
 # The settings that authorization looks at: see router.access.resources.

@@ -25,7 +25,7 @@ from router.operations.stream_specification import new_stream, stream_settings
 from router.operations.table_description import LAST_ON_DEMAND_MS, describe
 from router.operations.tables import locate_table
 from router.operations.tasks import run_as_task
-from topology.tables import SYSTEM_REGION, TableInfo, TablesByName
+from topology.catalog.tables import SYSTEM_REGION, TableInfo, TablesByName
 from wire import catalog_pb2 as pb
 
 # The setting `limits.tables_max` applies only to the tables of clients.

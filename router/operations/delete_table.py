@@ -20,8 +20,8 @@ from router.operations.index_updates import IN_USE
 from router.operations.replicas.rules import check_leaving
 from router.operations.table_description import describe_deleted
 from router.operations.tables import find_any
-from topology.job_kinds import TAKE_BACKUP
-from topology.tables import ACTIVE, TableInfo
+from topology.base.job_kinds import TAKE_BACKUP
+from topology.catalog.tables import ACTIVE, TableInfo
 from wire import catalog_pb2 as pb
 
 

@@ -32,7 +32,7 @@ from router.operations.change_table import TableChange
 from router.operations.index_messages import index_message
 from router.operations.table_description import index_settings, warm_throughput
 from router.operations.throughput_changes import PROVISIONED_SINCE_MS, with_other_mode, with_throughput, with_warm
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 IN_USE = "Attempt to change a resource which is still in use: "
 

@@ -37,7 +37,7 @@ from router.operations.metering import (
 from router.operations.parameters import Expressions
 from router.operations.tables import denied, find_active
 from router.routing.pending import Failure
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 

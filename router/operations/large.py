@@ -22,7 +22,7 @@ from router.routing.pending import Pending
 from router.routing.port import SubmitPort
 from runtime.logs import get_logger
 from runtime.offload import Offload
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 log = get_logger()
 

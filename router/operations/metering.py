@@ -11,7 +11,7 @@ from typing import Any, Final
 from dynamo.capacity import consumed_capacity_json, read_units, write_units
 from dynamo.indexes import IndexDefinition, IndexKind
 from dynamo.values import Item
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 CAPACITY_MODES: Final = frozenset({"TOTAL", "INDEXES"})

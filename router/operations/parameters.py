@@ -27,7 +27,7 @@ from dynamo.queries.filters import check_key_paths
 from dynamo.queries.legacy import translate_attributes_to_get, translate_expected, translate_updates
 from dynamo.values import Item, canonical_item, canonical_value
 from dynamo.wording import TwoWordings, newer_text
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 _VALUE_PARAMETERS: Final = frozenset(
     {"ConditionExpression", "UpdateExpression", "FilterExpression", "KeyConditionExpression"}

@@ -18,7 +18,7 @@ from router.operations.call import Call
 from router.operations.metering import CAPACITY_MODES, Consumed
 from router.operations.tables import denied
 from router.routing.partition_map import RangeSlice
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 # Of RangeRead.limit on the wire.

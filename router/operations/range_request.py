@@ -23,7 +23,7 @@ from dynamo.values import Item
 from router.operations.call import Call
 from router.operations.parameters import canonical_values
 from router.operations.range_pages import RangePlan, find_index
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 
 class RangeRequest:

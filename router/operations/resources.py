@@ -17,7 +17,7 @@ from router.operations.call import Call, Services
 from router.operations.change_table import TableChange, change_table
 from router.operations.streams.partitions import find_stream
 from router.operations.tables import denied, find_any, one_account
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 STREAM_SETTINGS: Final = "StreamSettings"
 

@@ -14,7 +14,7 @@ from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.change_table import TableChange
 from router.operations.index_updates import IN_USE
 from router.operations.tables import denied
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 from wire.levels import STREAMS_LEVEL, needs_finished_upgrade
 

@@ -27,7 +27,7 @@ from router.routing.partition_map import PartitionMap, RangeSlice
 from router.routing.pending import Failure, Pending
 from router.routing.port import SubmitPort
 from runtime.clock import Clock
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 _NOTHING: Final = ItemCounts(0, 0)

@@ -17,8 +17,8 @@ from dynamo.streams.names import stream_arn
 from router.operations.call import Counts, ItemCounts
 from router.operations.replicas.descriptions import describe_regions
 from router.operations.throughput_changes import HISTORY, decreases_today
-from topology.table_status import INACCESSIBLE, table_status
-from topology.tables import ACTIVE, CREATING, TableInfo
+from topology.catalog.tables import ACTIVE, CREATING, TableInfo
+from topology.status.table_status import INACCESSIBLE, table_status
 from wire import catalog_pb2 as pb
 
 _NOTHING: Final = ItemCounts(0, 0)

@@ -9,8 +9,8 @@ from __future__ import annotations
 from dynamo.arns import account_of, canonical_arn, own_account, root_arn
 from dynamo.errors import DynamoError, kms_error, resource_not_found, validation
 from router.operations.call import Call, NeedsCatalog, Services, operation_of
-from topology.tables import SYSTEM_REGION as SYSTEM_REGION
-from topology.tables import TableInfo
+from topology.catalog.tables import SYSTEM_REGION as SYSTEM_REGION
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 

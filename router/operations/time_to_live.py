@@ -15,7 +15,7 @@ from dynamo.requests.replica_updates import strong_consistency_error
 from router.operations.call import Call, Services
 from router.operations.change_table import TableChange, change_table
 from router.operations.tables import check_key, denied, find_any
-from topology.tables import ACTIVE, CREATING, TableInfo
+from topology.catalog.tables import ACTIVE, CREATING, TableInfo
 
 SETTING = "TimeToLive"
 

@@ -32,7 +32,7 @@ from router.operations.table_description import (
 from router.operations.tables import denied
 from router.operations.tasks import run_as_task
 from router.operations.throughput_changes import PROVISIONED_SINCE_MS, with_other_mode, with_throughput, with_warm
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire.levels import REGIONS_LEVEL, needs_finished_upgrade
 
 # The task that handles SSESpecification. The task "UpdateTable" handles ReplicaUpdates.

@@ -14,9 +14,9 @@ from dynamo.errors import DynamoError, internal_server_error, validation
 from router.regions.calls import BODY_BYTES_MAX, InFlightCalls, RegionCall, RegionTransport, RegionUnreachable
 from router.routing.catalog_copy import CatalogCopy
 from runtime.logs import get_logger
-from topology.region_links import link_between
-from topology.region_settings import REGION_NAME, REGION_NAME_RULE
-from topology.settings import ClusterSettings
+from topology.catalog.region_links import link_between
+from topology.settings.cluster import ClusterSettings
+from topology.settings.regions import REGION_NAME, REGION_NAME_RULE
 from wire import regions_pb2 as pb
 from wire.levels import REGIONS_LEVEL
 

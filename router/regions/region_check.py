@@ -9,7 +9,7 @@ from __future__ import annotations
 from dynamo.errors import DynamoError
 from router.http.server import Dispatching
 from router.operations.call import Call
-from topology.region_settings import RegionSettings
+from topology.settings.regions import RegionSettings
 
 
 class _OwnRegionsOnly:

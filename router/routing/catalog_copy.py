@@ -11,9 +11,9 @@ from dataclasses import dataclass
 
 from router import limits
 from router.routing.partition_map import PartitionMap
-from topology.streams import StreamInfo, streams_of
-from topology.tables import NO_TABLES, TableInfo, TablesByName, tables_of
-from topology.tunables import in_force
+from topology.base.tunables import in_force
+from topology.catalog.streams import StreamInfo, streams_of
+from topology.catalog.tables import NO_TABLES, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 

@@ -26,8 +26,8 @@ from router.routing.state import RoutingState
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
-from topology.certificates import certificates_of
-from topology.settings import ClusterSettings
+from topology.settings.certificates import certificates_of
+from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2
 from wire.http2.unary import UnaryChannel
 from wire.levels import LEVEL

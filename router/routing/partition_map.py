@@ -9,8 +9,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from topology.splits import ring_of
-from topology.tunables import HELD_MS, told
+from topology.base.tunables import HELD_MS, told
+from topology.placement.splits import ring_of
 from wire import catalog_pb2 as pb
 
 

@@ -22,7 +22,7 @@ from router.routing.pending import FINAL_STATUSES, Failure, Pending
 from router.routing.route import Route
 from router.routing.silent_nodes import SilentNodes
 from runtime.memory import LARGE_BYTES_MIN
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import data_pb2 as pb
 
 

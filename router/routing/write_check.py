@@ -13,8 +13,8 @@ from typing import Protocol
 
 from router import limits
 from router.routing.pending import Failure, Pending
-from topology.condition import named
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.status.health import named
 from wire import data_pb2
 
 ReasonCallback = Callable[[str], None]

@@ -16,7 +16,7 @@ import grpc
 
 from router import limits
 from router.regions.calls import BYTES_MAX, CALLS_MAX, MESSAGE_BYTES_MAX
-from topology.account import account_in
+from topology.settings.account import account_in
 from wire import regions_pb2 as pb
 from wire.http2.server import CallAborted, PipeContext, PipeServer
 from wire.services import REGION_PIPE, stream_handler

@@ -14,7 +14,7 @@ from router.routing.pending import Failure, Pending
 from router.transactions.outcome import Ending, TransactionOutcome
 from router.transactions.parts import Locate, partitions_of, parts_of, regroup, serialized
 from router.transactions.writing import Ended, TransactionPort
-from topology.transactions import new_id
+from topology.base.transaction_outcome import new_id
 from wire import data_pb2
 
 

@@ -1,4 +1,4 @@
-"""TransactWriteItems over partitions: votes, then the end, as topology.transactions says.
+"""TransactWriteItems over partitions: votes, then the end, as topology.base.transaction_outcome says.
 
 Made once for each router, used by router.operations. Invariants: a transaction is called off only when a partition has
 voted no, for else a leader that recovers may find that all said yes; it is called committed when all partitions have
@@ -18,7 +18,7 @@ from router.routing.pending import Failure, Pending
 from router.routing.port import SubmitPort
 from router.transactions.outcome import Ending, TransactionOutcome
 from router.transactions.parts import Locate, partitions_of, parts_of, regroup
-from topology.transactions import TOKEN_MS, begun_of, commit_time, new_id
+from topology.base.transaction_outcome import TOKEN_MS, begun_of, commit_time, new_id
 from wire import data_pb2
 
 Ended = Callable[[TransactionOutcome], None]

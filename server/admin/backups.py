@@ -15,7 +15,7 @@ from services.backups.status import overview
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.supervisor import signs_of_work
-from topology.job_kinds import UPKEEP
+from topology.base.job_kinds import UPKEEP
 
 
 async def backup_report(cluster: Cluster) -> Json:

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from server.admin import limits
-from topology.condition import best_informed, leader_of, role_of
-from topology.problems import Problem
+from topology.status.health import best_informed, leader_of, role_of
+from topology.status.problems import Problem
 from wire import data_pb2 as pb
 
 UP, SILENT, DOWN = "up", "silent", "down"

@@ -65,10 +65,10 @@ from services.interception.injector import Injector
 from services.interception.log import RequestLog
 from services.triggers.mappings import Mappings
 from services.triggers.names import Names
-from topology.addresses import is_loopback
-from topology.certificates import certificates_of
-from topology.progress import retired_nodes
-from topology.settings import ClusterSettings
+from topology.base.addresses import is_loopback
+from topology.settings.certificates import certificates_of
+from topology.settings.cluster import ClusterSettings
+from topology.status.node_progress import retired_nodes
 from wire.tls_roles import ROUTER
 
 log = get_logger()

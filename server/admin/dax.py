@@ -19,8 +19,8 @@ from server.admin.loop_bridge import LoopBridge
 from server.admin.replies import Refusal
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
-from topology.dax_settings import TTL_MS_MAX
-from topology.problems import Problem
+from topology.settings.dax import TTL_MS_MAX
+from topology.status.problems import Problem
 
 log = get_logger()
 

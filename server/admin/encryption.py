@@ -15,7 +15,7 @@ from services.jobs.cluster import Cluster
 
 
 async def with_own_key(cluster: Cluster, report: Json) -> Json:
-    """Add this router's `RootKeyFile` to a report of topology.table_status, and its `RouterProblem` or ""."""
+    """Add this router's `RootKeyFile` to a report of topology.status.table_status, and its `RouterProblem` or ""."""
     version, path, problem = report["RootKeyId"], cluster.root_key.file.name, ""
     try:
         # The router may still have the key in memory, but it would not have it after a restart.

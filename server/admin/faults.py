@@ -17,7 +17,7 @@ from router.routing.partition_map import PartitionMap
 from server.admin import limits
 from server.admin.nodes import WRONG_TOKEN, tell_faults
 from server.admin.replies import Refusal
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 from wire import faults_pb2 as pb
 from wire.catalog_pb2 import Catalog
 from wire.fault_rules import RulesByNode, az_rules, machine_rule

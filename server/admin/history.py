@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 
 from server.admin import limits
 from server.admin.cluster_view import UP
-from topology import progress
-from topology.condition import named
-from topology.family import CAUSES, REASONS
-from topology.problems import Problem
-from topology.ring import PARTITIONS_MAX
+from topology.base.ring import PARTITIONS_MAX
+from topology.placement.partition_tree import CAUSES, REASONS
+from topology.status import node_progress as progress
+from topology.status.health import named
+from topology.status.problems import Problem
 from wire.catalog_pb2 import Catalog
 
 Json = dict[str, Any]

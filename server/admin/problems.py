@@ -19,7 +19,7 @@ from services.global_tables.status import read_all
 from services.jobs.cluster import Cluster
 from services.jobs.supervisor import signs_of_work
 from services.triggers.mappings import Mappings
-from topology.problems import (
+from topology.status.problems import (
     Problem,
     backup_problems,
     failed_jobs,
@@ -28,7 +28,7 @@ from topology.problems import (
     table_key_problems,
     trigger_problems,
 )
-from topology.table_status import encryption_report
+from topology.status.table_status import encryption_report
 
 Check = Callable[[], Awaitable[list[Problem]]]
 

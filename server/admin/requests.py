@@ -22,7 +22,7 @@ from services.interception.log import RequestLog
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.kms.names import is_managed_key
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 
 class RequestsBridge(LoopBridge):

@@ -24,7 +24,7 @@ from services.archive.stores import StoreUnavailable
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.reset import DELETE_MS_MAX, STOP_S_MAX, ResetRequest, reset, user_tables
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 log = get_logger()
 

@@ -15,7 +15,7 @@ from access.callers import Caller, Need
 from dynamo.errors import DynamoError
 from server.admin import limits, routes
 from server.admin.replies import Refusal
-from topology.tables import SYSTEM_REGION, TablesByName
+from topology.catalog.tables import SYSTEM_REGION, TablesByName
 
 Require = Callable[[Caller, Iterable[Need], str], None]
 

@@ -16,7 +16,7 @@ import orjson
 from server.admin import limits
 from server.admin.routes import COUNTERS
 from server.admin.traffic import Counters, checked_counters
-from topology.settings import RouterSettings
+from topology.settings.cluster import RouterSettings
 from wire.http_client import HttpClient, http_url
 from wire.router_health import RouterHealth, fetch_health
 from wire.tls import Certificates

@@ -28,10 +28,11 @@ from server.admin.splits import family_view
 from server.admin.traffic import Traffic, read_counters
 from server.admin.triggers import stream_sizes
 from server.core import RouterCore
-from topology import balance, progress
-from topology.condition import Figures, full_disks
-from topology.problems import Problem, by_kind, node_key_problems, space_problems
-from topology.settings import ClusterSettings
+from topology.placement import balance
+from topology.settings.cluster import ClusterSettings
+from topology.status import node_progress as progress
+from topology.status.health import Figures, full_disks
+from topology.status.problems import Problem, by_kind, node_key_problems, space_problems
 from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
 from wire.router_health import OWN_REASONS, RouterHealth

@@ -17,9 +17,9 @@ from dynamo.values import canonical_value
 from server.admin.loop_bridge import LoopBridge
 from services.capacity.switch_api import find_table
 from services.jobs.client import Json
-from topology.family import CAUSES, branches, family_of
-from topology.ring import HASH_BYTES, PARTITIONS_MAX
-from topology.splits import child_at
+from topology.base.ring import HASH_BYTES, PARTITIONS_MAX
+from topology.placement.partition_tree import CAUSES, branches, family_of
+from topology.placement.splits import child_at
 from wire import catalog_pb2 as pb
 from wire.data_pb2 import NodeStatus
 from wire.levels import SPLITS_LEVEL, needs_finished_upgrade

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 import orjson
 
 from server.admin import limits
-from topology.transaction_view import view_of
+from topology.status.transaction_view import view_of
 from wire.channels import Channels
 from wire.tls import Certificates
 from wire.transaction_reports import fetch_transactions

@@ -16,9 +16,9 @@ import orjson
 from dynamo.errors import DynamoError
 from server.admin.replies import Refusal
 from services.triggers.mappings import Mappings
-from topology.placement import CATALOG_PARTITION
-from topology.stream_readers import partial_read_warning, unread_partitions
-from topology.streams import StreamInfo
+from topology.catalog.streams import StreamInfo
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.status.stream_readers import partial_read_warning, unread_partitions
 from wire import data_pb2
 
 STREAMS_SHOWN_MAX = 100

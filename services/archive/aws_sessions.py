@@ -9,8 +9,8 @@ from __future__ import annotations
 import os
 from typing import Any, Final
 
-from topology.archive_settings import S3Settings
-from topology.security_settings import KmsSettings
+from topology.settings.archive import S3Settings
+from topology.settings.security import KmsSettings
 
 # The second is for a connection that the server has closed meanwhile. Callers have their own pauses.
 _ATTEMPTS_MAX: Final = 2

@@ -10,7 +10,7 @@ from itertools import groupby, takewhile
 from typing import Any, Final
 
 from services.archive.runs import Run
-from topology.settings import DAY_MS
+from topology.settings.cluster import DAY_MS
 
 FOREVER: Final = 2**64 - 1
 # So many runs of one level make one of the next.

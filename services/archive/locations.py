@@ -13,8 +13,8 @@ from pathlib import Path
 from services.archive.folder_store import DiskUsage, FolderStore
 from services.archive.s3_store import S3Server, S3Store
 from services.archive.stores import NO_OPTIONS, BadName, BucketMissing, BucketOptions, ObjectStore, Stores
-from topology.archive_settings import BUCKET_NAME, S3_SCHEME, S3Settings, is_store_url
-from topology.settings import ClusterSettings
+from topology.settings.archive import BUCKET_NAME, S3_SCHEME, S3Settings, is_store_url
+from topology.settings.cluster import ClusterSettings
 
 
 def stores_of(settings: ClusterSettings, data_folder: Path, disk_usage: DiskUsage = shutil.disk_usage) -> Stores:

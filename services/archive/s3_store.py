@@ -27,7 +27,7 @@ from services.archive.stores import (
     check_prefix,
     stream_of,
 )
-from topology.archive_settings import S3Settings
+from topology.settings.archive import S3Settings
 
 CONNECT_TIMEOUT_S: Final = 3.0
 READ_TIMEOUT_S: Final = 15.0

@@ -14,8 +14,8 @@ from services.auto_scaling.targets import NAMESPACE, Address, Target, parse_addr
 from services.global_tables.groups import change_same_table
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
-from topology.members import replicas_of
-from topology.tables import TableInfo
+from topology.catalog.global_tables import replicas_of
+from topology.catalog.tables import TableInfo
 from wire.levels import CAPACITY_LEVEL, needs_finished_upgrade
 
 

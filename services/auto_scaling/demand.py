@@ -12,7 +12,7 @@ from services.auto_scaling.targets import Address, Target, target_of
 from services.auto_scaling.tracking import Window, demand_in
 from services.capacity.history import read_minutes
 from services.jobs.cluster import Cluster, RegionCall, RegionHandler
-from topology.members import peers_of
+from topology.catalog.global_tables import peers_of
 
 REGION_WAIT_S_MAX: Final = 2.0
 _DEMAND: Final = "scaling_demand"

@@ -23,7 +23,7 @@ from services.capacity.recorder import Recorder
 from services.global_tables.groups import change_same_table
 from services.jobs.cluster import Cluster
 from services.jobs.waiting import take_signal
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire.levels import CAPACITY_LEVEL
 
 log = get_logger()

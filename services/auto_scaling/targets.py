@@ -17,8 +17,8 @@ from dynamo.indexes import IndexDefinition, IndexState
 from router.operations.table_description import index_settings
 from router.operations.throughput_changes import SCALING, SCALING_ACTIVITIES
 from services.jobs.client import Json
-from topology.capacity import capacity_of
-from topology.tables import DELETING, TableInfo
+from topology.catalog.capacity import capacity_of
+from topology.catalog.tables import DELETING, TableInfo
 
 NAMESPACE: Final = "dynamodb"
 CONFIGURATION: Final = "TargetTrackingScalingPolicyConfiguration"

@@ -16,7 +16,7 @@ from router.operations.table_description import index_settings
 from router.operations.throughput_changes import HISTORY, next_decrease_ms
 from services.auto_scaling.targets import CONFIGURATION, Activity, Target
 from services.capacity.minutes import Minute
-from topology.capacity_settings import CapacitySettings
+from topology.settings.capacity import CapacitySettings
 
 # Capacity is lowered once utilization is this many percentage points below the target, or half of the target.
 SCALE_IN_MARGIN_PERCENT: Final = 20

@@ -20,8 +20,8 @@ from services.backups.start_recording import begin_recording, new_recording, rec
 from services.global_tables.strong.journal import try_to_catch_up
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
-from topology.job_kinds import BACKUP, TAKE_BACKUP
-from topology.tables import TableInfo
+from topology.base.job_kinds import BACKUP, TAKE_BACKUP
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
 
 PAGE_BACKUPS_MAX: Final = 100

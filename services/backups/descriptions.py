@@ -8,7 +8,7 @@ from router.operations.time_to_live import time_to_live_of
 from services.archive.manifest import Manifest
 from services.jobs.client import Json
 from services.jobs.table_requests import INDEX_MEMBERS, indexes_of, picked, throughput_of
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 
 def source_table(table: TableInfo, now_ms: int) -> Json:

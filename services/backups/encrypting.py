@@ -16,8 +16,8 @@ from services.jobs.cluster import Cluster
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.table import Job, jobs_in_catalog
-from topology.job_kinds import BACKUP, ENCRYPT_ARCHIVE, RECOVERY, TAKE_BACKUP
-from topology.tables import TableInfo
+from topology.base.job_kinds import BACKUP, ENCRYPT_ARCHIVE, RECOVERY, TAKE_BACKUP
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
 
 

@@ -10,7 +10,7 @@ from typing import Final
 from services.archive.chain import end_of_ms
 from services.backups.recording import Recording
 from services.jobs.agreed_time import agreed_time_ms
-from topology.settings import DAY_MS
+from topology.settings.cluster import DAY_MS
 
 # Objects outlive the period by this: a restore of the earliest time may be on its way.
 EXPIRY_SLACK_MS: Final = 600_000

@@ -7,7 +7,7 @@ from typing import Final
 from services.backups import backup_api, recovery_api, restore_api
 from services.jobs.feature import Feature
 from services.jobs.kinds import Kind, Urgency, cancellable, stopped_at_once
-from topology import job_kinds
+from topology.base import job_kinds
 from wire.levels import BACKUPS_LEVEL
 
 

@@ -27,7 +27,7 @@ from services.kms.client import kms_of
 from services.kms.escrow import store_in_archive
 from services.kms.port import KmsRefused, KmsUnavailable
 from services.kms.table_keys import encryption_context
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
 
 # In the progress of a recording: its data keys, oldest first.

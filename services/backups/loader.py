@@ -16,7 +16,7 @@ from services.backups.partitions import RETRY_S
 from services.jobs.cluster import PartitionMoved
 from services.jobs.context import Context
 from services.jobs.leases import Lease
-from topology.tables import CREATING, DELETING, TableInfo
+from topology.catalog.tables import CREATING, DELETING, TableInfo
 from wire import catalog_pb2, data_pb2
 
 # Of one operation. Small enough that the writes of clients get their turns between.

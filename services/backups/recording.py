@@ -22,8 +22,8 @@ from services.backups.records import readers_of
 from services.backups.start_recording import recording_name
 from services.jobs.context import Context
 from services.jobs.leases import Lease
-from topology.job_kinds import RECOVERY
-from topology.tables import TableInfo
+from topology.base.job_kinds import RECOVERY
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
 
 log = get_logger()

@@ -21,7 +21,7 @@ from services.archive.stores import StoreUnavailable
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job, begun_jobs, jobs_in_catalog
 from services.kms.root import start_encryption
-from topology.job_kinds import BACKUP, READERS, TAKE_BACKUP, UPKEEP
+from topology.base.job_kinds import BACKUP, READERS, TAKE_BACKUP, UPKEEP
 from wire.levels import BACKUPS_LEVEL
 
 # So long a list waits for the archive; then it shows the backups that the cluster knows.

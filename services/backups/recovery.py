@@ -22,7 +22,7 @@ from services.backups.take_backup import publish, seal
 from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
-from topology.settings import DAY_MS
+from topology.settings.cluster import DAY_MS
 
 
 async def run(context: Context, lease: Lease) -> None:

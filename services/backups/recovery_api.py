@@ -21,9 +21,9 @@ from services.backups.start_recording import begin_recording, new_recording, rec
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.table import Job
-from topology.job_kinds import RECOVERY
-from topology.settings import DAY_MS
-from topology.tables import TableInfo
+from topology.base.job_kinds import RECOVERY
+from topology.catalog.tables import TableInfo
+from topology.settings.cluster import DAY_MS
 
 # {"Id": of the job, "Days": the period, "NotBeforeMs": what a shorter period has given up}
 SETTING: Final = "Recovery"

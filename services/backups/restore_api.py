@@ -21,7 +21,7 @@ from services.jobs.cluster import Cluster, Handler
 from services.jobs.table import Job
 from services.jobs.table_requests import INDEX_MEMBERS, indexes_of, picked, throughput_of
 from services.kms.table_keys import find_key, require_usable
-from topology.job_kinds import BACKUP, RESTORE
+from topology.base.job_kinds import BACKUP, RESTORE
 from wire.catalog_pb2 import NOT_ENCRYPTED
 
 

@@ -15,7 +15,7 @@ from services.backups.timetable import KEEP_MAX, Timetable
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job
-from topology.job_kinds import SCHEDULE
+from topology.base.job_kinds import SCHEDULE
 from wire.levels import BACKUPS_LEVEL, needs_finished_upgrade
 
 # Each renews a lease every second.

@@ -16,7 +16,7 @@ from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.table import Job
-from topology.job_kinds import BACKUP
+from topology.base.job_kinds import BACKUP
 
 
 class ClosableStore:

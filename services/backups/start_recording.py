@@ -13,8 +13,8 @@ from router import limits
 from router.operations.change_table import ChangePlanner
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job
-from topology.job_kinds import RECOVERY
-from topology.tables import TableInfo
+from topology.base.job_kinds import RECOVERY
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
 from wire.levels import DEFERRED_ROWS_LEVEL
 

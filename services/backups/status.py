@@ -8,8 +8,8 @@ from services.backups.start_recording import is_opening
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job, ignoring
-from topology.job_kinds import RECOVERY, TRANSFERS
-from topology.tables import TableInfo
+from topology.base.job_kinds import RECOVERY, TRANSFERS
+from topology.catalog.tables import TableInfo
 
 
 def _progress(job: Job, now_ms: int, **defaults: object) -> Json:

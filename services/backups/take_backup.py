@@ -26,7 +26,7 @@ from services.backups.shipping import Shipper
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.table import Job
-from topology.job_kinds import BACKUP
+from topology.base.job_kinds import BACKUP
 from wire import data_pb2
 from wire.levels import PAUSES_LEVEL
 

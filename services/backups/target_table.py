@@ -12,7 +12,7 @@ from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job
 from services.kms.table_keys import authorize_new_key, check_again, encryption_of_new_table
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
 
 

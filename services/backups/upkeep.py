@@ -23,7 +23,7 @@ from services.jobs.cluster import Cluster
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.waiting import wait_for_event
-from topology.job_kinds import BACKUP, RECOVERY
+from topology.base.job_kinds import BACKUP, RECOVERY
 from wire.catalog_pb2 import NOT_ENCRYPTED
 
 log = get_logger()

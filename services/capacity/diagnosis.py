@@ -12,8 +12,8 @@ from dynamo.values import Item
 from services.capacity.minutes import Flow, KeyMinute, Ranking
 from services.capacity.rankings import merged_keys
 from services.capacity.replay import Second
-from topology.capacity import Rule
-from topology.throttling import Switch
+from topology.catalog.capacity import Rule
+from topology.catalog.throttling import Switch
 
 # A key is the cause if it takes this much of an overloaded key range.
 HOT_KEY_SHARE_MIN: Final = 0.5

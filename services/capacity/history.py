@@ -17,7 +17,7 @@ from services.capacity.recorder import Recorder
 from services.capacity.records import Kind, Record, key_minutes_of, minutes_of, name_at
 from services.capacity.table import find_table, pages_of
 from services.jobs.cluster import Cluster
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire.levels import CAPACITY_LEVEL
 
 READ_BYTES_MAX: Final = 64 << 20

@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 
 from router.capacity.usage import Usage
 from services.capacity.minutes import Minute
-from topology.capacity import key_range_of
-from topology.ring import HASH_BYTES
-from topology.split_policy import Sample
+from topology.base.ring import HASH_BYTES
+from topology.catalog.capacity import key_range_of
+from topology.placement.split_policy import Sample
 
 RANGES_MAX: Final = 64
 # Of each key range.

@@ -9,7 +9,7 @@ from access.callers import Caller, Need
 from dynamo.arns import table_arn
 from dynamo.indexes import IndexDefinition
 from router.access.authorizer import Authorizer
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 
 def require_keys(authorizer: Authorizer, caller: Caller, table: TableInfo, index: IndexDefinition | None) -> None:

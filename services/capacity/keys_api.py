@@ -20,9 +20,9 @@ from services.capacity.key_access import require_keys
 from services.capacity.keys_report import History, Subject, build_report
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
-from topology.capacity import capacity_of
-from topology.tables import TableInfo
-from topology.throttling import Switches
+from topology.catalog.capacity import capacity_of
+from topology.catalog.tables import TableInfo
+from topology.catalog.throttling import Switches
 from wire.levels import CAPACITY_LEVEL, needs_finished_upgrade
 
 SINCE_S_MAX: Final = 24 * 3600

@@ -17,10 +17,10 @@ from services.capacity.rankings import merged_keys
 from services.capacity.replay import Second, replay
 from services.capacity.sentence import sentence, short_key
 from services.jobs.client import Json
-from topology.capacity import Rules, capacity_of, key_range_of, rules_of
-from topology.capacity_settings import CapacitySettings
-from topology.tables import TableInfo
-from topology.throttling import Switch
+from topology.catalog.capacity import Rules, capacity_of, key_range_of, rules_of
+from topology.catalog.tables import TableInfo
+from topology.catalog.throttling import Switch
+from topology.settings.capacity import CapacitySettings
 
 POINTS_MAX: Final = 120
 _STEPS_S: Final = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600)

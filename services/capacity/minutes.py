@@ -7,7 +7,7 @@ from typing import Final, Literal, NamedTuple, TypeVar
 
 from dynamo.throttling import Limit
 from dynamo.values import Item
-from topology.capacity import Capacity
+from topology.catalog.capacity import Capacity
 
 MINUTE_S: Final = 60
 MINUTE_MS: Final = 60_000

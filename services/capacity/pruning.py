@@ -15,8 +15,8 @@ from services.capacity.records import KINDS, name_at
 from services.capacity.table import TABLE, pages_of
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
-from topology.capacity import account_id
-from topology.tables import DELETING, SYSTEM_REGION, TableInfo, TablesByName
+from topology.catalog.capacity import account_id
+from topology.catalog.tables import DELETING, SYSTEM_REGION, TableInfo, TablesByName
 
 _BATCH_ITEMS: Final = 25
 # Sorts after every name.

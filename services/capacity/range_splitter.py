@@ -18,10 +18,10 @@ from services.capacity.history import read_minutes
 from services.capacity.hot_ranges import HotRanges, RangeId, highest_rate
 from services.capacity.recorder import Recorder
 from services.jobs.cluster import Cluster
-from topology.capacity import partition_of
-from topology.split_policy import may_split, plan_split
-from topology.splits import last_split_ms
-from topology.throttling import Switches
+from topology.catalog.capacity import partition_of
+from topology.catalog.throttling import Switches
+from topology.placement.split_policy import may_split, plan_split
+from topology.placement.splits import last_split_ms
 from wire import catalog_pb2 as pb
 
 log = get_logger()

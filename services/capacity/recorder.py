@@ -22,9 +22,9 @@ from services.capacity.sketch import thin_out
 from services.capacity.table import TABLE, ensure_table, find_table
 from services.capacity.tallies import Tallies, Tally, account_table
 from services.jobs.cluster import Cluster
-from topology.capacity import account_id
-from topology.tables import DELETING, TableInfo
-from topology.throttling import Switches
+from topology.catalog.capacity import account_id
+from topology.catalog.tables import DELETING, TableInfo
+from topology.catalog.throttling import Switches
 from wire import catalog_pb2 as pb
 from wire.levels import CAPACITY_LEVEL
 

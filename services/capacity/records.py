@@ -21,8 +21,8 @@ from services.capacity.minutes import Flow, HotKey, KeyMinute, Minute, Samples, 
 from services.capacity.rankings import merged_keys
 from services.capacity.sketch import Sketch
 from services.capacity.tallies import Tally, add_counts, add_events, key_names
-from topology.capacity import Capacity
-from topology.tables import TableInfo
+from topology.catalog.capacity import Capacity
+from topology.catalog.tables import TableInfo
 
 Kind = Literal["numbers", "keys"]
 KINDS: Final[tuple[Kind, ...]] = ("numbers", "keys")

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from dynamo.throttling import Limit
 from services.capacity.minutes import MINUTE_MS, MINUTE_S, Flow, Minute
-from topology.capacity import Capacity, Rule, Rules, rules_of
-from topology.capacity_settings import CapacitySettings
+from topology.catalog.capacity import Capacity, Rule, Rules, rules_of
+from topology.settings.capacity import CapacitySettings
 
 
 class Second(NamedTuple):

@@ -8,8 +8,8 @@ from dynamo.errors import validation
 from runtime.spelling import did_you_mean
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
-from topology.tables import DELETING, SYSTEM_REGION, TableInfo
-from topology.throttling import LEFT_UNITS_MAX, Switches
+from topology.catalog.tables import DELETING, SYSTEM_REGION, TableInfo
+from topology.catalog.throttling import LEFT_UNITS_MAX, Switches
 from wire import catalog_pb2 as pb
 from wire.levels import CAPACITY_LEVEL, needs_finished_upgrade
 

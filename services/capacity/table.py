@@ -12,7 +12,7 @@ from runtime.pages import Pages
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.hidden_tables import create_hidden_table
-from topology.tables import CAPACITY_TABLE, SYSTEM_REGION, TableInfo
+from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION, TableInfo
 
 TABLE: Final = CAPACITY_TABLE
 

@@ -17,8 +17,8 @@ from dynamo.requests.throughput import PAY_PER_REQUEST
 from router.capacity.usage import Sample, Usage
 from services.capacity.minutes import MINUTE_MS, Flow, Ranking, Samples, add_samples
 from services.capacity.sketch import Sketch
-from topology.capacity import account_id, capacity_of
-from topology.tables import ACTIVE, TableInfo
+from topology.catalog.capacity import account_id, capacity_of
+from topology.catalog.tables import ACTIVE, TableInfo
 from wire import catalog_pb2 as pb
 
 BYTES_MAX: Final = 32 << 20

@@ -19,7 +19,7 @@ from services.cloudwatch.pages import position_of, token_of
 from services.cloudwatch.resources import Resource, resources_of
 from services.cloudwatch.rules import ALL_KEYS, enabled_in, insights_of, rules_of, settings_with
 from services.jobs.client import Json
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 SUMMARIES_PER_PAGE_MAX: Final = 100
 

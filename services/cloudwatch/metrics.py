@@ -14,7 +14,7 @@ from router.operations.throughput_changes import PROVISIONED_SINCE_MS
 from services.capacity.minutes import MINUTE_MS, Flow, Minute, Samples, add_samples
 from services.cloudwatch.periods import Window
 from services.cloudwatch.resources import Resource
-from topology.capacity import Capacity, capacity_of
+from topology.catalog.capacity import Capacity, capacity_of
 
 AWS_NAMESPACE: Final = "AWS/DynamoDB"
 # What would have been throttled while throttling was off.

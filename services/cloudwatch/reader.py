@@ -17,7 +17,7 @@ from services.cloudwatch.periods import Window
 from services.cloudwatch.resources import Resource, resources_of
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster
-from topology.tables import DELETING
+from topology.catalog.tables import DELETING
 
 NAMESPACES: Final = (AWS_NAMESPACE, TRIZONE_NAMESPACE)
 # A page of results ends once it has read so many minutes of history.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from dynamo.indexes import IndexDefinition
-from topology.tables import DELETING, TableInfo, TablesByName
+from topology.catalog.tables import DELETING, TableInfo, TablesByName
 
 
 class Resource(NamedTuple):

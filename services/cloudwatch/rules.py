@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from services.capacity.tallies import key_names
 from services.cloudwatch.resources import Resource, resources_of, tables_in
-from topology.tables import TablesByName
+from topology.catalog.tables import TablesByName
 
 SETTING: Final = "ContributorInsights"
 ALL_KEYS: Final = "ACCESSED_AND_THROTTLED_KEYS"

@@ -10,11 +10,11 @@ from services.jobs.cluster import Cluster
 from services.kms.escrow import rewrap_keys
 from services.kms.port import KmsUnavailable
 from services.kms.root import use_root_key
-from topology.table_status import encryption_report
+from topology.status.table_status import encryption_report
 
 
 async def describe_encryption(cluster: Cluster) -> Json:
-    """The report of topology.table_status, after a strong read of the catalog. Raises DynamoError."""
+    """The report of topology.status.table_status, after a strong read of the catalog. Raises DynamoError."""
     await cluster.confirm()
     return encryption_report(cluster.copy.tables, cluster.settings.kms.endpoint)
 

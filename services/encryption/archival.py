@@ -17,9 +17,9 @@ from services.global_tables.groups import change_same_table
 from services.global_tables.membership import group_of
 from services.jobs.cluster import Cluster
 from services.kms.table_keys import set_key_problem
-from topology.job_kinds import BACKUP
-from topology.members import own_member
-from topology.tables import TableInfo
+from topology.base.job_kinds import BACKUP
+from topology.catalog.global_tables import own_member
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 log = get_logger()

@@ -7,7 +7,7 @@ from typing import Final
 from services.encryption import table_api
 from services.jobs.feature import Feature
 from services.jobs.kinds import Kind, stopped_at_once
-from topology.job_kinds import KEY_CHECKS
+from topology.base.job_kinds import KEY_CHECKS
 
 
 def _job_kinds() -> dict[str, Kind]:

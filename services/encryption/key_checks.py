@@ -18,8 +18,8 @@ from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.table import Job
 from services.kms.table_keys import check_each
-from topology.job_kinds import KEY_CHECKS
-from topology.tables import TableInfo
+from topology.base.job_kinds import KEY_CHECKS
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 log = get_logger()

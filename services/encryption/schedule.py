@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from topology.security_settings import KmsSettings
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
+from topology.settings.security import KmsSettings
 
 # How soon a table is checked again if it is due for archival, but could not be archived yet.
 OVERDUE_MS: Final = 1000

@@ -23,8 +23,8 @@ from services.global_tables.membership import group_of
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler, confirmed_call
 from services.kms.table_keys import authorize_new_key, check_again, encryption_of_new_table, new_table_key
-from topology.members import replicas_of
-from topology.tables import TableInfo
+from topology.catalog.global_tables import replicas_of
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 

@@ -19,8 +19,8 @@ from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.listing import Claim, job_id_in, jobs_in, page_of
 from services.jobs.table import Job
-from topology.job_kinds import EXPORT
-from topology.settings import DAY_MS
+from topology.base.job_kinds import EXPORT
+from topology.settings.cluster import DAY_MS
 
 EXPORTS_RUNNING_MAX: Final = 300
 PERIOD_MS_MAX: Final = DAY_MS

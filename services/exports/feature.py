@@ -7,7 +7,7 @@ from typing import Final
 from services.exports import api
 from services.jobs.feature import Feature
 from services.jobs.kinds import DESCRIBED_MS, Kind
-from topology import job_kinds
+from topology.base import job_kinds
 from wire.levels import BACKUPS_LEVEL
 
 

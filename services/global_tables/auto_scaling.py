@@ -14,8 +14,8 @@ from services.global_tables.groups import change_same_table
 from services.global_tables.membership import group_of
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
-from topology.table_status import table_status
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
+from topology.status.table_status import table_status
 
 
 async def describe_auto_scaling(cluster: Cluster, call: Call, request: Json) -> Json:

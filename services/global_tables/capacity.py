@@ -18,8 +18,8 @@ from router.operations.table_description import LAST_ON_DEMAND_MS, billing_mode,
 from router.operations.throughput_changes import SCALING
 from services.global_tables.membership import group_of
 from services.jobs.client import Json
-from topology.members import replicas_of
-from topology.tables import TableInfo
+from topology.catalog.global_tables import replicas_of
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 _READ_SCALING: Final = SCALING["Read"]

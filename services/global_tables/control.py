@@ -32,8 +32,8 @@ from services.global_tables.membership import group_of, has_hand_over, hear, joi
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster, RegionCall, RegionHandler, confirmed_call
 from services.kms.table_keys import check_again, encryption_of_new_table
-from topology.members import find_departure, find_member, own_member
-from topology.tables import DELETING, TableInfo
+from topology.catalog.global_tables import find_departure, find_member, own_member
+from topology.catalog.tables import DELETING, TableInfo
 from wire import catalog_pb2 as pb
 
 NEWS: Final = "member_news"

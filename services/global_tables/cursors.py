@@ -18,7 +18,7 @@ from wire import catalog_pb2, data_pb2
 class Cursor:
     """Of one partition and one peer. Stored as the list of its fields."""
 
-    # topology.members.epoch_of when the last copy began; -1: none has.
+    # topology.catalog.global_tables.epoch_of when the last copy began; -1: none has.
     epoch: int = -1
     # The outbox up to here is sent, or part of the copy.
     position: int = 0

@@ -27,8 +27,8 @@ from services.jobs.cluster import Cluster, RegionCall, RegionHandler
 from services.jobs.context import Context
 from services.kms.root import start_encryption
 from services.kms.table_keys import check_again, is_aws_managed, new_table_key
-from topology.members import others_of, replicas_of
-from topology.tables import TableInfo
+from topology.catalog.global_tables import others_of, replicas_of
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 log = get_logger()

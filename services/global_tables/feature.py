@@ -8,8 +8,8 @@ from services.global_tables import auto_scaling, control, encryption, legacy, re
 from services.global_tables.strong import methods as strong
 from services.jobs.feature import Feature
 from services.jobs.kinds import Kind, stopped_at_once
-from topology.members import REPLICATION
-from topology.settings import DAY_MS
+from topology.catalog.global_tables import REPLICATION
+from topology.settings.cluster import DAY_MS
 from wire.levels import REGIONS_LEVEL
 
 

@@ -18,7 +18,7 @@ from services.global_tables.merging import merge_into, outbox_state, read_versio
 from services.global_tables.receiving import SHIP
 from services.global_tables.sender import Sender
 from services.jobs.cluster import PartitionMoved
-from topology.region_links import link_between
+from topology.catalog.region_links import link_between
 from wire import catalog_pb2, data_pb2
 from wire.versions import member_of, rows_of_outbox
 

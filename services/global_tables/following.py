@@ -17,7 +17,7 @@ from router.operations.replicas.table_settings import (
     with_shared_settings,
 )
 from router.operations.table_description import index_settings
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 

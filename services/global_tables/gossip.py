@@ -15,8 +15,8 @@ from services.global_tables.membership import has_hand_over
 from services.global_tables.silence import Attempts
 from services.jobs.cluster import Cluster
 from services.jobs.waiting import take_signal
-from topology.members import find_member, own_member
-from topology.tables import TableInfo
+from topology.catalog.global_tables import find_member, own_member
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 log = get_logger()

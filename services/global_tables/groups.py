@@ -18,8 +18,8 @@ from router.operations.stream_specification import plan_stream
 from services.global_tables.membership import Edit, hear, next_membership, note_contact
 from services.jobs.cluster import Cluster, confirmed_call
 from services.jobs.table import Job
-from topology.members import REPLICATION, job_id_of, outbox_name, own_member
-from topology.tables import TableInfo
+from topology.catalog.global_tables import REPLICATION, job_id_of, outbox_name, own_member
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 

@@ -18,8 +18,8 @@ from services.global_tables.strong import job, journal
 from services.jobs.cluster import Cluster
 from services.jobs.context import Context
 from services.jobs.leases import Lease
-from topology.members import find_departure, own_member
-from topology.settings import DAY_MS
+from topology.catalog.global_tables import find_departure, own_member
+from topology.settings.cluster import DAY_MS
 from wire import catalog_pb2 as pb
 
 # A witness has no job of its own that would find out.

@@ -26,8 +26,8 @@ from services.global_tables.membership import Edit, group_of
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.table_requests import INDEX_MEMBERS, indexes_of
-from topology.members import own_member, replicas_of
-from topology.tables import TableInfo
+from topology.catalog.global_tables import own_member, replicas_of
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 PAGE_TABLES: Final = 100

@@ -21,8 +21,8 @@ from services.global_tables.shipping import Shipper
 from services.global_tables.silence import Wait
 from services.global_tables.strong import journal
 from services.jobs.context import Context
-from topology.members import epoch_of, others_of, outbox_name, own_member, peers_of
-from topology.tables import TableInfo
+from topology.catalog.global_tables import epoch_of, others_of, outbox_name, own_member, peers_of
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 log = get_logger()

@@ -13,8 +13,8 @@ import orjson
 
 from router.operations.replicas.descriptions import DISASSOCIATION_PROTECTION, FAILED_REPLICAS
 from router.operations.replicas.shared_settings import join_settings
-from topology.members import find_member, others_of, own_member, peers_of
-from topology.tables import DELETING, TableInfo
+from topology.catalog.global_tables import find_member, others_of, own_member, peers_of
+from topology.catalog.tables import DELETING, TableInfo
 from wire import catalog_pb2 as pb
 
 # Changes the group that it is given.

@@ -13,8 +13,8 @@ from dynamo.errors import service_unavailable
 from services.global_tables.hashes import own_rows
 from services.global_tables.splitting import split_rows
 from services.jobs.cluster import Cluster, PartitionMoved
-from topology.members import epoch_of, outbox_name
-from topology.tables import TableInfo
+from topology.catalog.global_tables import epoch_of, outbox_name
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 # Longer than a transaction holds an item.

@@ -12,7 +12,7 @@ from typing import Final
 
 from services.jobs.client import Json
 from services.jobs.table import Job
-from topology.members import peers_of
+from topology.catalog.global_tables import peers_of
 from wire import catalog_pb2 as pb
 
 # A worker saves its progress every second.

@@ -14,8 +14,8 @@ from services.global_tables.cursors import Cursors, last_written
 from services.global_tables.groups import hear_from
 from services.global_tables.membership import has_hand_over
 from services.global_tables.merging import merge, outbox_id_of
-from topology.members import REPLICATION, epoch_of, job_id_of, peers_of
-from topology.tables import TableInfo
+from topology.catalog.global_tables import REPLICATION, epoch_of, job_id_of, peers_of
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2, data_pb2
 from wire.versions import VERSION_BYTES, newest_time
 

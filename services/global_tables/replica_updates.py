@@ -28,8 +28,8 @@ from services.global_tables.strong import journal
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.kms.table_keys import authorize_new_key
-from topology.members import others_of, own_member, replicas_of
-from topology.tables import TableInfo
+from topology.catalog.global_tables import others_of, own_member, replicas_of
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 _Act = Callable[[Cluster, TableInfo, ReplicaUpdates], Awaitable[TableInfo]]

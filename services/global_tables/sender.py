@@ -5,8 +5,8 @@ from __future__ import annotations
 from services.global_tables.hashes import public_rows
 from services.global_tables.merging import outbox_id_of
 from services.jobs.cluster import Cluster
-from topology.members import epoch_of, peers_of
-from topology.tables import TableInfo
+from topology.catalog.global_tables import epoch_of, peers_of
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2, data_pb2
 
 

@@ -20,8 +20,8 @@ from services.global_tables.sender import Sender
 from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
-from topology.members import job_id_of, outbox_name
-from topology.tables import DELETING
+from topology.catalog.global_tables import job_id_of, outbox_name
+from topology.catalog.tables import DELETING
 from wire import catalog_pb2, data_pb2
 
 # Of about a megabyte each, on their way to one peer.

@@ -21,10 +21,10 @@ from services.global_tables.overview import joined_link, link_row, overview, rep
 from services.jobs.client import Json
 from services.jobs.cluster import Cluster, RegionCall, RegionHandler
 from services.jobs.table import Job
-from topology.function_settings import must_be
-from topology.members import REPLICATION, job_id_of
-from topology.region_links import DELAY_MS_MAX, LINKS_MAX, link_between
-from topology.region_settings import REGION_NAME, REGION_NAME_RULE
+from topology.catalog.global_tables import REPLICATION, job_id_of
+from topology.catalog.region_links import DELAY_MS_MAX, LINKS_MAX, link_between
+from topology.settings.functions import must_be
+from topology.settings.regions import REGION_NAME, REGION_NAME_RULE
 from wire import catalog_pb2 as pb
 
 # router.regions.link knows them by their beginning.

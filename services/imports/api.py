@@ -22,7 +22,7 @@ from services.jobs.cluster import Cluster, Handler
 from services.jobs.listing import Claim, job_id_in, jobs_in, page_of
 from services.jobs.table import Job, begun_jobs
 from services.jobs.table_requests import picked
-from topology.job_kinds import IMPORT
+from topology.base.job_kinds import IMPORT
 
 RUNNING_MAX: Final = 50
 # It is kept in the job's item.

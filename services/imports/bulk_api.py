@@ -21,7 +21,7 @@ from services.jobs.cluster import Cluster, Handler
 from services.jobs.listing import Claim, jobs_in, page_of
 from services.jobs.table import Job
 from services.jobs.table_requests import picked
-from topology.job_kinds import BULK_PUT
+from topology.base.job_kinds import BULK_PUT
 
 PAGE_JOBS: Final = 10
 # With what follows it, the name of a report has 1,024 bytes at most.

@@ -22,7 +22,7 @@ from services.imports.entries import Fault, excerpt
 from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 # By PerformanceTier. Each may be answered with an item of 400 KB.
 WRITES_IN_FLIGHT_MAX: Final = {"STANDARD": 32, "ACCELERATED": 128}

@@ -7,7 +7,7 @@ from typing import Final
 from services.imports import api, bulk_api
 from services.jobs.feature import Feature
 from services.jobs.kinds import Kind, cancellable
-from topology import job_kinds
+from topology.base import job_kinds
 from wire.levels import BACKUPS_LEVEL
 
 

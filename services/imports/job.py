@@ -22,7 +22,7 @@ from services.jobs.context import Context
 from services.jobs.disk_space import wait_for_space
 from services.jobs.leases import Lease
 from services.jobs.table import Job
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 BATCH_RECORDS_MAX: Final = 2000
 BATCH_BYTES_MAX: Final = 1 << 20

@@ -19,7 +19,7 @@ from runtime.texts import printable
 from services.interception import facts
 from services.interception.log import Record
 from services.interception.parts import TEXT_CHARACTERS_MAX, Json, Part, as_list, as_object, as_text, parts_of
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 # For values. Keys may be as long as the base64 of the longest sort or partition key.
 _VALUE_CHARACTERS_MAX: Final = 100

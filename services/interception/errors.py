@@ -10,7 +10,7 @@ from dynamo.errors import DynamoError, internal_server_error, resource_not_found
 from dynamo.throttling import Limit, Reason, throttling_error
 from router.operations.call import Call, operation_of
 from services.interception.facts import Facts
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 
 def throttling_reasons(tables: Sequence[TableInfo], facts: Facts) -> list[Reason]:

@@ -14,7 +14,7 @@ from dynamo.partiql import Delete, Exists, Insert, Select, UpdateStatement, bind
 from dynamo.partiql.lexer import TokenKind, tokenize
 from dynamo.values import Item
 from services.interception.parts import TEXT_CHARACTERS_MAX, Json, Part, as_list, as_object, as_text, parts_of
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 KINDS: Final = (
     *("lost-response", "stale-read", "index-lag", "short-page", "unprocessed", "reorder", "conflict"),

@@ -17,8 +17,8 @@ from router.routing.dispatcher import Dispatcher
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from services.jobs.cluster import Cluster
-from topology.snapshot import Snapshot
-from topology.tunables import HELD_MS, in_force, told
+from topology.base.tunables import HELD_MS, in_force, told
+from topology.status.snapshot import Snapshot
 from wire import catalog_pb2
 from wire.data_pb2 import NodeStatus, StatusRequest
 from wire.http2.unary import RepeatedCall, UnaryChannel

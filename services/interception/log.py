@@ -27,7 +27,7 @@ from services.interception.calls import LoggedCall
 from services.interception.facts import INVOKE_FUNCTION, digest_of
 from services.interception.parts import as_object, parts_of
 from services.jobs.delivery_reports import DeliveryReport
-from topology.tables import SYSTEM_REGION, TableInfo, TablesByName
+from topology.catalog.tables import SYSTEM_REGION, TableInfo, TablesByName
 from wire.callers import OWN_CALLER
 
 RECORDS_MAX: Final = 20_000

@@ -27,8 +27,8 @@ from runtime.threads import RunBlocking
 from services.archive.stores import Stores
 from services.jobs.client import AwaitedCall, Json, LocalClient
 from services.jobs.table import JobTable
-from topology.settings import ClusterSettings
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
+from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2
 from wire.tls import Certificates
 

@@ -9,7 +9,7 @@ from typing import Final
 from dynamo.errors import DynamoError
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import data_pb2
 from wire.levels import DISK_SPACE_LEVEL
 

@@ -9,7 +9,7 @@ from typing import Final
 from dynamo.errors import DynamoError, service_unavailable
 from router.routing.catalog_copy import CatalogCopy
 from services.jobs.client import LocalClient
-from topology.tables import SYSTEM_REGION
+from topology.catalog.tables import SYSTEM_REGION
 from wire.levels import STREAMS_LEVEL, needs_finished_upgrade
 
 ACTIVATION_S_MAX: Final = 10.0

@@ -10,7 +10,7 @@ from typing import Final
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.table import Job
-from topology.settings import DAY_MS
+from topology.settings.cluster import DAY_MS
 
 # How long DynamoDB describes finished exports and imports.
 DESCRIBED_MS: Final = 90 * DAY_MS

@@ -23,7 +23,7 @@ from router.routing.catalog_copy import CatalogCopy
 from runtime.pages import Pages
 from services.jobs.client import Json, LocalClient
 from services.jobs.hidden_tables import create_hidden_table
-from topology.tables import JOBS_TABLE
+from topology.catalog.tables import JOBS_TABLE
 
 TABLE: Final = JOBS_TABLE
 # A lease that was not renewed for so long may be taken.

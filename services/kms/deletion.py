@@ -22,7 +22,7 @@ from services.kms.keys import DELETED, PENDING_DELETION, Key
 from services.kms.port import KmsRefused
 from services.kms.store import KeyStore
 from services.kms.table_keys import check_tables
-from topology.job_kinds import KMS_DELETION
+from topology.base.job_kinds import KMS_DELETION
 
 # The wall clock may jump, and a deletion may have been cancelled.
 _POLL_MS_MAX: Final = 60_000

@@ -18,7 +18,7 @@ from services.archive.aws_sessions import NoCredentials, new_client, new_session
 from services.jobs.client import Json
 from services.kms.names import region_of
 from services.kms.port import DataKey, KmsRefused, KmsUnavailable
-from topology.security_settings import KmsSettings
+from topology.settings.security import KmsSettings
 
 TIMEOUT_S: Final = 5.0
 _LOAD_TIMEOUT_S: Final = 30.0

@@ -9,7 +9,7 @@ from services.jobs.json_endpoint import JsonEndpoint
 from services.jobs.kinds import Kind
 from services.kms import deletion
 from services.kms.endpoint import kms_service
-from topology.job_kinds import KMS_DELETION
+from topology.base.job_kinds import KMS_DELETION
 
 KMS: Final = Feature(
     rest_api=lambda cluster, _folder, tasks: JsonEndpoint(kms_service(cluster), tasks).take,

@@ -7,7 +7,7 @@ from typing import Final
 from dynamo.errors import service_unavailable, validation
 from runtime.root_key import RootKeyUnavailable
 from services.jobs.cluster import Cluster
-from topology.tables import SYSTEM_REGION
+from topology.catalog.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
 from wire.levels import ENCRYPTION_LEVEL, needs_finished_upgrade
 

@@ -17,7 +17,7 @@ from services.jobs.table import Job
 from services.kms import errors, names
 from services.kms.keys import DEFAULT_ROTATION_DAYS, DELETED, Key
 from services.kms.port import AWS_MANAGED_ALIAS, KmsRefused
-from topology.job_kinds import KMS_ALIAS, KMS_DELETED_KEY, KMS_KEY
+from topology.base.job_kinds import KMS_ALIAS, KMS_DELETED_KEY, KMS_KEY
 
 _CHANGE_ATTEMPTS_MAX: Final = 20
 

@@ -22,7 +22,7 @@ from services.jobs.cluster import Cluster
 from services.kms.client import kms_of
 from services.kms.port import KmsRefused, KmsUnavailable
 from services.kms.root import start_encryption
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 log = get_logger()

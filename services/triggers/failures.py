@@ -19,7 +19,7 @@ from services.jobs.table import Job
 from services.triggers.batches import Record, event_of
 from services.triggers.endpoint import Endpoint
 from services.triggers.urls import error_of
-from topology.function_settings import is_url
+from topology.settings.functions import is_url
 
 
 @dataclass(frozen=True, slots=True)

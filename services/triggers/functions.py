@@ -29,7 +29,7 @@ from services.triggers.status import Status
 from services.triggers.urls import UrlFunction
 from services.triggers.window_states import WindowStates
 from services.triggers.windows import STATE_BYTES_MAX, Invoke, Windows
-from topology.function_settings import is_url
+from topology.settings.functions import is_url
 
 # How events name the service as the one who deleted an expired item.
 SERVICE_IDENTITY: Final = {"type": "Service", "principalId": "dynamodb.amazonaws.com"}

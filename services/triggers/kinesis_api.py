@@ -16,8 +16,8 @@ from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.change_table import TableChange, change_table
 from router.operations.stream_specification import new_stream
 from router.operations.tables import find_any
-from topology.streams import StreamInfo
-from topology.tables import TableInfo
+from topology.catalog.streams import StreamInfo
+from topology.catalog.tables import TableInfo
 
 PRECISION: Final = "ApproximateCreationDateTimePrecision"
 # The consumer of the hidden stream is this and the ARN of the Kinesis stream.

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from topology.function_settings import NAME, DestinationSettings, FunctionSettings, is_url
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.functions import NAME, DestinationSettings, FunctionSettings, is_url
 
 Named = TypeVar("Named", FunctionSettings, DestinationSettings)
 

@@ -13,8 +13,8 @@ from typing import Final
 
 from services.triggers.names import qualifier_in
 from services.triggers.roles import FunctionRole
-from topology.function_settings import FunctionSettings, handler_in
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
+from topology.settings.functions import FunctionSettings, handler_in
 from wire.http_client import http_url
 from wire.tls import CA_FILE
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from access.accounts import Accounts, load_accounts
 from access.sessions import role_credentials
-from topology.yaml_lines import InvalidFile
+from topology.settings.yaml_lines import InvalidFile
 
 
 class FunctionRole:

@@ -16,7 +16,7 @@ import orjson
 
 from services.triggers.batches import Failure
 from services.triggers.endpoint import Endpoint
-from topology.function_settings import FunctionSettings
+from topology.settings.functions import FunctionSettings
 from wire.http_client import HttpError, Response
 
 _PATH: Final = "/2015-03-31/functions/{}/invocations"

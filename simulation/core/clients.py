@@ -17,8 +17,8 @@ from simulation.splits.sums import is_in_range
 from simulation.table import TABLE_KEY, from_item, key_item, ring_over
 from testbed.histories.linearizability import Verdict, examine
 from testbed.histories.records import Action, Call
-from topology.placement import CATALOG_PARTITION
-from topology.ring import HASH_BYTES
+from topology.base.ring import HASH_BYTES
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import data_pb2
 
 TABLE_ID = 1

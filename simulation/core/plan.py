@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from replication.group import ReplicationSettings
 from simulation.knobs import AIMS, Encryption, Fault, Knobs
-from topology.settings import MembershipSettings
+from topology.settings.cluster import MembershipSettings
 
 FAULTS_S = 5.0
 _MAY_LOSE_PROBABILITY = 0.2

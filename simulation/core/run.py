@@ -22,10 +22,10 @@ from simulation.story import Story
 from simulation.transactions import leaders_of
 from simulation.world import World
 from testbed.histories.records import Action
-from topology import splits
-from topology.catalog import CatalogState
-from topology.placement import CATALOG_PARTITION
-from topology.ring import HASH_BYTES
+from topology.base.ring import HASH_BYTES
+from topology.catalog.state_machine import CatalogState
+from topology.placement import splits
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
 
 _SETUP_BOUND_S = 20.0

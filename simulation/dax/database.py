@@ -11,8 +11,8 @@ from dax.operations.tables import Tables
 from dynamo.values import Item
 from simulation.clock import DriftingClock
 from simulation.life import Life
-from topology.settings import ClusterSettings
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
+from topology.settings.cluster import ClusterSettings
 
 # The only table. Its partition key is `k`, and the attribute `v` identifies the write.
 TABLE = "cached"

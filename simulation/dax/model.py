@@ -26,8 +26,8 @@ from simulation.dax.plan import Plan
 from simulation.life import Life
 from simulation.router import REGION
 from simulation.world import World
-from topology.settings import ClusterSettings
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
+from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2
 
 _Result = TypeVar("_Result")

@@ -21,7 +21,7 @@ from simulation.dax.history import History
 from simulation.dax.links import LinkEnd, Network
 from simulation.dax.plan import Plan
 from simulation.world import World
-from topology.dax_settings import CacheNodeSettings, DaxSettings
+from topology.settings.dax import CacheNodeSettings, DaxSettings
 
 Work = Callable[[], Coroutine[Any, Any, None]]
 _DRAIN_S_MAX = 0.3

@@ -30,8 +30,8 @@ from simulation.report import Report
 from simulation.router import REGION, RouterProcess
 from simulation.workloads.base import Workload, is_active
 from simulation.world import World
-from topology.region_settings import RegionSettings
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
+from topology.settings.regions import RegionSettings
 from wire import log_pb2
 
 _SETUP_S_MAX = 60.0

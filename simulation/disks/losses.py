@@ -12,9 +12,9 @@ from simulation.knobs import Fault, Knobs
 from simulation.network import Network
 from simulation.process import Machine
 from simulation.world import World
-from topology.moves import names
-from topology.nodes import held_by
-from topology.placement import REPLICAS
+from topology.placement.assignment import REPLICAS
+from topology.placement.moves import names
+from topology.placement.nodes import held_by
 
 # How often, and how many times at most, somebody looks whether an isolated leader has a successor.
 _LOOK_S = 0.02

@@ -22,8 +22,8 @@ from simulation.knobs import ROUTERS, Encryption
 from simulation.loop import ProcessDied, run_on
 from simulation.moves import Operator
 from simulation.world import World
-from topology.security_settings import SecuritySettings
-from topology.tables import SYSTEM_REGION
+from topology.catalog.tables import SYSTEM_REGION
+from topology.settings.security import SecuritySettings
 from wire import catalog_pb2 as pb
 from wire import data_pb2, services
 

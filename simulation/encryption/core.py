@@ -7,7 +7,7 @@ from functools import partial
 from runtime.root_key import RootKey
 from simulation.cluster import Cluster
 from simulation.transactions import leaders_of
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
 from wire import log_pb2
 

@@ -39,7 +39,7 @@ from testbed.histories.features.table import GaveUp, Restored
 from testbed.histories.regions import check_regions
 from testbed.histories.stream_records import item_text
 from testbed.histories.stream_writer import Json, Reply
-from topology.region_settings import RegionSettings
+from topology.settings.regions import RegionSettings
 
 HOME, REPLICA = "us-east-1", "us-west-1"
 FAULTS_S = 35.0

@@ -29,13 +29,13 @@ from simulation.knobs import Knobs
 from simulation.liveness.stalls import Sample
 from simulation.liveness.view import View
 from simulation.network import HELLO_TIMEOUT_S, NOTICED_LATE_S
-from topology import job_kinds as kinds
-from topology.balance import MOVES_MAX
-from topology.members import REPLICATION
-from topology.moves import wanted_replicas
-from topology.nodes import is_outage, is_serving
-from topology.placement import CATALOG_PARTITION
-from topology.settings import ClusterSettings
+from topology.base import job_kinds as kinds
+from topology.catalog.global_tables import REPLICATION
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.balance import MOVES_MAX
+from topology.placement.moves import wanted_replicas
+from topology.placement.nodes import is_outage, is_serving
+from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2 as pb
 
 Samples = Iterator[Sample]

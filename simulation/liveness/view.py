@@ -16,8 +16,8 @@ from services.jobs.table import Job, _job
 from simulation.knobs import Fault
 from simulation.process import Machine, Process
 from simulation.transactions import leaders_of
-from topology.placement import CATALOG_PARTITION
-from topology.tables import JOBS_TABLE, SYSTEM_REGION
+from topology.catalog.tables import JOBS_TABLE, SYSTEM_REGION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from simulation.regions.plan import SHORT_LEAVE_WAIT_S, Plan
 from simulation.regions.region import TABLE, Region
 from simulation.regions.writers import Writers
 from simulation.world import World
-from topology.members import others_of
+from topology.catalog.global_tables import others_of
 
 _AGAIN_S = 0.7
 # Longer than any pause of a router: a request that she has given up could undo her next one.

@@ -10,8 +10,8 @@ from typing import Any
 
 from simulation.cluster import GRPC_PORTS
 from simulation.knobs import Fault, IndexLimits, Knobs, draw_knobs, with_extra_loads
-from topology.region_settings import OtherRegion, RegionSettings
-from topology.settings import DAY_MS, StreamSettings
+from topology.settings.cluster import DAY_MS, StreamSettings
+from topology.settings.regions import OtherRegion, RegionSettings
 
 REGIONS = ("us-east-1", "us-west-1", "eu-west-1")
 FAULTS_S = 70.0

@@ -16,7 +16,7 @@ from node.storage.shared_prefixes import stored_prefixes
 from replication.ports import StoreReader
 from simulation.splits.sums import is_in_range, ring_hash_of
 from simulation.world import World
-from topology import splits
+from topology.placement import splits
 from wire import catalog_pb2, log_pb2
 
 _ALL_KEYS = b"", b"\xff" * 64

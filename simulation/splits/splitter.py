@@ -13,9 +13,9 @@ from simulation.cluster import Cluster
 from simulation.moves import Operator
 from simulation.transactions import leaders_of
 from simulation.world import World
-from topology import splits
-from topology.moves import find
-from topology.ring import HASH_BYTES
+from topology.base.ring import HASH_BYTES
+from topology.placement import splits
+from topology.placement.moves import find
 from wire import catalog_pb2, data_pb2, services
 
 # Times of a cluster of pace 1, in seconds.

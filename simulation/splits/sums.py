@@ -10,7 +10,7 @@ from node.machine.lineage import Lineage
 from node.storage import keyspace
 from node.storage.memory import StateSums
 from replication.ports import Family
-from topology.ring import HASH_BYTES
+from topology.base.ring import HASH_BYTES
 
 _TOKEN_HEAD_BYTES = keyspace.PREFIX_BYTES + len(keyspace.token_key(0, b""))
 

@@ -23,8 +23,8 @@ from testbed.histories.stream_consumer import StreamConsumer
 from testbed.histories.stream_records import VIEWS, item_text
 from testbed.histories.stream_writer import Json, Reply, StreamWriter
 from testbed.histories.streams import Write, check_chains, check_ends, check_writes
-from topology.settings import StreamSettings
-from topology.stream_changes import UNSETTLED
+from topology.catalog.stream_changes import UNSETTLED
+from topology.settings.cluster import StreamSettings
 
 STEADY, SWITCHED = "streamed", "switched"
 KEYS = tuple({"k": {"S": f"s{number}"}} for number in range(6))

@@ -52,9 +52,9 @@ from testbed.harness.settings import (
     with_security,
 )
 from testbed.harness.waiting import wait_until
-from topology.catalog import bootstrap_catalog
-from topology.certificates import operator_certificates
-from topology.settings import ClusterSettings
+from topology.catalog.state_machine import bootstrap_catalog
+from topology.settings.certificates import operator_certificates
+from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2, data_pb2
 
 WHOLE_TIMEOUT_S = 30.0

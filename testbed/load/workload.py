@@ -11,9 +11,9 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, Field, ValidationError
 
-from topology.reasons import reason_of
-from topology.sections import Section
-from topology.yaml_lines import Document, InvalidFile, Problem, parse
+from topology.settings.error_messages import reason_of
+from topology.settings.values import Section
+from topology.settings.yaml_lines import Document, InvalidFile, Problem, parse
 
 FOLDER = Path(__file__).with_name("workloads")
 RECORDS_MAX = 100_000_000

@@ -12,7 +12,7 @@ from access.callers import ROOT, Need
 from access.documents import FILE_BYTES_MAX
 from access.evaluation import evaluate, evaluate_trust
 from dynamo.arns import table_arn
-from topology.yaml_lines import InvalidFile
+from topology.settings.yaml_lines import InvalidFile
 
 pytestmark = pytest.mark.unit
 

@@ -32,8 +32,8 @@ from services.archive.stores import (
     StoreUnavailable,
 )
 from testbed.harness.settings import settings_text
-from topology.archive_settings import S3Settings
-from topology.settings import SettingsError, load_settings
+from topology.settings.archive import S3Settings
+from topology.settings.cluster import SettingsError, load_settings
 
 pytestmark = pytest.mark.integration
 

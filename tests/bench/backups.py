@@ -34,7 +34,7 @@ from local.base.errors import CommandError
 from local.base.signals import StopRequests
 from local.clients.console_api import Json
 from local.data_dir.folder import read_settings
-from topology.archive_settings import ArchiveSettings
+from topology.settings.archive import ArchiveSettings
 
 TABLE = CHANGE_PLAIN.table
 # As base64 and with key, version and names, an item has 1,000 bytes.

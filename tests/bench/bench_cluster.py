@@ -30,8 +30,8 @@ from local.start.one_cluster import resolve_here
 from local.supervision.supervisor import Say, Supervisor
 from runtime.clock import SystemClock
 from testbed.harness.settings import free_http_port
-from topology.security_settings import SecuritySettings
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.security import SecuritySettings
 
 CONFIG = Path(__file__).parents[2] / "cluster.yaml"
 CALL_TIMEOUT_S = 30.0

@@ -30,7 +30,7 @@ from local.clients.console_api import Json
 from local.scaling import resize as membership
 from local.status.member_discovery import Surveyor
 from local.status.node_changes import is_settled
-from topology import nodes
+from topology.placement import nodes
 from wire.catalog_pb2 import Catalog
 
 MB = 1_000_000

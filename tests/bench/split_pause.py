@@ -33,8 +33,8 @@ from local.status.member_discovery import Surveyor
 from runtime.clock import SystemClock
 from testbed.harness.connection import Lost, Pool, Routers, Unsent
 from testbed.harness.http import request_bytes
-from topology.moves import find
-from topology.splits import middle_of, ring_of
+from topology.placement.moves import find
+from topology.placement.splits import middle_of, ring_of
 
 KEYS = 1000
 PROBES_PER_S = 200

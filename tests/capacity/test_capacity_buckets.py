@@ -14,9 +14,9 @@ from dynamo.throttling import Limit
 from router.capacity.account import STOCK_TICKS, TICK_MS, WAITING_MAX, Account, AccountContext
 from router.capacity.buckets import NO_RANGE, Draw, Terms, draw
 from services.capacity.bucket_store import decode_buckets, encode_buckets
-from topology.capacity import Capacity
-from topology.capacity_settings import CapacitySettings
-from topology.throttling import Switch
+from topology.catalog.capacity import Capacity
+from topology.catalog.throttling import Switch
+from topology.settings.capacity import CapacitySettings
 
 pytestmark = pytest.mark.unit
 

@@ -30,9 +30,9 @@ from services.cloudwatch.report import METRICS, report
 from services.cloudwatch.resources import Resource
 from services.cloudwatch.rules import Rule
 from services.cloudwatch.unavailable import NOT_KEPT
-from topology.capacity import Capacity
-from topology.capacity_settings import CapacitySettings
-from topology.tables import ACTIVE, TableInfo, TablesByName
+from topology.catalog.capacity import Capacity
+from topology.catalog.tables import ACTIVE, TableInfo, TablesByName
+from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2 as pb
 from wire.levels import LEVEL, REQUEST_METRICS_LEVEL
 

@@ -21,7 +21,7 @@ from services.capacity.records import name_at
 from services.capacity.table import TABLE, find_table
 from services.reset import ResetRequest, reset
 from testbed.harness.waiting import wait_until
-from topology.capacity import account_id
+from topology.catalog.capacity import account_id
 
 pytestmark = pytest.mark.cluster
 

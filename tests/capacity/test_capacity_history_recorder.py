@@ -16,9 +16,9 @@ from runtime.tasks import TaskOwner
 from services.capacity.history import read_keys, read_minutes, save_now
 from services.capacity.recorder import LAST_SAVE_S_MAX, Recorder
 from services.capacity.tallies import account_table
-from topology.catalog import bootstrap_catalog
-from topology.settings import load_settings
-from topology.tables import CAPACITY_TABLE, SYSTEM_REGION
+from topology.catalog.state_machine import bootstrap_catalog
+from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION
+from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb
 from wire.levels import CAPACITY_LEVEL, REQUEST_METRICS_LEVEL
 

@@ -16,7 +16,7 @@ from services.capacity.rankings import merged_keys
 from services.capacity.records import KINDS, key_minutes_of, minutes_of, record_of
 from services.capacity.sketch import KEYS_MAX, SAMPLES_MAX, Sketch, thin_out
 from services.capacity.tallies import Tallies
-from topology.tables import tables_of
+from topology.catalog.tables import tables_of
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -19,10 +19,10 @@ from services.capacity.keys_report import POINTS_MAX, History, Subject, build_re
 from services.capacity.minutes import Flow, HotKey, KeyMinute, Minute
 from services.capacity.replay import would_throttle
 from services.capacity.sentence import short_key
-from topology.capacity import Capacity, key_range_of, rules_of
-from topology.capacity_settings import CapacitySettings
-from topology.tables import ACTIVE, TableInfo
-from topology.throttling import Switch
+from topology.catalog.capacity import Capacity, key_range_of, rules_of
+from topology.catalog.tables import ACTIVE, TableInfo
+from topology.catalog.throttling import Switch
+from topology.settings.capacity import CapacitySettings
 
 pytestmark = pytest.mark.unit
 

@@ -20,7 +20,7 @@ from router.capacity.usage import Usage
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.settings import HOST
 from testbed.harness.waiting import wait_until
-from topology.tables import SYSTEM_REGION, TablesByName, tables_of
+from topology.catalog.tables import SYSTEM_REGION, TablesByName, tables_of
 from wire import catalog_pb2 as pb
 
 KEY = {"name": "pk", "type": pb.KEY_S}

@@ -25,7 +25,7 @@ from simulation.cluster import Cluster
 from simulation.quiet import quiet_knobs
 from simulation.router import REGION
 from simulation.world import World
-from topology.capacity_settings import CapacitySettings
+from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.simulation

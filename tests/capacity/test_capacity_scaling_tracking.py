@@ -17,9 +17,9 @@ from services.auto_scaling.targets import CONFIGURATION, Address, Target, target
 from services.auto_scaling.tracking import Decision, Window, decide, demand_in, scale_in_from_ms
 from services.capacity.minutes import Flow, Minute
 from services.global_tables.capacity import describe_capacity, set_capacity
-from topology.capacity import Capacity
-from topology.capacity_settings import CapacitySettings
-from topology.tables import ACTIVE, TableInfo
+from topology.catalog.capacity import Capacity
+from topology.catalog.tables import ACTIVE, TableInfo
+from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -14,10 +14,10 @@ from local.clients.throttling import summary_line, summary_of
 from node.indexing.backfill_pace import CHECK_S, BackfillDebts, backfill_rates
 from server.admin.throttling import routers_behind
 from services.capacity.switch_api import checked_request
-from topology.capacity_settings import CapacitySettings
-from topology.catalog import CatalogState
-from topology.tables import tables_of
-from topology.throttling import Switch, Switches
+from topology.catalog.state_machine import CatalogState
+from topology.catalog.tables import tables_of
+from topology.catalog.throttling import Switch, Switches
+from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import CAPACITY_LEVEL

@@ -20,8 +20,8 @@ from chaos.result import Move
 from chaos.targets.base import TargetError
 from chaos.targets.roster import Member, Roster
 from testbed.harness.settings import settings_text
-from topology import nodes
-from topology.settings import load_settings
+from topology.placement import nodes
+from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -12,7 +12,7 @@ from chaos.faults.registry import FAULTS
 from chaos.scenario import ScenarioError
 from chaos.targets.compose import ComposeTarget
 from testbed.harness.settings import settings_text
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
 
 pytestmark = pytest.mark.unit
 

@@ -63,7 +63,7 @@ def lock_given_up() -> None:
 def long_call() -> None:
     # These imports take most of a second, and the other places do not need them.
     from local.clients.node_admin import Operator
-    from topology.settings import NodeSettings
+    from topology.settings.cluster import NodeSettings
 
     with socket.create_server(("127.0.0.1", 0)) as silent:
         node = NodeSettings(id="n1", az="a", port=silent.getsockname()[1], metrics_port=1)

@@ -16,8 +16,8 @@ from layouts import layout_of, survey_of
 
 from local.data_dir.folder import SHIPPED_CONFIG
 from node.membership.home import NodeDataDirectory, NodeRecord
-from topology import balance, nodes
-from topology.addresses import split_address
+from topology.base.addresses import split_address
+from topology.placement import balance, nodes
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import LEVEL, MEMBERSHIP_LEVEL

@@ -24,8 +24,8 @@ from server.admin import routes
 from testbed.harness.clients import client_of
 from testbed.harness.settings import free_http_port, settings_text
 from testbed.harness.waiting import wait_until
-from topology.certificates import certificates_of
-from topology.settings import ClusterSettings
+from topology.settings.certificates import certificates_of
+from topology.settings.cluster import ClusterSettings
 from wire.http_client import HttpClient, Response
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]

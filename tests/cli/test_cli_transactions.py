@@ -11,8 +11,8 @@ import pytest
 from rich.console import Console
 
 from cli.transactions import ROWS_SHOWN, tables
-from topology.transaction_view import view_of
-from topology.transactions import new_id
+from topology.base.transaction_outcome import new_id
+from topology.status.transaction_view import view_of
 from wire import data_pb2 as pb
 from wire.channels import Channels
 from wire.transaction_reports import fetch_transactions

@@ -16,7 +16,7 @@ from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
-from topology.tunables import HELD_MS
+from topology.base.tunables import HELD_MS
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(180)]
 

@@ -29,7 +29,7 @@ from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.settings import HOST, free_http_port
 from testbed.harness.waiting import wait_until
-from topology.certificates import operator_certificates
+from topology.settings.certificates import operator_certificates
 from wire import services
 from wire.http_client import HttpClient, HttpError
 

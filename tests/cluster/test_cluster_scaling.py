@@ -24,8 +24,8 @@ from testbed.harness.cluster import LocalCluster, processes_below
 from testbed.harness.regions import running_regions
 from testbed.harness.settings import free_http_port, settings_text
 from testbed.harness.waiting import wait_until
-from topology.nodes import held_by
-from topology.settings import NodeSettings
+from topology.placement.nodes import held_by
+from topology.settings.cluster import NodeSettings
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 

@@ -21,7 +21,7 @@ from testbed.harness.clients import client_of, make_table
 from testbed.harness.http import HttpConnection
 from testbed.harness.settings import HOST, free_http_port
 from testbed.harness.waiting import wait_until
-from topology import nodes
+from topology.placement import nodes
 from wire import catalog_pb2, data_pb2
 from wire.channels import BlockingChannel
 from wire.router_health import fetch_health

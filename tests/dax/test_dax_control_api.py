@@ -25,7 +25,7 @@ from dax.control.parameters import DEFAULT_GROUP, effective_ttls
 from dax.control.report import dax_problems, dax_report
 from dynamo.errors import DynamoError
 from services.jobs.table import Job
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
 from wire.dax_pb2 import DaxCacheStatus, DaxStatus
 
 pytestmark = pytest.mark.unit

@@ -11,7 +11,7 @@ from dax_operations_bench import TABLE, allow, item, key, on_bench, refusal, use
 from access.callers import ROOT, UNRESTRICTED, Caller
 from access.recording import Recording
 from dax.operations.tables import item_prefix
-from topology.tables import SYSTEM_REGION
+from topology.catalog.tables import SYSTEM_REGION
 
 pytestmark = pytest.mark.unit
 

@@ -9,8 +9,8 @@ from dax_operations_bench import ITEM_TTL_S, QUERY_TTL_S, TABLE, item, key, on_b
 
 from dynamo.arns import table_arn
 from dynamo.errors import service_unavailable
-from topology.region_settings import OtherRegion, RegionSettings
-from topology.tables import SYSTEM_REGION
+from topology.catalog.tables import SYSTEM_REGION
+from topology.settings.regions import OtherRegion, RegionSettings
 
 pytestmark = pytest.mark.unit
 

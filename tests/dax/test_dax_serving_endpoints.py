@@ -11,7 +11,7 @@ import pytest
 from dax.cache.state import NodeState
 from dax.serving.endpoints import Endpoints
 from runtime.clock import ManualClock
-from topology.dax_settings import DaxSettings, built_in_cache_nodes
+from topology.settings.dax import DaxSettings, built_in_cache_nodes
 
 pytestmark = pytest.mark.unit
 

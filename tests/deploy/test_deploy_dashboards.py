@@ -29,7 +29,7 @@ from testbed.harness.cluster import LocalCluster
 from testbed.harness.http import HttpConnection
 from testbed.harness.settings import HOST, free_http_port
 from testbed.harness.waiting import wait_until
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(120)]
 

@@ -14,8 +14,8 @@ from deploy.beside import Beside
 from deploy.dax import with_cache_nodes
 from deploy.project import FILE, SETTINGS_FILE
 from scripts.compose.up import call
-from topology.dax_settings import CacheNodeSettings
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
+from topology.settings.dax import CacheNodeSettings
 
 pytestmark = pytest.mark.unit
 

@@ -20,7 +20,7 @@ from deploy.project import EXTRA_SERVICES, FILE, SETTINGS_FILE, WAY_IN, Ports
 from local.data_dir.folder import ClusterFolder
 from runtime import root_key, volumes
 from scripts.compose.up import WITHOUT_BALANCER, call
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
 
 pytestmark = pytest.mark.unit
 

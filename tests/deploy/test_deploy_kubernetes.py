@@ -16,7 +16,7 @@ from deploy.image import ROOT
 from deploy.pod import command_for
 from deploy.project import FILE
 from local.data_dir.folder import ClusterFolder
-from topology.settings import NodeSettings, RouterSettings, load_settings
+from topology.settings.cluster import NodeSettings, RouterSettings, load_settings
 
 pytestmark = pytest.mark.unit
 

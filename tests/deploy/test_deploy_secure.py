@@ -18,7 +18,7 @@ from deploy.secure import DIRECTORY
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import read_accounts
 from scripts.compose.up import SECURE, call
-from topology.certificates import certificates_of
+from topology.settings.certificates import certificates_of
 
 pytestmark = pytest.mark.integration
 

@@ -14,7 +14,7 @@ from local.data_dir.folder import SHIPPED_CONFIG, read_settings
 from local.settings.region_layout import connected
 from local.settings.resolve import with_ports
 from local.start.options import StartOptions
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
 
 pytestmark = pytest.mark.unit
 

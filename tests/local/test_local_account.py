@@ -23,8 +23,8 @@ from node.identity import DataMismatch, claim
 from node.storage.memory import MemoryStore
 from server.cluster_files import load_cluster
 from server.core import region_hello
-from topology.account import qualified
-from topology.settings import SettingsError, load_settings
+from topology.settings.account import qualified
+from topology.settings.cluster import SettingsError, load_settings
 
 pytestmark = pytest.mark.unit
 

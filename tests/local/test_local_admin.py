@@ -14,7 +14,7 @@ from google.protobuf.message import Message
 from local.base.errors import CommandError
 from local.base.invocation import Commands
 from local.clients.node_admin import Operator
-from topology.settings import NodeSettings
+from topology.settings.cluster import NodeSettings
 from wire import data_pb2
 from wire.levels import needs_finished_upgrade
 from wire.services import ADMIN_MOVE, ADMIN_SWEEP

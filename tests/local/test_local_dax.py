@@ -19,7 +19,7 @@ from local.settings.region_layout import ports_of
 from local.settings.resolve import Previous, Resolved, resolve
 from local.status.cluster_status import collect
 from local.status.text import cache_lines, next_lines
-from topology.settings import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings, load_settings
 from wire.dax_pb2 import DaxStatus
 
 pytestmark = pytest.mark.unit

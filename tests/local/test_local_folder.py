@@ -16,9 +16,9 @@ from local.base.errors import CommandError
 from local.data_dir.folder import ClusterFolder, read_settings
 from local.settings.resolve import Resolved, resolve
 from runtime.files import write_atomically
-from topology.function_settings import FunctionSettings
-from topology.security_settings import KmsSettings
-from topology.settings import FaultInjectionSettings, load_settings
+from topology.settings.cluster import FaultInjectionSettings, load_settings
+from topology.settings.functions import FunctionSettings
+from topology.settings.security import KmsSettings
 
 pytestmark = pytest.mark.unit
 

@@ -16,7 +16,7 @@ from local.data_dir.member_record import Members, zone_for_node, zone_for_router
 from local.scaling.resize import add_node
 from local.settings.resolve import resolve
 from local.supervision.supervisor import Supervisor
-from topology.settings import NodeSettings, RouterSettings
+from topology.settings.cluster import NodeSettings, RouterSettings
 
 FOUNDING = read_settings(SHIPPED_CONFIG)
 N4 = NodeSettings(id="n4", az="az-a", port=7104, metrics_port=7204, data="nodes/n4/store")

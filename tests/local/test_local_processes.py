@@ -31,8 +31,8 @@ from local.base.signals import StopRequests
 from local.clients.status_probe import NodeProbe, ask_routers
 from local.settings.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, ephemeral_begin, is_free, spare_ports
 from runtime.listening import reachable_host
-from topology.addresses import is_loopback
-from topology.settings import NodeSettings, RouterSettings
+from topology.base.addresses import is_loopback
+from topology.settings.cluster import NodeSettings, RouterSettings
 
 pytestmark = pytest.mark.integration
 

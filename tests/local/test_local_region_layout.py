@@ -10,7 +10,7 @@ from in_process_cli import run_trizone
 from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder
 from local.settings.region_layout import for_region
 from testbed.harness.settings import settings_text
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
 
 pytestmark = pytest.mark.unit
 

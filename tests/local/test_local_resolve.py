@@ -11,7 +11,7 @@ import pytest
 from local.base.errors import CommandError
 from local.base.invocation import DEFAULT_COMMANDS, Commands
 from local.settings.resolve import Previous, Resolved, resolve
-from topology.settings import ClusterSettings, load_settings
+from topology.settings.cluster import ClusterSettings, load_settings
 
 pytestmark = pytest.mark.unit
 

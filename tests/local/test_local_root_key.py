@@ -14,8 +14,8 @@ from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
 from local.security.root_key import key_path, remember_key_path, require_root_key
 from node.encryption.keys import keys_in
 from runtime.root_key import VARIABLE, open_root_key
-from topology.security_settings import SecuritySettings
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
+from topology.settings.security import SecuritySettings
 
 pytestmark = pytest.mark.unit
 

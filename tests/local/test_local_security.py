@@ -21,7 +21,7 @@ from local.security.credentials import credentials_of
 from local.security.preparation import require_stopped
 from local.start.one_cluster import resolve_here, warn_of_risks
 from testbed.harness.settings import free_http_port
-from topology.settings import ClusterSettings
+from topology.settings.cluster import ClusterSettings
 
 pytestmark = pytest.mark.integration
 

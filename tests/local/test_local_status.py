@@ -23,7 +23,7 @@ from local.status.text import (
     trouble_lines,
 )
 from server.admin.cluster_view import UP, LagMemory, NodeSnapshot, partitions_of
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
 from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -25,10 +25,10 @@ from runtime.clock import ManualClock
 from server.admin.cluster_view import DOWN, UP, NodeSnapshot, is_degraded, node_of
 from server.admin.faults import places_of, rules_for
 from server.admin.history import History, Observation
-from topology import nodes
-from topology.catalog import bootstrap_catalog
-from topology.progress import moves_in_progress, routes
-from topology.settings import load_settings
+from topology.catalog.state_machine import bootstrap_catalog
+from topology.placement import nodes
+from topology.settings.cluster import load_settings
+from topology.status.node_progress import moves_in_progress, routes
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import MEMBERSHIP_LEVEL

@@ -17,7 +17,7 @@ from local.status.member_discovery import Surveyor
 from node.membership.home import NodeDataDirectory, NodeRecord
 from runtime.clock import SystemClock
 from server.admin.nodes import StateReader
-from topology.settings import NodeSettings
+from topology.settings.cluster import NodeSettings
 from wire.channels import failure_reason
 from wire.http2.client import rpc_error
 

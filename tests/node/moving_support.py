@@ -23,8 +23,8 @@ from node.storage.memory import MemoryStore
 from replication.group import ReplicationSettings
 from replication.messages import Message, decode, encode_into
 from runtime.clock import ManualClock
-from topology.catalog import CatalogState, bootstrap_catalog
-from topology.settings import load_settings
+from topology.catalog.state_machine import CatalogState, bootstrap_catalog
+from topology.settings.cluster import load_settings
 from wire import catalog_pb2, data_pb2, replication_pb2
 
 GROUP = 1

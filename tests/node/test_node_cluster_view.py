@@ -6,7 +6,7 @@ import pytest
 
 from node.disk_space import DiskSpace
 from node.indexing.cluster import BATCH_BYTES_MAX, BATCH_BYTES_MIN, CatalogCluster, CatalogUnknown
-from topology.ring import initial_boundaries
+from topology.base.ring import initial_boundaries
 from wire import catalog_pb2
 
 pytestmark = pytest.mark.unit

@@ -8,7 +8,7 @@ from transaction_support import Transactions, item_key, key_in, partition_of, pu
 from runtime.memory import LARGE_BYTES_MIN
 from simulation.quiet import QuietCluster
 from simulation.table import GROUPS, TABLE_ID, from_item
-from topology.transactions import commit_time
+from topology.base.transaction_outcome import commit_time
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit

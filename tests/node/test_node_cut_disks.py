@@ -22,8 +22,8 @@ from node.splitting.duties import start_splits
 from node.storage.memory import MemoryStore
 from replication.membership import first_membership
 from replication.raft.recovery import INDEXES_SKIPPED
-from topology.catalog import CatalogState
-from topology.splits import child_at, middle_of
+from topology.catalog.state_machine import CatalogState
+from topology.placement.splits import child_at, middle_of
 from wire import catalog_pb2, data_pb2, log_pb2
 
 pytestmark = pytest.mark.unit

@@ -27,7 +27,7 @@ from node.damage import (
 from node.storage.errors import StoreDamaged, StoreError
 from node.storage.rocks import RocksStore
 from replication.ports import Family
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
 
 pytestmark = pytest.mark.integration
 

@@ -16,7 +16,7 @@ from replication.ports import Family
 from runtime.pacing import Pacer
 from runtime.root_key import RootKey
 from simulation.quiet import QuietCluster
-from topology.placement import CATALOG_PARTITION
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, log_pb2
 from wire.levels import LEVEL
 from wire.partition_messages import PartitionKind, PartitionMessage

@@ -18,7 +18,7 @@ from node.encryption.purge import FilePurger
 from node.storage.rocks import RocksStore
 from replication.ports import Family
 from runtime.clock import ManualClock
-from topology.problems import space_problems
+from topology.status.problems import space_problems
 from wire.data_pb2 import DiskReport, NodeStatus
 
 pytestmark = pytest.mark.unit

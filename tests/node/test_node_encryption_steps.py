@@ -9,9 +9,9 @@ import pytest
 from node.background.lifecycle import entries_for
 from node.encryption import steps
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION
-from topology.catalog import CatalogState, bootstrap_catalog
-from topology.settings import load_settings
-from topology.tables import CAPACITY_TABLE, SYSTEM_REGION, tables_of
+from topology.catalog.state_machine import CatalogState, bootstrap_catalog
+from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION, tables_of
+from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 

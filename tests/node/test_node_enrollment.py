@@ -16,8 +16,8 @@ from node import startup
 from node.configuration import StartOptions, read_options
 from node.membership.enrollment import shared_settings
 from node.membership.home import removal_mark
-from topology.nodes import layout_of
-from topology.settings import load_settings
+from topology.placement.nodes import layout_of
+from topology.settings.cluster import load_settings
 from wire import catalog_pb2, data_pb2
 from wire.levels import LEVEL, MEMBERSHIP_LEVEL
 

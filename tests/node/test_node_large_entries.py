@@ -12,7 +12,7 @@ from node.leader import admission
 from node.leader.leadership import PROPOSAL_BYTES_MAX
 from simulation.quiet import Asker, QuietCluster
 from simulation.table import ADDED, FROM_START, GROUPS, TABLE_ID, TABLE_KEY, simulated_catalog
-from topology.tables import definition_of
+from topology.catalog.tables import definition_of
 from wire import catalog_pb2, data_pb2, log_pb2
 
 pytestmark = pytest.mark.unit

@@ -17,7 +17,8 @@ from node.storage.memory import MemoryStore
 from node.storage.rocks import RocksStore
 from replication.log.group_records import stored_groups
 from replication.ports import Family
-from topology import balance, progress
+from topology.placement import balance
+from topology.status import node_progress as progress
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import MEMBERSHIP_LEVEL

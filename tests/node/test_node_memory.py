@@ -12,7 +12,7 @@ from node import sessions
 from node.memory import BASE_BYTES, PAGES_MAX, plan
 from runtime.memory import MemoryBudget
 from simulation.quiet import Asker, QuietCluster
-from topology.settings import MIB, load_settings
+from topology.settings.cluster import MIB, load_settings
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit

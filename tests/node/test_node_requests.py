@@ -13,7 +13,7 @@ from node.storage.memory import MemoryStore
 from replication.ports import Family
 from runtime.clock import ManualClock
 from runtime.hybrid_clock import HybridClock
-from topology.requests import REQUEST_MEMORY_MS
+from topology.base.request_ids import REQUEST_MEMORY_MS
 from wire import data_pb2, log_pb2
 
 pytestmark = pytest.mark.unit

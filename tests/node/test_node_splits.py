@@ -10,7 +10,7 @@ from node.splitting.duties import start_splits, unrecorded
 from node.storage.memory import MemoryStore
 from replication.log.marks import read_mark
 from replication.ports import Family
-from topology.moves import find
+from topology.placement.moves import find
 from wire import catalog_pb2, data_pb2, replication_pb2
 
 pytestmark = pytest.mark.unit

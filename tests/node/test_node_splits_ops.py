@@ -23,8 +23,8 @@ from node.splitting.duties import start_splits, unrecorded
 from node.storage import keyspace
 from replication.group import ReplicationSettings
 from replication.ports import Family
-from topology.ring import initial_boundaries
-from topology.settings import MIB
+from topology.base.ring import initial_boundaries
+from topology.settings.cluster import MIB
 from wire import catalog_pb2, log_pb2
 
 pytestmark = pytest.mark.unit

@@ -14,7 +14,8 @@ from node.membership.duties import MembershipDuties
 from node.membership.planner import Planner
 from node.membership.sizes import NO_DISK
 from replication.group import ReplicationSettings
-from topology import balance, progress
+from topology.placement import balance
+from topology.status import node_progress as progress
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import LEVEL, STALLED_MOVES_LEVEL, is_command_allowed

@@ -12,7 +12,7 @@ from node.machine.transactions import WINDOW_MS, TransactionRecords
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from replication.ports import Family
-from topology.transactions import TOKEN_MS, new_id
+from topology.base.transaction_outcome import TOKEN_MS, new_id
 from wire import data_pb2, log_pb2
 
 pytestmark = pytest.mark.unit

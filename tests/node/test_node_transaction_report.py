@@ -9,7 +9,7 @@ from node.transaction_report import open_votes, report
 from replication.transport.grpc import PeerLinks
 from simulation.quiet import Asker, QuietCluster
 from simulation.table import GROUPS, TABLE_ID, TABLE_KEY, key_item, to_item
-from topology.transactions import new_id
+from topology.base.transaction_outcome import new_id
 from wire import catalog_pb2, data_pb2
 
 pytestmark = pytest.mark.unit

@@ -9,8 +9,8 @@ import orjson
 
 from simulation.quiet import Asker, QuietCluster
 from simulation.table import GROUPS, RING, TABLE_ID, TABLE_KEY, from_item, key_item, to_item
-from topology.ring import HASH_BYTES
-from topology.transactions import commit_time, new_id
+from topology.base.ring import HASH_BYTES
+from topology.base.transaction_outcome import commit_time, new_id
 from wire import data_pb2
 
 ID_NUMBERS = count(1)

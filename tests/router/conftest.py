@@ -34,8 +34,8 @@ from router.transactions.writing import TransactionWriter
 from runtime.clock import ManualClock
 from runtime.memory import MemoryBudget
 from server.features import OPERATIONS
-from topology.capacity_settings import CapacitySettings
-from topology.ring import initial_boundaries
+from topology.base.ring import initial_boundaries
+from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2, data_pb2
 from wire.levels import LEVEL
 

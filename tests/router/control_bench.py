@@ -24,9 +24,9 @@ from router.routing.pending import Failure, Pending
 from runtime.clock import ManualClock
 from services.cloudwatch.feature import CLOUDWATCH
 from services.triggers.feature import TRIGGERS
-from topology.capacity_settings import CapacitySettings
-from topology.catalog import CatalogState, bootstrap_catalog
-from topology.settings import load_settings
+from topology.catalog.state_machine import CatalogState, bootstrap_catalog
+from topology.settings.capacity import CapacitySettings
+from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 

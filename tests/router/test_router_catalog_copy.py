@@ -7,7 +7,7 @@ import pytest
 from router import limits
 from router.routing.catalog_copy import CatalogCopy
 from router.routing.partition_map import PartitionMap
-from topology.ring import initial_boundaries
+from topology.base.ring import initial_boundaries
 from wire import catalog_pb2
 
 pytestmark = pytest.mark.unit

@@ -20,7 +20,7 @@ from runtime.tasks import TaskOwner
 from simulation.clock import DriftingClock
 from simulation.life import Life
 from simulation.world import World
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
 from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
 from wire.http2.client import rpc_error

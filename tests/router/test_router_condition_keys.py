@@ -37,8 +37,8 @@ from services.kms.keys import Key
 from services.kms.labels import AGE_S_MAX, LabelFollower
 from services.kms.store import Alias
 from services.triggers.permissions import needs_of as lambda_needs
-from topology.job_kinds import KMS_ALIAS, KMS_KEY
-from topology.security_settings import KmsSettings, PrivateLink
+from topology.base.job_kinds import KMS_ALIAS, KMS_KEY
+from topology.settings.security import KmsSettings, PrivateLink
 from wire import catalog_pb2 as pb
 from wire.services import CLIENT_SESSION
 

@@ -21,8 +21,8 @@ from control_bench import (
     index,
 )
 
-from topology.capacity import capacity_of, rules_of
-from topology.capacity_settings import CapacitySettings
+from topology.catalog.capacity import capacity_of, rules_of
+from topology.settings.capacity import CapacitySettings
 
 pytestmark = pytest.mark.unit
 

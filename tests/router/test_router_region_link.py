@@ -17,8 +17,8 @@ from router.regions.transport import PipeTransport
 from router.routing.catalog_copy import CatalogCopy
 from router.rpc.region_streams import RegionStreams
 from runtime.tasks import TaskOwner
-from topology.account import qualified
-from topology.region_settings import OtherRegion, RegionSettings
+from topology.settings.account import qualified
+from topology.settings.regions import OtherRegion, RegionSettings
 from wire.catalog_pb2 import RegionLink
 from wire.http2.server import PipeServer
 from wire.levels import REGIONS_LEVEL

@@ -22,8 +22,8 @@ from services.global_tables.capacity import set_capacity
 from services.global_tables.cursors import Cursor
 from services.global_tables.following import plan_following, plan_sharing
 from services.global_tables.membership import giving_up, hear, next_membership, note_contact
-from topology.members import DEPARTED_MEMBERS_MAX, outbox_name, own_member
-from topology.tables import TableInfo
+from topology.catalog.global_tables import DEPARTED_MEMBERS_MAX, outbox_name, own_member
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 from wire.levels import REGIONS_LEVEL, is_command_allowed
 

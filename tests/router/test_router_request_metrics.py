@@ -14,7 +14,7 @@ from router.operations.registry import CORE_OPERATIONS
 from router.routing.pending import Failure
 from router.rpc.session import Session
 from router.transactions.outcome import Ending, TransactionOutcome
-from topology.tables import SYSTEM_REGION
+from topology.catalog.tables import SYSTEM_REGION
 from wire import api_pb2, data_pb2
 from wire.levels import REQUEST_METRICS_LEVEL
 

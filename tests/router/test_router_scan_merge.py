@@ -13,7 +13,7 @@ from router.limits import SCAN_PARTITIONS_AT_ONCE_MAX
 from router.operations.range_pages import Page
 from router.operations.scan_merge import ScanMerge, SliceRead
 from router.routing.partition_map import RangeSlice
-from topology.ring import initial_boundaries
+from topology.base.ring import initial_boundaries
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit

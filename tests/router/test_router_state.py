@@ -12,7 +12,7 @@ from router import limits
 from router.routing.partition_map import PartitionMap, read_order
 from router.routing.pending import Failure, Pending
 from router.routing.state import RoutingState
-from topology.ring import initial_boundaries
+from topology.base.ring import initial_boundaries
 from wire import catalog_pb2
 from wire import data_pb2 as pb
 from wire.operation_kinds import READS

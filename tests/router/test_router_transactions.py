@@ -12,7 +12,7 @@ from router.transactions.outcome import Ending, TransactionOutcome
 from router.transactions.parts import serialized
 from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
-from topology.transactions import begun_of
+from topology.base.transaction_outcome import begun_of
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit

@@ -14,7 +14,7 @@ from server.admin.history import History, Observation
 from server.admin.problems import ProblemReader
 from services.backups.status import job_row
 from services.jobs.table import ABANDONED_AFTER_MS, Job
-from topology.problems import Problem
+from topology.status.problems import Problem
 from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit

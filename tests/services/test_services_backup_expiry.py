@@ -14,8 +14,8 @@ from services.archive.runs import Run, write_object
 from services.backups.expiry import expire_bases
 from services.backups.recording import Recording
 from services.jobs.table import Job
-from topology.settings import DAY_MS
-from topology.tables import NO_TABLES
+from topology.catalog.tables import NO_TABLES
+from topology.settings.cluster import DAY_MS
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit

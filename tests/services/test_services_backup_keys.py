@@ -24,8 +24,8 @@ from services.backups.start_recording import recording_name
 from services.backups.upkeep import is_to_be_encrypted
 from services.global_tables.hashes import INLINE_KEYS_MAX, own_key, own_rows, public_key, public_rows
 from services.jobs.table import Job
-from topology.job_kinds import BACKUP, RECOVERY, TAKE_BACKUP
-from topology.tables import NO_TABLES
+from topology.base.job_kinds import BACKUP, RECOVERY, TAKE_BACKUP
+from topology.catalog.tables import NO_TABLES
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import LEVEL

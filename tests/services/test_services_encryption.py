@@ -23,8 +23,8 @@ from testbed.harness.clients import client_of
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.regions import running_regions
 from testbed.harness.waiting import wait_until
-from topology.job_kinds import BACKUP, KEY_CHECKS
-from topology.security_settings import KmsSettings
+from topology.base.job_kinds import BACKUP, KEY_CHECKS
+from topology.settings.security import KmsSettings
 from wire import data_pb2
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]

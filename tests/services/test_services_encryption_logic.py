@@ -21,10 +21,10 @@ from services.encryption.admin_api import next_version
 from services.encryption.schedule import CheckSchedule
 from services.encryption.table_api import check_key_change
 from services.global_tables.encryption import share_keys
-from topology.security_settings import KmsSettings
-from topology.table_changes import with_key_problem
-from topology.table_status import encryption_report
-from topology.tables import tables_of
+from topology.catalog.table_changes import with_key_problem
+from topology.catalog.tables import tables_of
+from topology.settings.security import KmsSettings
+from topology.status.table_status import encryption_report
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

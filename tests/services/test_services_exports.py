@@ -21,7 +21,7 @@ from botocore.exceptions import ClientError
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
-from topology.ring import HASH_BYTES
+from topology.base.ring import HASH_BYTES
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

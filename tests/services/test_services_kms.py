@@ -42,9 +42,9 @@ from services.kms.table_keys import new_table_key
 from testbed.harness.clients import client_of
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until
-from topology.job_kinds import KMS_DELETION, KMS_KEY
-from topology.security_settings import KmsSettings
-from topology.settings import DAY_MS
+from topology.base.job_kinds import KMS_DELETION, KMS_KEY
+from topology.settings.cluster import DAY_MS
+from topology.settings.security import KmsSettings
 
 pytestmark = pytest.mark.cluster
 

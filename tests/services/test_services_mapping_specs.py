@@ -12,7 +12,7 @@ from runtime.clock import ManualClock
 from services.jobs.table import Job
 from services.triggers import specs
 from services.triggers.mappings import Mappings
-from topology.function_settings import DestinationSettings, FunctionSettings
+from topology.settings.functions import DestinationSettings, FunctionSettings
 from wire.levels import WINDOWS_LEVEL
 
 pytestmark = pytest.mark.unit

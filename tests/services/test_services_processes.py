@@ -23,8 +23,8 @@ from services.triggers.batches import Failure
 from services.triggers.names import Names
 from services.triggers.processes import CREDENTIALS_MS, IDLE_S_MAX, ProcessLimit, ProcessPool
 from services.triggers.programs import program_of
-from topology.function_settings import FunctionSettings
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
+from topology.settings.functions import FunctionSettings
 
 pytestmark = pytest.mark.integration
 

@@ -19,7 +19,7 @@ from services.triggers.kinesis import _Kinesis
 from services.triggers.kinesis_entries import EntrySender, encode_binaries_again
 from services.triggers.status import Status
 from services.triggers.urls import EMULATOR_PATH, UrlFunction, error_of
-from topology.function_settings import FunctionSettings, KinesisSettings
+from topology.settings.functions import FunctionSettings, KinesisSettings
 from wire.http_client import Response
 
 

@@ -12,8 +12,8 @@ from server.admin.request_faults import RequestFaultBridge
 from services.interception.facts import facts_of
 from services.interception.injector import Injector
 from services.interception.rules import Progress, parse_rule
-from topology.settings import REPLICA_DELAY_MS_MAX
-from topology.tunables import HELD_MS
+from topology.base.tunables import HELD_MS
+from topology.settings.cluster import REPLICA_DELAY_MS_MAX
 
 pytestmark = pytest.mark.unit
 

@@ -20,8 +20,8 @@ from services.kms.builtin import BuiltInKms
 from services.kms.external import TIMEOUT_S, ExternalKms
 from services.kms.port import KmsRefused, KmsUnavailable
 from services.kms.table_keys import CONCURRENT_CHECKS_MAX
-from topology.security_settings import KmsSettings
-from topology.tables import NO_TABLES
+from topology.catalog.tables import NO_TABLES
+from topology.settings.security import KmsSettings
 from wire import catalog_pb2 as pb
 from wire.levels import LEVEL
 

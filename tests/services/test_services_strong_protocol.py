@@ -13,7 +13,7 @@ from router.routing.pending import Failure
 from services.global_tables.strong.forwarder import Outcome
 from services.global_tables.strong.job import IDLE_AFTER_S, keep_following
 from services.global_tables.strong.receipts import BODY_BYTES_MAX
-from topology.requests import REQUEST_MEMORY_MS
+from topology.base.request_ids import REQUEST_MEMORY_MS
 from wire import data_pb2
 from wire import journal_pb2 as pb
 

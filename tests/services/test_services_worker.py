@@ -15,8 +15,8 @@ from services.jobs.context import Context
 from services.jobs.kinds import Kind
 from services.jobs.table import Job
 from services.jobs.worker import Worker
-from topology.settings import load_settings
-from topology.tables import NO_TABLES
+from topology.catalog.tables import NO_TABLES
+from topology.settings.cluster import load_settings
 
 pytestmark = pytest.mark.unit
 

@@ -15,7 +15,7 @@ from replication.raft.election import ElectingReplica
 from replication.raft.members import MemberReplica
 from replication.raft.replica import RaftReplica
 from simulation.run import run_seed
-from topology.ring import PARTITIONS_MAX
+from topology.base.ring import PARTITIONS_MAX
 
 pytestmark = pytest.mark.simulation
 

@@ -27,8 +27,8 @@ from router.routing.state import RoutingState
 from simulation.knobs import ROUTERS, Fault, IndexLimits, Load, draw_knobs, with_splits
 from simulation.run import run_seed
 from simulation.workloads.registers import Registers
-from topology.moves import find
-from topology.splits import founding_ring
+from topology.placement.moves import find
+from topology.placement.splits import founding_ring
 from wire import data_pb2, log_pb2
 
 pytestmark = pytest.mark.simulation

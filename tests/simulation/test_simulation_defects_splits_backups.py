@@ -25,9 +25,9 @@ from simulation.table import key_item
 from simulation.transactions import leaders_of
 from simulation.workloads import backups
 from simulation.workloads.backups import NOTES, Backups
-from topology.archive_settings import ArchiveSettings
-from topology.moves import find
-from topology.ring import HASH_BYTES
+from topology.base.ring import HASH_BYTES
+from topology.placement.moves import find
+from topology.settings.archive import ArchiveSettings
 from wire import data_pb2
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]

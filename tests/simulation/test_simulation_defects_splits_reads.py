@@ -22,7 +22,7 @@ from node.machine.lineage import Lineage
 from simulation import run
 from simulation.knobs import ROUTERS
 from simulation.transactions import leaders_of
-from topology.settings import StreamSettings
+from topology.settings.cluster import StreamSettings
 from wire import data_pb2
 
 pytestmark = pytest.mark.simulation

@@ -29,7 +29,7 @@ from simulation import run as runs
 from simulation.regions import run
 from simulation.regions.plan import REGIONS, Plan, draw_plan
 from simulation.regions.writers import Writers
-from topology.settings import DAY_MS, StreamSettings
+from topology.settings.cluster import DAY_MS, StreamSettings
 from wire import data_pb2
 
 pytestmark = [pytest.mark.simulation, pytest.mark.usefixtures("fixed_nodes")]

@@ -18,7 +18,7 @@ from router.operations.streams.shards import ShardsByPartition, listed_shards
 from simulation.client import Clients
 from simulation.knobs import Fault, Load
 from simulation.workloads import streams
-from topology.settings import StreamSettings
+from topology.settings.cluster import StreamSettings
 from wire import data_pb2
 
 pytestmark = pytest.mark.simulation

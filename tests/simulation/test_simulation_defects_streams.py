@@ -16,7 +16,7 @@ from node.machine.stream import StreamRecords
 from node.stream_pages import read_page
 from simulation.__main__ import main
 from simulation.knobs import Fault, Load
-from topology.settings import StreamSettings
+from topology.settings.cluster import StreamSettings
 from wire import changes, data_pb2
 
 pytestmark = pytest.mark.simulation

@@ -18,7 +18,7 @@ from services.jobs.table import Job
 from simulation.jobs import Workers
 from simulation.knobs import Encryption
 from simulation.workloads.base import key_schema, table_shape
-from topology.job_kinds import BULK_PUT, IMPORT, RESTORE, TAKE_BACKUP
+from topology.base.job_kinds import BULK_PUT, IMPORT, RESTORE, TAKE_BACKUP
 
 pytestmark = pytest.mark.simulation
 

@@ -19,7 +19,7 @@ from simulation.knobs import Encryption, draw_knobs, with_encryption
 from simulation.run import run_seed
 from simulation.table import TABLE_KEY, key_item, to_item
 from simulation.world import Violation, World
-from topology import encryption
+from topology.catalog import encryption
 from wire import catalog_pb2 as pb
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(400)]

@@ -15,8 +15,8 @@ from simulation.knobs import Fault, NodeChange, draw_knobs, with_node_changes
 from simulation.limited import limited
 from simulation.log_events import captured_logs
 from simulation.world import World
-from topology import nodes
-from topology.settings import MembershipSettings
+from topology.placement import nodes
+from topology.settings.cluster import MembershipSettings
 from wire import catalog_pb2, data_pb2
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(240)]

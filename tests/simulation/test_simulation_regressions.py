@@ -35,11 +35,11 @@ from simulation.transactions import OPEN_S_MAX, _can_commit
 from simulation.workloads.backups import Backups
 from simulation.workloads.base import key_schema, table_shape
 from simulation.workloads.transactions import Transactions
-from topology import nodes
-from topology.job_kinds import BACKUP, RECOVERY, TAKE_BACKUP, UPKEEP
-from topology.ring import HASH_BYTES
-from topology.settings import MembershipSettings
-from topology.tables import JOBS_TABLE
+from topology.base.job_kinds import BACKUP, RECOVERY, TAKE_BACKUP, UPKEEP
+from topology.base.ring import HASH_BYTES
+from topology.catalog.tables import JOBS_TABLE
+from topology.placement import nodes
+from topology.settings.cluster import MembershipSettings
 from wire import catalog_pb2 as pb
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]

@@ -28,8 +28,8 @@ from services.jobs.table import Job
 from simulation.loop import run_on
 from simulation.router import REGION
 from simulation.workloads.base import table_shape
-from topology.job_kinds import BULK_PUT
-from topology.tables import TableInfo
+from topology.base.job_kinds import BULK_PUT
+from topology.catalog.tables import TableInfo
 
 pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 

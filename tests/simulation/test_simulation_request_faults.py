@@ -20,9 +20,9 @@ from services.interception.holdback import Holdback
 from services.interception.injector import RULES_MAX, Injector
 from services.interception.rules import parse_rule
 from services.jobs.client import AwaitedCall
-from topology.nodes import layout_of
-from topology.snapshot import Snapshot
-from topology.tunables import HELD_MS, told
+from topology.base.tunables import HELD_MS, told
+from topology.placement.nodes import layout_of
+from topology.status.snapshot import Snapshot
 from wire import catalog_pb2, data_pb2
 
 pytestmark = pytest.mark.simulation

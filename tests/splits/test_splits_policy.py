@@ -21,12 +21,12 @@ from replication.ports import Family
 from router.capacity.usage import Usage
 from services.capacity.hot_ranges import GAP_S_MAX, HotRanges, RangeId, highest_rate
 from services.capacity.minutes import Flow, Minute
-from topology import balance, splits
-from topology.capacity import Capacity
-from topology.partition_settings import SplitSettings
-from topology.ring import RING_SIZE
-from topology.room import NodeLoad
-from topology.split_policy import may_split, median_cut, plan_split
+from topology.base.ring import RING_SIZE
+from topology.catalog.capacity import Capacity
+from topology.placement import balance, splits
+from topology.placement.spare_cpu import NodeLoad
+from topology.placement.split_policy import may_split, median_cut, plan_split
+from topology.settings.partitions import SplitSettings
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import SPLITS_LEVEL

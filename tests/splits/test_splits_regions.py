@@ -19,7 +19,7 @@ from services.global_tables.merging import forget_versions, merge, seal_outbox
 from services.global_tables.strong.calls import COPY
 from services.global_tables.strong.methods import METHODS
 from services.jobs.cluster import Cluster, PartitionMoved
-from topology.members import outbox_name
+from topology.catalog.global_tables import outbox_name
 from wire import catalog_pb2, data_pb2, journal_pb2
 
 pytestmark = pytest.mark.unit

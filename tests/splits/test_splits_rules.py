@@ -15,7 +15,7 @@ from node.machine.deferred_rows import DeferringRecords
 from node.storage import keyspace
 from node.storage.memory import MemoryStore
 from services.global_tables import legacy, replica_updates
-from topology.partition_settings import PartitionSettings
+from topology.settings.partitions import PartitionSettings
 from wire import catalog_pb2, data_pb2
 
 pytestmark = pytest.mark.unit

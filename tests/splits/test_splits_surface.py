@@ -29,9 +29,9 @@ from local.status.node_changes import is_settled
 from local.status.text import split_lines
 from server.admin.history import History, Observation
 from server.admin.splits import hash_of, plan_of
-from topology import splits
-from topology.family import branches, family_of
-from topology.ring import initial_boundaries
+from topology.base.ring import initial_boundaries
+from topology.placement import splits
+from topology.placement.partition_tree import branches, family_of
 from trizone_server.testing import Cluster, TrizoneError
 from wire import catalog_pb2 as pb
 from wire.levels import SPLITS_LEVEL

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from topology import balance, nodes
-from topology.catalog import CatalogState, bootstrap_catalog
-from topology.settings import ClusterSettings
+from topology.catalog.state_machine import CatalogState, bootstrap_catalog
+from topology.placement import balance, nodes
+from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2 as pb
 from wire.levels import LEVEL
 

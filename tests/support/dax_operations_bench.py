@@ -40,8 +40,8 @@ from simulation.process import CLUSTER_ID
 from simulation.quiet import quiet_knobs
 from simulation.router import REGION
 from simulation.world import World
-from topology.dax_settings import DaxSettings, built_in_cache_nodes
-from topology.region_settings import RegionSettings
+from topology.settings.dax import DaxSettings, built_in_cache_nodes
+from topology.settings.regions import RegionSettings
 
 Json = dict[str, Any]
 TABLE = "things"

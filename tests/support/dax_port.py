@@ -36,7 +36,7 @@ from runtime.clock import ManualClock, SystemClock
 from runtime.memory import MemoryBudget
 from runtime.tasks import TaskOwner
 from testbed.harness.waiting import wait_until
-from topology.dax_settings import DaxSettings, built_in_cache_nodes
+from topology.settings.dax import DaxSettings, built_in_cache_nodes
 from wire.listening_sockets import ListeningSockets
 
 T = TypeVar("T")

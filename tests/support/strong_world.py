@@ -24,7 +24,7 @@ from services.global_tables.strong.quorum import Trimmed
 from services.global_tables.strong.roles import Roles
 from services.global_tables.strong.trimming import slot_to_trim
 from simulation.loop import VirtualLoop
-from topology.journals import BASE_SLOT
+from topology.base.journals import BASE_SLOT
 from wire import data_pb2
 from wire import journal_pb2 as pb
 

@@ -9,7 +9,7 @@ import pytest
 from changing_catalog import ChangingCatalog
 from property_tests import examples
 
-from topology import balance, nodes
+from topology.placement import balance, nodes
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

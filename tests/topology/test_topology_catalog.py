@@ -9,10 +9,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from property_tests import examples
 
-from topology.catalog import CatalogState, bootstrap_catalog
-from topology.settings import ClusterSettings, load_settings
-from topology.splits import ring_of
-from topology.tunables import Name, in_force
+from topology.base.tunables import Name, in_force
+from topology.catalog.state_machine import CatalogState, bootstrap_catalog
+from topology.placement.splits import ring_of
+from topology.settings.cluster import ClusterSettings, load_settings
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

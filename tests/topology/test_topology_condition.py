@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from topology.condition import Figures, full_disks, leader_of, named
+from topology.status.health import Figures, full_disks, leader_of, named
 from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit

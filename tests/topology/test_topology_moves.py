@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from topology.catalog import CatalogState, bootstrap_catalog
-from topology.moves import names, wanted_replicas
-from topology.settings import load_settings
+from topology.catalog.state_machine import CatalogState, bootstrap_catalog
+from topology.placement.moves import names, wanted_replicas
+from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

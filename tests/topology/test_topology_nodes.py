@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from changing_catalog import ChangingCatalog
 
-from topology import nodes
+from topology.placement import nodes
 from wire import catalog_pb2 as pb
 from wire.levels import MEMBERSHIP_LEVEL, is_command_allowed
 

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from property_tests import examples
 
-from topology.placement import (
+from topology.placement.assignment import (
     Placement,
     PlacementError,
     PlacementNode,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from topology import encryption, table_changes
-from topology.tables import CAPACITY_TABLE, JOBS_TABLE, SYSTEM_REGION
+from topology.catalog import encryption, table_changes
+from topology.catalog.tables import CAPACITY_TABLE, JOBS_TABLE, SYSTEM_REGION
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

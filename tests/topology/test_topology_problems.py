@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from topology.problems import FAILED_JOB_SHOWN_MS, failed_jobs, region_problems, trigger_problems
+from topology.status.problems import FAILED_JOB_SHOWN_MS, failed_jobs, region_problems, trigger_problems
 
 pytestmark = pytest.mark.unit
 

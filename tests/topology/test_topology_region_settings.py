@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from testbed.harness.settings import settings_text
-from topology.settings import ClusterSettings, SettingsError, load_settings
+from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
 
 pytestmark = pytest.mark.unit
 

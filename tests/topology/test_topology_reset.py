@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from topology.catalog import CatalogState
-from topology.members import find_departure
-from topology.reset import RETIRED_IDS_MAX, is_needed
-from topology.tables import SYSTEM_REGION
+from topology.catalog.global_tables import find_departure
+from topology.catalog.reset import RETIRED_IDS_MAX, is_needed
+from topology.catalog.state_machine import CatalogState
+from topology.catalog.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
 from wire.levels import EMPTYING_LEVEL, RESET_LEVEL, is_command_allowed
 

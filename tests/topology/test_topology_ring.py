@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from topology.ring import HASH_BYTES, RING_SIZE, PartitionRing, initial_boundaries
+from topology.base.ring import HASH_BYTES, RING_SIZE, PartitionRing, initial_boundaries
 
 pytestmark = pytest.mark.unit
 

@@ -8,8 +8,8 @@ import pytest
 
 from chaos import scenario
 from testbed.load import workload
-from topology.sections import Section, meant
-from topology.settings import load_settings
+from topology.settings.cluster import load_settings
+from topology.settings.values import Section, meant
 
 pytestmark = pytest.mark.unit
 

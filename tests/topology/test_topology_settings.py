@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from topology.archive_settings import ArchiveSettings, S3Settings
-from topology.capacity_settings import CapacitySettings
-from topology.dax_settings import DaxSettings
-from topology.partition_settings import SplitSettings
-from topology.region_settings import RegionSettings
-from topology.security_settings import KmsSettings
-from topology.settings import ClusterSettings, SettingsError, load_settings
+from topology.settings.archive import ArchiveSettings, S3Settings
+from topology.settings.capacity import CapacitySettings
+from topology.settings.cluster import ClusterSettings, SettingsError, load_settings
+from topology.settings.dax import DaxSettings
+from topology.settings.partitions import SplitSettings
+from topology.settings.regions import RegionSettings
+from topology.settings.security import KmsSettings
 
 pytestmark = pytest.mark.unit
 

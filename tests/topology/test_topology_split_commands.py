@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from router.routing.catalog_copy import CatalogCopy
-from topology import splits
-from topology.catalog import CatalogState
-from topology.ring import PARTITIONS_MAX
+from topology.base.ring import PARTITIONS_MAX
+from topology.catalog.state_machine import CatalogState
+from topology.placement import splits
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import SKIPPED_PARTITION_IDS_LEVEL

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from topology.stream_readers import READ_STREAMS_MAX, partial_read_warning, unread_partitions
+from topology.status.stream_readers import READ_STREAMS_MAX, partial_read_warning, unread_partitions
 from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -6,7 +6,7 @@ import pytest
 
 from dynamo.indexes import IndexState
 from dynamo.keys import KeyAttribute, KeySchema
-from topology.tables import ACTIVE, CREATING, NO_TABLES, tables_of
+from topology.catalog.tables import ACTIVE, CREATING, NO_TABLES, tables_of
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit

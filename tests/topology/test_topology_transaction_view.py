@@ -5,9 +5,9 @@ from __future__ import annotations
 import orjson
 import pytest
 
-from topology.tables import SYSTEM_REGION
-from topology.transaction_view import STALLED_MS, TransactionsView, view_of
-from topology.transactions import new_id
+from topology.base.transaction_outcome import new_id
+from topology.catalog.tables import SYSTEM_REGION
+from topology.status.transaction_view import STALLED_MS, TransactionsView, view_of
 from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit

@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from topology.transactions import begun_of, commit_time, new_id
+from topology.base.transaction_outcome import begun_of, commit_time, new_id
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit

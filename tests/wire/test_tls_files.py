@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from local.security.authority import certificate_text, key_text, new_key
-from topology.certificates import command_certificates
+from topology.settings.certificates import command_certificates
 from wire.tls import CertificateProblem, Certificates, role_of
 from wire.tls_roles import ROLES, method_refusal
 

@@ -23,7 +23,7 @@ from local.seed.terraform.expressions import Scope, Steps, located
 from local.seed.terraform.modules import TABLE, TABLE_MODULE, Instance, Module, Root, local_source
 from local.seed.terraform.syntax import Block, Invalid, Part, Unknown
 from local.seed.terraform.tables import IGNORED, MODULE_INPUTS, read_table
-from topology.yaml_lines import Path as ValuePath
+from topology.settings.yaml_lines import Path as ValuePath
 
 _ITEM: Final = "aws_dynamodb_table_item"
 # Resources that add to a table, and the blocks of the table that do the same.

@@ -7,9 +7,9 @@ from typing import Any, Final
 from dynamo.arns import table_arn
 from router.operations.replicas.encryption import INACCESSIBLE_SINCE_MS, KEY_ARN
 from router.operations.replicas.shared_settings import settings_for
-from topology.members import others_of, replicas_of
-from topology.table_status import INACCESSIBLE
-from topology.tables import TableInfo
+from topology.catalog.global_tables import others_of, replicas_of
+from topology.catalog.tables import TableInfo
+from topology.status.table_status import INACCESSIBLE
 from wire import catalog_pb2 as pb
 
 # Members of a table's settings. The first has, by region, why a replica that was asked for here was not made.

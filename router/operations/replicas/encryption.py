@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from router.operations.replicas.shared_settings import Key, settings_for
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 # For all members, and never taken back.

@@ -12,8 +12,8 @@ from router.operations.index_updates import IN_USE
 from router.operations.replicas.descriptions import DISASSOCIATION_PROTECTION, OVERRIDES
 from router.operations.replicas.shared_settings import Key, settings_for
 from router.operations.table_description import billing_mode
-from topology.members import others_of, own_member, peers_of, replicas_of
-from topology.tables import TableInfo
+from topology.catalog.global_tables import others_of, own_member, peers_of, replicas_of
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 REPLICAS_MAX: Final = 32

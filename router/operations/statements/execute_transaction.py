@@ -45,7 +45,7 @@ from router.operations.cancellation import NO_REASON, fails_whole_request, reaso
 from router.operations.tables import denied, find_active
 from router.operations.transact_get import read
 from router.operations.transact_write import check_payload, write
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 # By the operation of a planned write.
 _ACTIONS: Final = {"PutItem": "Put", "UpdateItem": "Update", "DeleteItem": "Delete", "ConditionCheck": "ConditionCheck"}

@@ -18,7 +18,7 @@ from dynamo.partiql.error_texts import NO_SUCH_INDEX
 from dynamo.values import Item
 from router.operations.call import Call, Services
 from router.operations.tables import denied, find_active
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 
 # In the request that a Permit authorizes: the Read of a SELECT that runs next. Validation drops it from a client's.
 CURRENT_READ: Final = "CurrentRead"

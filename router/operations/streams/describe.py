@@ -17,7 +17,7 @@ from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.streams.partitions import fetch_shards, find_stream, stream_arn_in
 from router.operations.streams.shards import ShardsByPartition, listed_shards
 from runtime.pages import page_after
-from topology.streams import StreamInfo
+from topology.catalog.streams import StreamInfo
 
 
 def list_streams(services: Services, call: Call, request: dict[str, Any]) -> None:

@@ -19,7 +19,7 @@ from router import limits
 from router.operations.call import Call, Services
 from router.operations.streams.partitions import FanOut, find_stream, with_partition
 from router.operations.tables import check_access
-from topology.streams import StreamInfo
+from topology.catalog.streams import StreamInfo
 from wire import changes, data_pb2
 
 _EVENTS: Final = {

@@ -17,8 +17,8 @@ from router.operations.streams.shards import ShardsByPartition
 from router.operations.tables import denied, own_arn
 from router.routing.partition_map import PartitionMap
 from router.routing.pending import Failure, Pending
-from topology.placement import CATALOG_PARTITION
-from topology.streams import StreamInfo
+from topology.catalog.streams import StreamInfo
+from topology.placement.assignment import CATALOG_PARTITION
 from wire import data_pb2
 
 _STREAM_ARN: Final = re.compile(r"arn:[^:]+:dynamodb:[^:]*:[^:]*:table/[a-zA-Z0-9_.-]+/stream/.+")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from services.global_tables.strong.quorum import Quorum, Trimmed, latest_entries
 from services.global_tables.strong.site import SEATS
-from topology.journals import BASE_SLOT
+from topology.base.journals import BASE_SLOT
 from wire import journal_pb2 as pb
 
 

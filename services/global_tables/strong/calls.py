@@ -9,7 +9,7 @@ from dynamo.keys import partition_hash
 from router.operations.tables import SYSTEM_REGION
 from services.jobs.cluster import Cluster
 from services.jobs.table import TABLE
-from topology.journals import HEAD, SCHEMA, row_key
+from topology.base.journals import HEAD, SCHEMA, row_key
 from wire import catalog_pb2, data_pb2
 from wire import journal_pb2 as pb
 

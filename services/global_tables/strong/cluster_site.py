@@ -19,9 +19,9 @@ from services.global_tables.merging import merge
 from services.global_tables.strong.calls import COPY, SUBMIT, addressed, ask_here, ask_member, partition_of
 from services.global_tables.strong.site import BATCH_BYTES_MAX
 from services.jobs.cluster import Cluster, PartitionMoved
-from topology.journals import seated
-from topology.region_links import link_between
-from topology.tables import TableInfo
+from topology.base.journals import seated
+from topology.catalog.region_links import link_between
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 from wire import journal_pb2 as pb
 

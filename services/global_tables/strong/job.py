@@ -22,8 +22,8 @@ from services.global_tables.strong.trimming import slot_to_trim
 from services.jobs.cluster import Cluster
 from services.jobs.context import Context
 from services.jobs.leases import Lease
-from topology.journals import BASE_SLOT, seated
-from topology.tables import TableInfo
+from topology.base.journals import BASE_SLOT, seated
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 from wire import journal_pb2 as pb
 

@@ -7,8 +7,8 @@ import asyncio
 from services.global_tables.strong.calls import ask_member
 from services.global_tables.strong.port import roles_of
 from services.jobs.cluster import Cluster
-from topology.journals import BASE_SLOT
-from topology.tables import TableInfo
+from topology.base.journals import BASE_SLOT
+from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
 from wire import journal_pb2 as pb
 

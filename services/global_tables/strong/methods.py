@@ -13,7 +13,7 @@ from services.global_tables.merging import outbox_id_of, outbox_state, read_vers
 from services.global_tables.strong.calls import ASK, COPY, SUBMIT, ask_here
 from services.global_tables.strong.port import roles_of
 from services.jobs.cluster import Cluster, PartitionMoved, RegionHandler
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 from wire import journal_pb2 as pb
 

@@ -19,7 +19,7 @@ from services.global_tables.strong.cluster_site import ClusterSite
 from services.global_tables.strong.forwarder import Outcome
 from services.global_tables.strong.roles import Roles
 from services.jobs.cluster import Cluster
-from topology.tables import TableInfo
+from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
 # How often the roles of a table are asked whether they are still needed.

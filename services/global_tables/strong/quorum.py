@@ -11,7 +11,7 @@ from typing import Final
 
 from dynamo.errors import DynamoError, service_unavailable
 from services.global_tables.strong.site import MAJORITY, SEATS, Site
-from topology.journals import BASE_SLOT
+from topology.base.journals import BASE_SLOT
 from wire import journal_pb2 as pb
 
 # To one member; a small call counts as CALL_BYTES.

@@ -10,8 +10,8 @@ from collections import deque
 from typing import Final, NamedTuple
 
 from services.global_tables.strong.site import SEATS
-from topology.journals import BASE_SLOT
-from topology.requests import REQUEST_MEMORY_MS
+from topology.base.journals import BASE_SLOT
+from topology.base.request_ids import REQUEST_MEMORY_MS
 from wire import data_pb2
 from wire import journal_pb2 as pb
 

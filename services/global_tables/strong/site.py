@@ -1,7 +1,7 @@
 """What the protocol of a strong table needs of the process and the region that it runs in.
 
-A member's *seat* is its place in topology.journals.seated. A ballot belongs to the seat `ballot % SEATS`. All item keys
-in the protocol have the public hash (services.global_tables.hashes).
+A member's *seat* is its place in topology.base.journals.seated. A ballot belongs to the seat `ballot % SEATS`. All item
+keys in the protocol have the public hash (services.global_tables.hashes).
 """
 
 from __future__ import annotations

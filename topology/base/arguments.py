@@ -1,0 +1,16 @@
+"""Command-line argument types that nodes and routers share."""
+
+from __future__ import annotations
+
+import argparse
+
+from topology.base.addresses import split_address
+
+
+def address_argument(text: str) -> str:
+    """The argparse type of HOST:PORT."""
+    try:
+        split_address(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+    return text

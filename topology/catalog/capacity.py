@@ -1,0 +1,112 @@
+"""The capacity of tables and global indexes, and the rate limits that follow from it. Pure.
+
+Throttling enforces these limits, and the diagnosis of `trizone keys` replays recorded consumption against them.
+"""
+
+from __future__ import annotations
+
+from math import ceil
+from typing import Any, Final, NamedTuple
+
+import orjson
+
+from dynamo.indexes import IndexDefinition
+from dynamo.requests.throughput import PAY_PER_REQUEST
+from dynamo.throttling import Limit
+from topology.catalog.tables import TableInfo
+from topology.settings.capacity import CapacitySettings
+from wire import catalog_pb2 as pb
+
+# The last byte of a key's hash selects its slice.
+SLICES_MAX: Final = 256
+_HASH_END: Final = 15
+
+
+class Capacity(NamedTuple):
+    """What a table or global index is configured for, in units per second of either reads or writes."""
+
+    is_write: bool
+    # 0: on-demand.
+    provisioned: int = 0
+    # OnDemandThroughput; 0: no maximum.
+    maximum: int = 0
+    # WarmThroughput; 0: it was never raised.
+    warm: int = 0
+    # When the provisioned units last changed; 0: never.
+    changed_at_ms: int = 0
+
+
+class Rule(NamedTuple):
+    """A token bucket: it gains `rate` units per second, and holds at most `size` units."""
+
+    limit: Limit
+    rate: float
+    size: float
+
+
+class Rules(NamedTuple):
+    """All limits on either the reads or the writes of a table or global index."""
+
+    # Every request is charged to each of these.
+    whole: tuple[Rule, ...]
+    # And to one bucket of this kind: that of its key range.
+    key_range: Rule
+    # The number of key ranges in each partition.
+    slices: int
+
+
+def account_id(catalog: pb.Catalog) -> int:
+    """The id under which the history keeps the metrics that belong to no table. No table has it. A reset changes it."""
+    return -1 - catalog.resets
+
+
+def capacity_of(table: TableInfo, index: IndexDefinition | None, *, is_write: bool) -> Capacity:
+    """The capacity of a table, or of one of its global indexes."""
+    settings: dict[str, Any] = table.settings if index is None else orjson.loads(index.settings_json or b"{}")
+    kind = "Write" if is_write else "Read"
+    if table.settings.get("BillingMode") == PAY_PER_REQUEST:
+        maximum = settings.get("OnDemandThroughput", {}).get(f"Max{kind}RequestUnits", 0)
+        warm = settings.get("WarmThroughput", {}).get(f"{kind}UnitsPerSecond", 0)
+        return Capacity(is_write, maximum=max(0, maximum), warm=warm)
+    history = settings.get("ThroughputHistory", {})
+    return Capacity(
+        is_write,
+        provisioned=max(1, settings.get("ProvisionedThroughput", {}).get(f"{kind}CapacityUnits", 0)),
+        warm=settings.get("WarmThroughput", {}).get(f"{kind}UnitsPerSecond", 0),
+        changed_at_ms=max(history.get("LastIncreaseMs", 0), history.get("LastDecreaseMs", 0)),
+    )
+
+
+def rules_of(capacity: Capacity, settings: CapacitySettings, partitions: int, peak: float = 0.0) -> Rules:
+    """The limits of a capacity. `peak` is the highest rate of any minute older than `capacity.peak_age_s`.
+
+    DynamoDB gives a table as many partitions as its throughput needs. Here, all tables share the cluster's partitions,
+    so each partition is divided into enough key ranges instead. One key can never exceed the limit of its key range.
+
+    `partitions` is the number that the cluster started with. If splits counted, each would make all key ranges wider.
+    """
+    if capacity.provisioned:
+        ceiling = float(capacity.provisioned)
+        whole = [Rule(Limit.PROVISIONED, ceiling, ceiling * settings.burst_s)]
+    else:
+        initial = settings.on_demand_write_units if capacity.is_write else settings.on_demand_read_units
+        ceiling = max(initial, capacity.warm, 2 * peak)
+        # DynamoDB reports traffic that grows too fast as key range throttling, because it has yet to split partitions.
+        limit = Limit.KEY_RANGE if ceiling < settings.table_quota_units else Limit.ACCOUNT
+        ceiling = min(ceiling, settings.table_quota_units)
+        whole = [Rule(limit, ceiling, ceiling)]
+        if capacity.maximum:
+            whole.insert(0, Rule(Limit.MAX_ON_DEMAND, capacity.maximum, capacity.maximum))
+    units = settings.key_range_write_units if capacity.is_write else settings.key_range_read_units
+    slices = min(SLICES_MAX, ceil(max(ceiling, capacity.warm) / units / max(1, partitions)))
+    return Rules(tuple(whole), Rule(Limit.KEY_RANGE, units, units), slices)
+
+
+def key_range_of(partition: int, key: bytes, slices: int) -> int:
+    """The number of the key range for a key in this partition. `key` starts with its hash, or is empty."""
+    return partition * SLICES_MAX + (key[_HASH_END] % slices if len(key) > _HASH_END else 0)
+
+
+def partition_of(key_range: int) -> int:
+    """The partition that contains a key range."""
+    return key_range // SLICES_MAX

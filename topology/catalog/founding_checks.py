@@ -1,0 +1,30 @@
+"""Checks the catalog that a cluster is founded with. Pure."""
+
+from __future__ import annotations
+
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.splits import ring_of
+from wire import catalog_pb2 as pb
+
+
+def is_complete(catalog: pb.Catalog) -> bool:
+    """Has the catalog group, a ring without gaps, replicas that are nodes, and tables with an identity?"""
+    node_ids = {node.id for node in catalog.nodes}
+    groups = [partition for partition in catalog.partitions if partition.id == CATALOG_PARTITION]
+    if not catalog.cluster_id or len(groups) != 1:
+        return False
+    for partition in catalog.partitions:
+        replicas = list(partition.replicas)
+        if not replicas or len(set(replicas)) != len(replicas) or not node_ids.issuperset(replicas):
+            return False
+        if partition.preferred_leader not in replicas:
+            return False
+    names = {(table.region, table.name) for table in catalog.tables}
+    ids = {table.table_id for table in catalog.tables}
+    if 0 in ids or len(names) != len(catalog.tables) or len(ids) != len(catalog.tables):
+        return False
+    try:
+        ring_of(catalog)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,488 @@
+"""The catalog's state machine: tables, partitions and nodes, changed only by commands in the catalog group's log.
+
+Applied by node's catalog machine on every replica. Invariants: apply is deterministic and total (a refusal is a result,
+never an exception: one poisoned entry would stop the catalog for ever); the version grows by one exactly when the state
+changes; table ids are never used twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from google.protobuf.message import DecodeError
+
+from topology.base import tunables
+from topology.base.ring import HASH_BYTES, initial_boundaries
+from topology.catalog import encryption, reset, stream_changes, table_changes, throttling
+from topology.catalog import global_tables as members
+from topology.catalog.founding_checks import is_complete
+from topology.catalog.region_links import with_link
+from topology.catalog.tables import JOBS_TABLE, SYSTEM_REGION
+from topology.placement import moves, nodes, splits
+from topology.placement.assignment import CATALOG_PARTITION, PlacementNode, place, preferred_leaders
+from topology.settings.cluster import ClusterSettings
+from wire import catalog_pb2 as pb
+from wire.levels import LEVEL, MEMBERSHIP_LEVEL
+
+# More changes than any catalog sees between two moments at which its files reach the disk.
+FORGOTTEN_MAX = 1 << 20
+
+
+class CatalogState:
+    """The catalog and its look-ups. Not thread-safe: one owner applies."""
+
+    def __init__(self) -> None:
+        # Everything but the tables; those live in the look-ups and join in `catalog`.
+        self._frame = pb.Catalog()
+        self._by_id: dict[int, pb.Table] = {}
+        self._by_name: dict[tuple[str, str], pb.Table] = {}
+        self._count_by_region: dict[str, int] = {}
+        self._whole: pb.Catalog | None = None
+
+    @property
+    def version(self) -> int:
+        """0 before bootstrap, then grows with every change."""
+        return self._frame.version
+
+    @property
+    def catalog(self) -> pb.Catalog:
+        """The whole catalog, tables in order of id. Shared and cached until the next change: do not modify it."""
+        if self._whole is None:
+            whole = pb.Catalog()
+            whole.CopyFrom(self._frame)
+            # Ids ascend and are never reused, so insertion order is id order; sorted only to not depend on that.
+            whole.tables.extend(table for _, table in sorted(self._by_id.items()))
+            self._whole = whole
+        return self._whole
+
+    def table_by_name(self, region: str, name: str) -> pb.Table | None:
+        """The table in any state, or None. Do not modify it."""
+        return self._by_name.get((region, name))
+
+    def table_by_id(self, table_id: int) -> pb.Table | None:
+        """The table in any state, or None. Do not modify it."""
+        return self._by_id.get(table_id)
+
+    def apply(self, command: pb.CatalogCommand) -> pb.CatalogResult:
+        """Apply one command. A malformed one changes nothing and answers CATALOG_OUTCOME_UNSPECIFIED."""
+        which = command.WhichOneof("command")
+        if which == "bootstrap":
+            return self._bootstrap(command.bootstrap.catalog)
+        if self.version == 0:
+            return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
+        match which:
+            case "create_table":
+                return self._create(command.create_table)
+            case "delete_table":
+                return self._delete(command.delete_table)
+            case "activate_table":
+                return self._activate(command.activate_table)
+            case "forget_table":
+                return self._forget(command.forget_table)
+            case "change_table":
+                return self._change(command.change_table)
+            case "set_index_state":
+                return self._set_index_state(command.set_index_state)
+            case "forget_index":
+                return self._forget_index(command.forget_index)
+            case "set_index_delay":
+                return self._set_index_delay(command.set_index_delay)
+            case "tune":
+                return self._tune(command.tune)
+            case "move_partition":
+                move = command.move_partition
+                return self._place(move.partition, lambda one: moves.with_target(one, move, self._frame.nodes))
+            case "advance_stream":
+                return self._advance_stream(command.advance_stream)
+            case "roll_over_stream":
+                return self._roll_over(command.roll_over_stream)
+            case "end_recording":
+                return self._end_recording(command.end_recording)
+            case "end_load":
+                return self._end_load(command.end_load)
+            case "set_region_link":
+                return self._set_region_link(command.set_region_link)
+            case "set_membership":
+                return self._set_membership(command.set_membership)
+            case "set_level":
+                return self._set_level(command.set_level)
+            case "set_replicas":
+                said = command.set_replicas
+                return self._place(said.partition, lambda one: moves.with_replicas(one, said, self._frame.nodes))
+            case "add_node" | "change_node" | "set_preferred_leaders":
+                return self._change_nodes(command)
+            case "split_partition" | "set_split":
+                return self._split(command)
+            case "request_encryption":
+                self._frame.encryption.request.CopyFrom(command.request_encryption)
+                return self._done(has_changed=True)
+            case "confirm_encryption":
+                return self._confirm_encryption(command.confirm_encryption)
+            case "advance_encryption":
+                return self._advance_encryption(command.advance_encryption)
+            case "set_key_problem":
+                return self._set_key_problem(command.set_key_problem)
+            case "end_plaintext_archive":
+                return self._end_plaintext_archive(command.end_plaintext_archive)
+            case "reset":
+                return self._reset(command.reset)
+            case "forget_retired":
+                return self._done(has_changed=reset.forget_retired(self._frame, command.forget_retired))
+            case "set_throttling":
+                return self._set_throttling(command.set_throttling)
+        return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
+
+    def snapshot(self) -> bytes:
+        """The whole state; equal states give equal bytes."""
+        return self.catalog.SerializeToString(deterministic=True)
+
+    def restore(self, data: bytes) -> None:
+        """Replace the state with a snapshot. Raises ValueError, and changes nothing, when `data` is not one."""
+        try:
+            catalog = pb.Catalog.FromString(data)
+        except DecodeError as error:
+            raise ValueError(f"not a catalog snapshot: {error}") from error
+        self._load(catalog)
+
+    def skip_forgotten(self) -> None:
+        """Go on behind every version and id that changes which were forgotten may have given out."""
+        if self.version != 0:
+            self._frame.version += FORGOTTEN_MAX
+        self._frame.next_table_id += FORGOTTEN_MAX
+        splits.skip_forgotten_ids(self._frame)
+        self._whole = None
+
+    def _load(self, catalog: pb.Catalog) -> None:
+        self._frame = pb.Catalog()
+        self._frame.CopyFrom(catalog)
+        del self._frame.tables[:]
+        self._by_id = {}
+        self._by_name = {}
+        self._count_by_region = {}
+        for table in catalog.tables:
+            self._add(table)
+        self._whole = None
+
+    def _add(self, source: pb.Table) -> pb.Table:
+        # A copy: an element of a repeated field must not outlive its container's changes.
+        table = pb.Table()
+        table.CopyFrom(source)
+        self._by_id[table.table_id] = table
+        self._by_name[table.region, table.name] = table
+        self._count_by_region[table.region] = self._count_by_region.get(table.region, 0) + 1
+        return table
+
+    def _changed(self) -> None:
+        self._frame.version += 1
+        self._whole = None
+
+    def _result(self, outcome: pb.CatalogOutcome, table: pb.Table | None = None, reason: str = "") -> pb.CatalogResult:
+        return pb.CatalogResult(outcome=outcome, table=table, version=self.version, reason=reason)
+
+    def _done(self, *, has_changed: bool) -> pb.CatalogResult:
+        if has_changed:
+            self._changed()
+        return self._result(pb.CATALOG_OK)
+
+    def _bootstrap(self, catalog: pb.Catalog) -> pb.CatalogResult:
+        if self.version != 0:
+            return self._result(pb.CATALOG_ALREADY_BOOTSTRAPPED)
+        if not is_complete(catalog):
+            return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
+        forgotten_id = self._frame.next_table_id
+        self._load(catalog)
+        ids = [*self._by_id, *(index.index_id for table in self._by_id.values() for index in table.indexes)]
+        highest = max(ids, default=0)
+        self._frame.next_table_id = max(catalog.next_table_id, highest + 1, forgotten_id)
+        if forgotten_id:
+            splits.skip_forgotten_ids(self._frame)
+        self._frame.version = 0
+        return self._done(has_changed=True)
+
+    def _create(self, command: pb.CreateTable) -> pb.CatalogResult:
+        lacks_root_key = (command.is_encrypted or command.key.arn) and not self._frame.encryption.root_key_id
+        if lacks_root_key or not table_changes.is_valid_create(command):
+            return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
+        if self._has_departed(command.global_table):
+            return self._result(pb.CATALOG_CONFLICT)
+        existing = self._by_name.get((command.region, command.name))
+        if existing is not None:
+            return self._result(pb.CATALOG_TABLE_EXISTS, existing)
+        if self._count_by_region.get(command.region, 0) >= command.tables_max:
+            return self._result(pb.CATALOG_LIMIT_EXCEEDED)
+        table = table_changes.new_table(command, self._frame.next_table_id)
+        if command.is_encrypted or encryption.must_encrypt(self._frame.encryption, table):
+            encryption.start_new(self._frame.encryption, table)
+        self._frame.next_table_id += 1 + len(table.indexes)
+        stream_changes.enable(self._frame, table, command.streams)
+        self._add(table)
+        self._changed()
+        return self._result(pb.CATALOG_OK, table)
+
+    def _delete(self, command: pb.DeleteTable) -> pb.CatalogResult:
+        table = self._by_name.get((command.region, command.name))
+        if table is None:
+            return self._result(pb.CATALOG_TABLE_NOT_FOUND)
+        is_settled = table.state == pb.TABLE_ACTIVE and table_changes.has_settled_indexes(table)
+        if not is_settled and not table_changes.is_loading(table):
+            return self._result(pb.CATALOG_TABLE_NOT_ACTIVE, table)
+        if not table_changes.is_deletable_by(table, command):
+            return self._result(pb.CATALOG_CONFLICT, table)
+        return self._replace(table, table_changes.in_state(table, pb.TABLE_DELETING))
+
+    def _activate(self, command: pb.ActivateTable) -> pb.CatalogResult:
+        table = self._by_id.get(command.table_id)
+        if table is None:
+            return self._result(pb.CATALOG_TABLE_NOT_FOUND)
+        if table.state == pb.TABLE_ACTIVE:
+            # Idempotent: a catalog leader that was replaced before it saw the commit proposes it again.
+            return self._result(pb.CATALOG_OK, table)
+        if table.state != pb.TABLE_CREATING:
+            return self._result(pb.CATALOG_TABLE_NOT_ACTIVE, table)
+        return self._replace(table, table_changes.in_state(table, pb.TABLE_ACTIVE))
+
+    def _forget(self, command: pb.ForgetTable) -> pb.CatalogResult:
+        table = self._by_id.get(command.table_id)
+        if table is None:
+            # Idempotent: it is gone already.
+            return self._result(pb.CATALOG_OK)
+        if table.state != pb.TABLE_DELETING or table.recordings:
+            # Forgetting a table that still serves would orphan its items.
+            return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED, table)
+        # Not before: a partition records until it has dropped the table, so every acknowledged write is in the stream.
+        stream_changes.outlive(self._frame, table)
+        del self._by_id[table.table_id]
+        del self._by_name[table.region, table.name]
+        self._count_by_region[table.region] -= 1
+        throttling.follow_tables(self._frame, self._by_id)
+        self._changed()
+        return self._result(pb.CATALOG_OK, table)
+
+    def _change(self, command: pb.ChangeTable) -> pb.CatalogResult:
+        table = self._by_id.get(command.table_id)
+        if table is None:
+            return self._result(pb.CATALOG_TABLE_NOT_FOUND)
+        if table.state != pb.TABLE_ACTIVE:
+            return self._result(pb.CATALOG_TABLE_NOT_ACTIVE, table)
+        if table.revision != command.if_revision or self._has_departed(command.global_table):
+            return self._result(pb.CATALOG_CONFLICT, table)
+        changed = table_changes.changed(table, command, self._frame.next_table_id)
+        recording = stream_changes.recording_ids(self._frame, table.table_id)
+        lacks_root_key = (command.is_encrypted or command.key.arn) and not self._frame.encryption.root_key_id
+        if changed is None or lacks_root_key or not recording.issuperset(command.disable_streams):
+            return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED, table)
+        if (command.is_encrypted and not table.encryption) or encryption.must_encrypt(self._frame.encryption, changed):
+            self._start_encryption(changed)
+        encryption.give_hash_keys(self._frame.encryption, changed, self._frame.next_table_id)
+        self._frame.next_table_id += len(command.add_indexes)
+        stream_changes.disable(self._frame, command.disable_streams)
+        stream_changes.enable(self._frame, table, command.enable_streams)
+        return self._replace(table, changed)
+
+    def _confirm_encryption(self, command: pb.ConfirmEncryption) -> pb.CatalogResult:
+        if encryption.confirm(self._frame.encryption, command):
+            for table in list(self._by_id.values()):
+                if encryption.must_encrypt(self._frame.encryption, table):
+                    changed = self._by_id[table.table_id] = table_changes.next_revision(table)
+                    self._start_encryption(changed)
+                    self._by_name[table.region, table.name] = changed
+            self._changed()
+        return self._result(pb.CATALOG_OK)
+
+    def _start_encryption(self, table: pb.Table) -> None:
+        encryption.start_existing(self._frame.encryption, table, has_jobs=(SYSTEM_REGION, JOBS_TABLE) in self._by_name)
+
+    def _end_plaintext_archive(self, command: pb.EndPlaintextArchive) -> pb.CatalogResult:
+        table = self._by_id.get(command.table_id)
+        if table is None or not table.has_plaintext_archive:
+            return self._result(pb.CATALOG_OK, table)
+        return self._replace(table, table_changes.without_plaintext_archive(table))
+
+    def _advance_encryption(self, command: pb.AdvanceEncryption) -> pb.CatalogResult:
+        table = self._by_id.get(command.table_id)
+        if table is None or table.revision != command.if_revision or not encryption.is_encrypting(table):
+            return self._result(pb.CATALOG_CONFLICT, table)
+        changed = table_changes.next_revision(table)
+        encryption.advance(self._frame.encryption, changed, self._frame.next_table_id)
+        self._frame.next_table_id += len(changed.indexes) - len(table.indexes)
+        return self._replace(table, changed)
+
+    def _set_key_problem(self, command: pb.SetKeyProblem) -> pb.CatalogResult:
+        table = self._by_id.get(command.table_id)
+        if table is None or (changed := table_changes.with_key_problem(table, command)) is None:
+            return self._result(pb.CATALOG_CONFLICT, table)
+        return self._replace(table, changed)
+
+    def _advance_stream(self, command: pb.AdvanceStream) -> pb.CatalogResult:
+        table_id = stream_changes.advance(self._frame, command)
+        table = self._by_id.get(table_id)
+        if table is not None and table.has_unsettled_stream and stream_changes.are_settled(self._frame, table_id):
+            return self._replace(table, table_changes.with_settled_streams(table))
+        return self._done(has_changed=bool(table_id))
+
+    def _end_recording(self, command: pb.EndRecording) -> pb.CatalogResult:
+        stream = stream_changes.remove_recording(self._frame, command.stream_id)
+        if stream is None:
+            return self._result(pb.CATALOG_OK)
+        # A table outlives its recordings: see `_forget`.
+        table = self._by_id[stream.table_id]
+        return self._replace(table, table_changes.without_recording(table, stream.consumer))
+
+    def _end_load(self, command: pb.EndLoad) -> pb.CatalogResult:
+        table = self._by_id.get(command.table_id)
+        if table is None:
+            return self._result(pb.CATALOG_TABLE_NOT_FOUND)
+        return self._replace(table, table_changes.loaded(table))
+
+    def _has_departed(self, group: pb.GlobalTable) -> bool:
+        return bool(group.own_id) and members.find_departure(self._frame.departures, group.own_id) is not None
+
+    def _set_membership(self, command: pb.SetMembership) -> pb.CatalogResult:
+        group = command.group
+        own = members.find_member(group, group.own_id)
+        departs = own is not None and own.state == pb.MEMBER_GONE
+        if own is None or not own.id or not (departs or command.table_id):
+            return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
+        name = members.outbox_name(group)
+        outbox = next((stream for stream in self._frame.streams if stream.consumer == name), None)
+        if outbox is None:
+            if command.table_id:
+                return self._result(pb.CATALOG_TABLE_NOT_FOUND)
+            if not self._has_departed(group):
+                members.add_departure(self._frame, group)
+                self._changed()
+            return self._result(pb.CATALOG_OK)
+        table = self._by_id.get(outbox.table_id)
+        if table is None or (table.table_id, table.revision) != (command.table_id, command.if_revision):
+            return self._result(pb.CATALOG_CONFLICT, table)
+        if departs:
+            members.add_departure(self._frame, group)
+            stream_changes.remove_recording(self._frame, outbox.stream_id)
+        return self._replace(table, table_changes.with_membership(table, command, departs=departs))
+
+    def _roll_over(self, command: pb.RollOverStream) -> pb.CatalogResult:
+        if not stream_changes.roll_over(self._frame, command):
+            return self._result(pb.CATALOG_TABLE_NOT_FOUND)
+        return self._done(has_changed=True)
+
+    def _set_index_state(self, command: pb.SetIndexState) -> pb.CatalogResult:
+        table = self._by_id.get(command.table_id)
+        if table is None:
+            return self._result(pb.CATALOG_TABLE_NOT_FOUND)
+        changed = table_changes.with_index_state(table, command.index_id, command.state)
+        if changed is None:
+            return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED, table)
+        return self._replace(table, changed)
+
+    def _forget_index(self, command: pb.ForgetIndex) -> pb.CatalogResult:
+        table = self._by_id.get(command.table_id)
+        if table is None:
+            # Idempotent: it is gone with its table.
+            return self._result(pb.CATALOG_OK)
+        changed = table_changes.without_index(table, command.index_id)
+        if changed is None:
+            return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED, table)
+        return self._replace(table, changed)
+
+    def _set_index_delay(self, command: pb.SetIndexDelay) -> pb.CatalogResult:
+        before, self._frame.index_delay_ms = self._frame.index_delay_ms, command.index_delay_ms
+        return self._done(has_changed=before != command.index_delay_ms)
+
+    def _set_region_link(self, link: pb.RegionLink) -> pb.CatalogResult:
+        links = with_link(self._frame.region_links, link)
+        if links is None:
+            return self._result(pb.CATALOG_LIMIT_EXCEEDED)
+        if links != list(self._frame.region_links):
+            self._frame.ClearField("region_links")
+            self._frame.region_links.extend(links)
+            self._changed()
+        return self._result(pb.CATALOG_OK)
+
+    def _set_level(self, command: pb.SetLevel) -> pb.CatalogResult:
+        if command.level < self._frame.level:
+            return self._result(pb.CATALOG_CONFLICT)
+        before, self._frame.level = self._frame.level, command.level
+        return self._done(has_changed=before != command.level)
+
+    def _tune(self, command: pb.Tuning) -> pb.CatalogResult:
+        name = tunables.FIELDS.get(command.tunable)
+        if name is None:
+            return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
+        return self._done(has_changed=tunables.tune(self._frame, name, command))
+
+    def _set_throttling(self, command: pb.SetThrottling) -> pb.CatalogResult:
+        if not throttling.is_for_existing(command.entry, self._by_id):
+            return self._result(pb.CATALOG_TABLE_NOT_FOUND)
+        return self._done(has_changed=throttling.apply(self._frame, command))
+
+    def _reset(self, command: pb.Reset) -> pb.CatalogResult:
+        if command.number == self._frame.resets + 1:
+            self._load(reset.after_reset(self.catalog, command))
+            self._changed()
+        return self._result(pb.CATALOG_OK)
+
+    def _place(self, partition_id: int, change: Callable[[pb.Partition], moves.Placed]) -> pb.CatalogResult:
+        partition = moves.find(self._frame, partition_id)
+        if partition is None:
+            return self._result(pb.CATALOG_PARTITION_NOT_FOUND, reason=f"there is no partition {partition_id}")
+        if partition_id == CATALOG_PARTITION and self._frame.level < MEMBERSHIP_LEVEL:
+            # Older programs refuse this, and all replicas must reach the same result.
+            return self._result(pb.CATALOG_REPLICAS_REFUSED)
+        placed = change(partition)
+        if placed.partition is not None:
+            partition.CopyFrom(placed.partition)
+            self._changed()
+        return self._result(placed.outcome, reason=placed.reason)
+
+    def _change_nodes(self, command: pb.CatalogCommand) -> pb.CatalogResult:
+        try:
+            return self._done(has_changed=nodes.apply(self._frame, command))
+        except nodes.Refused as refusal:
+            return self._result(pb.CATALOG_NODE_REFUSED, reason=str(refusal))
+
+    def _split(self, command: pb.CatalogCommand) -> pb.CatalogResult:
+        try:
+            return self._done(has_changed=splits.apply(self._frame, command))
+        except splits.Refused as refusal:
+            return self._result(pb.CATALOG_SPLIT_REFUSED, reason=str(refusal))
+
+    def _replace(self, table: pb.Table, changed: pb.Table) -> pb.CatalogResult:
+        """Put `changed` in the place of `table`; the same message means that nothing changed."""
+        if changed is not table:
+            self._by_id[table.table_id] = changed
+            self._by_name[table.region, table.name] = changed
+            throttling.follow_tables(self._frame, self._by_id)
+            self._changed()
+        return self._result(pb.CATALOG_OK, changed)
+
+
+def bootstrap_catalog(settings: ClusterSettings, cluster_id: str) -> pb.Catalog:
+    """The catalog of a new cluster: its nodes, the catalog group (partition 0) and partitions 1 to `count`, placed.
+
+    Deterministic: every node computes the same one from the same file. Raises PlacementError with fewer than three AZs.
+    """
+    founders = sorted(settings.nodes, key=lambda node: node.id)
+    az_of = {node.id: node.az for node in founders}
+    count = settings.partitions.count
+    placement = place(range(count + 1), [PlacementNode(node.id, node.az) for node in founders])
+    leaders = preferred_leaders(placement, az_of, settings.leaders_az)
+    first_hashes = {CATALOG_PARTITION: bytes(HASH_BYTES)}
+    first_hashes.update(enumerate(initial_boundaries(count), start=1))
+    return pb.Catalog(
+        version=1,
+        cluster_id=cluster_id,
+        nodes=[pb.Node(id=node.id, az=node.az, address=node.address) for node in founders],
+        partitions=[
+            pb.Partition(
+                id=partition,
+                first_hash=first_hashes[partition],
+                replicas=placement[partition],
+                preferred_leader=leaders[partition],
+                generation=1,
+            )
+            for partition in range(count + 1)
+        ],
+        next_table_id=1,
+        # All processes of a new cluster run this program.
+        level=LEVEL,
+    )

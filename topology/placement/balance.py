@@ -1,0 +1,292 @@
+"""Decides which replicas move next when nodes join, drain or are lost, and after a split. Pure.
+
+Called by node.membership.planner on the catalog's leader. Invariants: the plan depends only on the catalog and on what
+the nodes report, so a new leader continues where the old one stopped. A move replaces one replica and keeps the three
+in different AZs. Replicas move only off nodes that do not serve, onto nodes that are joining, and once for the child of
+a split, so a manual move stays. A partition that cannot move holds up no other.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Set
+from types import MappingProxyType
+from typing import Final
+
+from topology.placement.assignment import CATALOG_PARTITION, preferred_leaders
+from topology.placement.moves import wanted_replicas
+from topology.placement.nodes import is_changing, is_serving
+from topology.placement.spare_cpu import NodeLoad, nodes_with_room
+from wire import catalog_pb2 as pb
+
+# In the whole cluster. Each node receives one replica at a time. Stalled moves do not count.
+MOVES_MAX: Final = 2
+# A node that joins N - 1 others receives at most this many Nths of the stored data.
+JOIN_SHARE_MAX: Final = 1.2
+# Added to every estimated size, so that partitions with little data count as equal.
+_BASE_BYTES: Final = 16 << 20
+
+
+class _Plan:
+    """Where the replicas will be once the moves in progress, and those planned so far, are complete."""
+
+    def __init__(self, catalog: pb.Catalog, alive: Set[str], sizes: Mapping[int, int]) -> None:
+        self.nodes = {node.id: node for node in catalog.nodes}
+        self.partitions = {partition.id: partition for partition in catalog.partitions}
+        self.replicas = {partition.id: wanted_replicas(partition) for partition in catalog.partitions}
+        self.alive = alive
+        # Silent nodes are left out, so that they do not hold up other moves.
+        self.receivers = receivers(catalog) & alive
+        # The partitions that cannot change their members at present.
+        self.blocked: set[int] = set()
+        self._sizes = {one: sizes.get(one, 0) + _BASE_BYTES for one in self.partitions if one != CATALOG_PARTITION}
+        self.loads = Counter(node_id for one in self._sizes for node_id in self.replicas[one])
+
+    def replace(self, partition: int, old: str, new: str) -> None:
+        self.replicas[partition] = tuple(new if node_id == old else node_id for node_id in self.replicas[partition])
+        if partition != CATALOG_PARTITION:
+            self.loads.update({old: -1, new: 1})
+
+    def _fits(self, partition: int, old: str, new: str) -> bool:
+        zones = {self.nodes[node_id].az for node_id in self.replicas[partition] if node_id != old}
+        return new != old and not self.nodes[new].full and self.nodes[new].az not in zones
+
+    def successor(self, partition: int, old: str, avoided: Set[str] = frozenset()) -> str | None:
+        """The least loaded node that can take over a replica, preferably in the same AZ."""
+        eligible = self.alive - avoided
+        fitting = [
+            node
+            for node in self.nodes.values()
+            if is_serving(node) and node.id in eligible and self._fits(partition, old, node.id)
+        ]
+        az = self.nodes[old].az
+        return min(((self.loads[node.id], node.az != az, node.id) for node in fitting), default=(0, 0, None))[2]
+
+    def evacuations(self) -> list[tuple[int, str]]:
+        """The replicas on nodes that do not serve, as (partition, node). Those of lost nodes come first."""
+        found = [(one, node_id) for one, replicas in self.replicas.items() for node_id in replicas]
+        leaving = [(one, node_id) for one, node_id in found if not is_serving(self.nodes[node_id])]
+        return sorted(leaving, key=lambda replica: (not self.nodes[replica[1]].lost, replica))
+
+    def donations(self, receiver: str) -> Iterator[tuple[int, str]]:
+        """The replicas that a joining node could take to even out the load, as (partition, donor), best first.
+
+        Each one takes into account the moves that the caller has planned since the previous one.
+        """
+        stored = sum(size * len(self.replicas[one]) for one, size in self._sizes.items())
+        held = sum(size for one, size in self._sizes.items() if receiver in self.replicas[one])
+        room = JOIN_SHARE_MAX * stored / sum(is_serving(node) for node in self.nodes.values()) - held
+        # By donor, as (size, partition), smallest last.
+        offers: dict[str, list[tuple[int, int]]] = {}
+        for size, one in sorted(((size, one) for one, size in self._sizes.items()), reverse=True):
+            for donor in self.replicas[one]:
+                offers.setdefault(donor, []).append((size, one))
+        while donors := [one for one, left in offers.items() if left and self.loads[one] - self.loads[receiver] >= 2]:
+            donor = min((-self.loads[one], offers[one][-1], one) for one in donors)[2]
+            size, partition = offers[donor].pop()
+            if size <= room and donor in self.replicas[partition] and self._fits(partition, donor, receiver):
+                yield partition, donor
+                if receiver in self.replicas[partition]:
+                    room -= size
+
+    def joining(self) -> list[str]:
+        """The joining nodes that are alive."""
+        found = [node for node in self.nodes.values() if node.state == pb.NODE_JOINING and not node.lost]
+        return [node.id for node in found if node.id in self.alive]
+
+    def is_hopeless(self, partition: pb.Partition) -> bool:
+        """Whether a move in progress goes to a node that cannot take it, or delays the repair of a lost replica."""
+        return any(
+            self.nodes[node_id].full or not is_serving(self.nodes[node_id])
+            if node_id not in partition.replicas
+            else self.nodes[node_id].lost and self.successor(partition.id, node_id) is not None
+            for node_id in partition.target_replicas
+        )
+
+
+def has_work(catalog: pb.Catalog) -> bool:
+    """Whether replicas may have to move, so that the sizes of partitions and disks must be known."""
+    return is_changing(catalog) or _has_unsettled_children(catalog)
+
+
+def _has_unsettled_children(catalog: pb.Catalog) -> bool:
+    return any(one.awaits_placement or (one.parent and one.target_replicas) for one in catalog.partitions)
+
+
+def next_commands(
+    catalog: pb.Catalog,
+    alive: Set[str],
+    sizes: Mapping[int, int],
+    leaders_az: str = "",
+    cpu_loads: Mapping[str, NodeLoad] = MappingProxyType({}),
+    *,
+    leaderless: Set[int] = frozenset(),
+    failed_receivers: Mapping[int, Set[str]] = MappingProxyType({}),
+) -> list[pb.CatalogCommand]:
+    """The moves to start or cancel now or, if there are none, the commands that place a child or complete a join.
+
+    `sizes` holds the estimated bytes of each partition. `leaders_az` is that of the settings. `failed_receivers` has
+    the nodes that were tried for each partition whose new replica does not respond to its leader.
+    """
+    is_steady = all(node.state == pb.NODE_ACTIVE and not node.lost for node in catalog.nodes)
+    if is_steady and not _has_unsettled_children(catalog):
+        return []
+    plan = _Plan(catalog, alive, sizes)
+    if hopeless := [partition for partition in catalog.partitions if plan.is_hopeless(partition)]:
+        return [_move(partition, tuple(partition.replicas)) for partition in hopeless]
+    plan.blocked = {
+        one.id
+        for one in catalog.partitions
+        if one.id in leaderless or one.is_move_stalled or 2 * len(alive & set(one.replicas)) <= len(one.replicas)
+    }
+    if moves := _redirected_move(plan, failed_receivers) or list(_new_moves(plan)):
+        return moves
+    children = [one for one in catalog.partitions if one.awaits_placement and one.id not in plan.blocked]
+    for child in (one for one in children if alive >= set(one.replicas)):
+        rooms = nodes_with_room(catalog, child, cpu_loads) if child.reason == pb.SPLIT_BY_LOAD else []
+        if commands := _placement(plan, child, [node_id for node_id in rooms if node_id in alive], leaders_az):
+            return commands
+    return _completed_joins(plan, leaders_az)
+
+
+def receivers(catalog: pb.Catalog) -> set[str]:
+    """The nodes that moves in progress go to, not counting stalled moves."""
+    return {node_id for one in catalog.partitions if not one.is_move_stalled for node_id in _newcomers(one)}
+
+
+def _newcomers(partition: pb.Partition) -> list[str]:
+    return [node_id for node_id in partition.target_replicas if node_id not in partition.replicas]
+
+
+def _redirected_move(plan: _Plan, failed_receivers: Mapping[int, Set[str]]) -> list[pb.CatalogCommand]:
+    """Cancel a stalled move off a node that does not serve, and start it towards another node, if one is free."""
+    for partition_id, tried in failed_receivers.items():
+        partition, target = plan.partitions[partition_id], plan.replicas[partition_id]
+        sources = [plan.nodes[node_id] for node_id in partition.replicas if node_id not in target]
+        if len(plan.receivers) >= MOVES_MAX or all(is_serving(node) for node in sources):
+            continue
+        for old in _newcomers(partition):
+            if (new := plan.successor(partition_id, old, {*tried, *plan.receivers})) is not None:
+                plan.replace(partition_id, old, new)
+                return [_move(partition, tuple(partition.replicas)), _move(partition, plan.replicas[partition_id])]
+    return []
+
+
+def _new_moves(plan: _Plan) -> Iterator[pb.CatalogCommand]:
+    busy = list(plan.receivers)
+    ready = {one.id for one in plan.partitions.values() if not one.target_replicas} - plan.blocked
+    for partition, old, new in _candidates(plan):
+        if len(busy) >= MOVES_MAX:
+            return
+        if partition in ready and new not in busy:
+            ready.remove(partition)
+            busy.append(new)
+            plan.replace(partition, old, new)
+            yield _move(plan.partitions[partition], plan.replicas[partition])
+
+
+def _candidates(plan: _Plan) -> Iterator[tuple[int, str, str]]:
+    """Possible moves as (partition, from, to), most urgent first."""
+    repairing = set()
+    for partition, old in plan.evacuations():
+        if partition in repairing or partition in plan.blocked:
+            continue
+        if (new := plan.successor(partition, old)) is not None:
+            # Even if this move has to wait, no less urgent one may start in its partition.
+            repairing.add(partition)
+            yield partition, old, new
+    donations = {} if repairing else {receiver: plan.donations(receiver) for receiver in plan.joining()}
+    while donations:
+        receiver = min((plan.loads[one], one) for one in donations)[1]
+        if donation := next(donations[receiver], None):
+            yield *donation, receiver
+        else:
+            del donations[receiver]
+
+
+def _placement(plan: _Plan, child: pb.Partition, rooms: list[str], leaders_az: str) -> list[pb.CatalogCommand]:
+    """Move one replica of a new child or else its leadership, or leave it where it is. Empty if that has to wait.
+
+    `rooms` are the nodes with CPU time to spare, if the split was caused by load.
+    """
+    replicas, leader = tuple(child.replicas), child.preferred_leader
+    if rooms:
+        outsider = next((node_id for node_id in rooms if node_id not in replicas), "")
+        old, new, next_leader = leader, outsider, outsider or rooms[0]
+    else:
+        old, new = _emptier_node(plan, child)
+        next_leader = _emptier_leader(plan, child, leaders_az)
+    if new and (new in plan.receivers or len(plan.receivers) >= MOVES_MAX):
+        return []
+    move = _move(child, tuple(new if new and node_id == old else node_id for node_id in replicas))
+    move.move_partition.is_placement = True
+    # A node that replaces the preferred leader becomes the preferred leader.
+    if (new and old == leader) or next_leader in (leader, old if new else ""):
+        return [move]
+    return [move, pb.CatalogCommand(set_preferred_leaders=pb.SetPreferredLeaders(leaders={child.id: next_leader}))]
+
+
+def _emptier_node(plan: _Plan, child: pb.Partition) -> tuple[str, str]:
+    """A node that holds both halves, and one with fewer replicas that can take over from it. Empty if there is none."""
+    options = [
+        (plan.loads[new] - plan.loads[old], old != child.preferred_leader, old, new)
+        for old in child.replicas
+        if old in plan.replicas[child.parent]
+        and (new := plan.successor(child.id, old)) is not None
+        and plan.loads[new] < plan.loads[old]
+    ]
+    return min(options)[2:] if options else ("", "")
+
+
+def _emptier_leader(plan: _Plan, child: pb.Partition, leaders_az: str) -> str:
+    """The replica that leads the fewest partitions. The parent's leader keeps the child only if it leads fewer."""
+    others = [one for one in plan.partitions.values() if one.id not in (CATALOG_PARTITION, child.id)]
+    led = Counter(one.preferred_leader for one in others)
+    eligible = [
+        node for node_id in child.replicas if is_serving(node := plan.nodes[node_id]) and leaders_az in ("", node.az)
+    ]
+    ranked = [(led[node.id], node.id == child.preferred_leader, node.id) for node in eligible]
+    return min(ranked)[2] if ranked else child.preferred_leader
+
+
+def _completed_joins(plan: _Plan, leaders_az: str) -> list[pb.CatalogCommand]:
+    # A node that had no room for any replica keeps waiting for its share.
+    joined = [node_id for node_id in plan.joining() if plan.loads[node_id] or not plan.nodes[node_id].full]
+    # A node whose remaining moves have stalled keeps waiting too.
+    waiting = {node_id for one in plan.partitions.values() for node_id in _newcomers(one)}
+    joined = [node_id for node_id in joined if node_id not in waiting]
+    if not joined or plan.receivers or next(_candidates(plan), None) is not None:
+        return []
+    eligible = {
+        one: [node_id for node_id in replicas if is_serving(plan.nodes[node_id])] or replicas
+        for one, replicas in plan.replicas.items()
+    }
+    leaders = preferred_leaders(eligible, {node.id: node.az for node in plan.nodes.values()}, leaders_az)
+    return [
+        pb.CatalogCommand(set_preferred_leaders=pb.SetPreferredLeaders(leaders=leaders)),
+        *(pb.CatalogCommand(change_node=pb.ChangeNode(node_id=one, change=pb.ACTIVATE_NODE)) for one in joined),
+    ]
+
+
+def _move(partition: pb.Partition, target: tuple[str, ...]) -> pb.CatalogCommand:
+    move = pb.MovePartition(partition=partition.id, target_replicas=target, if_generation=partition.generation)
+    return pb.CatalogCommand(move_partition=move)
+
+
+def planned_moves(catalog: pb.Catalog) -> list[tuple[int, str, str]]:
+    """The moves that have not started yet, as (partition, from, to), assuming that all serving nodes are alive."""
+    plan = _Plan(catalog, {node.id for node in catalog.nodes}, {})
+    moves: list[tuple[int, str, str]] = []
+    while True:
+        before = len(moves)
+        for move in _candidates(plan):
+            plan.replace(*move)
+            moves.append(move)
+        if len(moves) == before:
+            return moves
+
+
+def zones_in_need(catalog: pb.Catalog) -> list[str]:
+    """The AZs that need a node, because replicas of a lost or draining node have nowhere to go."""
+    plan = _Plan(catalog, {node.id for node in catalog.nodes}, {})
+    return sorted({plan.nodes[old].az for one, old in plan.evacuations() if plan.successor(one, old) is None})

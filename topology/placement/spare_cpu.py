@@ -1,0 +1,41 @@
+"""Which nodes have CPU time to spare for one half of a busy partition. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from topology.placement.nodes import is_serving
+from wire import catalog_pb2 as pb
+
+# Of one core. A node that uses more has no room.
+CPU_PERCENT_MAX: Final = 50
+
+
+class NodeLoad(NamedTuple):
+    # Equal for nodes that share cores.
+    machine_id: str
+    cpu_percent: int
+
+
+def nodes_with_room(catalog: pb.Catalog, partition: pb.Partition, loads: Mapping[str, NodeLoad]) -> list[str]:
+    """The nodes that could relieve the partition's preferred leader, least busy first. `loads` has the live nodes.
+
+    Such a node is a follower, or it can take over the leader's replica.
+    """
+    leader = loads.get(partition.preferred_leader)
+    if leader is None:
+        return []
+    followers = set(partition.replicas) - {partition.preferred_leader}
+    zones = {node.az for node in catalog.nodes if node.id in followers}
+    found = [
+        (load.cpu_percent, node.id)
+        for node in catalog.nodes
+        if (load := loads.get(node.id)) is not None
+        and is_serving(node)
+        and (node.id in followers or not (node.full or node.az in zones))
+        and load.machine_id != leader.machine_id
+        and load.cpu_percent <= CPU_PERCENT_MAX
+        and load.cpu_percent < leader.cpu_percent
+    ]
+    return [node_id for _, node_id in sorted(found)]

@@ -1,0 +1,67 @@
+"""The rules that all automatic splits share: which partitions may split, and where the cut goes. Pure.
+
+Leaders watch size and CPU time (node.splitting.watch), and routers watch key ranges (services.capacity).
+Invariant: a plan takes effect only if the partition has not split since the catalog that the plan was made from.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from itertools import accumulate
+from typing import Final
+
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.moves import find
+from topology.placement.splits import children_of, last_split_ms, planned_count, ring_of
+from topology.settings.partitions import SplitSettings
+from wire import catalog_pb2 as pb
+from wire.levels import SPLITS_LEVEL
+
+# A split cannot divide a partition key, so it is useless if one has more than this share.
+ONE_KEY_SHARE_MAX: Final = 0.6
+SAMPLES_MIN: Final = 16
+
+# A ring hash, and the load or the bytes that it stands for. The hash is empty if the load has no key, as for a Scan.
+Sample = tuple[bytes, float]
+
+
+def may_split(catalog: pb.Catalog, partition_id: int, settings: SplitSettings, count_max: int, now_ms: int) -> bool:
+    """Whether a partition may split automatically now."""
+    partition = find(catalog, partition_id)
+    if not settings.automatic or catalog.level < SPLITS_LEVEL or partition is None or partition_id == CATALOG_PARTITION:
+        return False
+    if partition.split.child or partition.target_replicas or partition.awaits_placement:
+        return False
+    split_at_ms = last_split_ms(catalog, partition_id)
+    return planned_count(catalog) < count_max and (not split_at_ms or now_ms - split_at_ms >= settings.rest_ms)
+
+
+def median_cut(samples: Iterable[Sample]) -> bytes:
+    """The first hash of the upper half, by weight. Empty if there are too few samples, or no cut would help."""
+    weights: dict[bytes, float] = defaultdict(float)
+    count = 0
+    for ring_hash, weight in samples:
+        weights[ring_hash] += weight
+        count += 1
+    if count < SAMPLES_MIN or max(weights.values()) >= ONE_KEY_SHARE_MAX * sum(weights.values()):
+        return b""
+    hashes = sorted(weights.keys() - {b""})
+    below = list(accumulate(weights[one] for one in hashes))
+    if len(hashes) < 2:
+        return b""
+    return hashes[1 + min(range(len(hashes) - 1), key=lambda place: abs(2 * below[place] - below[-1]))]
+
+
+def plan_split(
+    catalog: pb.Catalog, partition_id: int, samples: Iterable[Sample], reason: pb.SplitReason, count_max: int
+) -> pb.SplitPartition | None:
+    """The split at the median of the samples that are in the partition's range, unless it would not help."""
+    locate = ring_of(catalog).locate
+    first_hash = median_cut(one for one in samples if not one[0] or locate(one[0]) == partition_id)
+    if not first_hash:
+        return None
+    children = len(children_of(catalog, partition_id))
+    return pb.SplitPartition(
+        partition=partition_id, first_hash=first_hash, reason=reason, count_max=count_max, if_children=children
+    )

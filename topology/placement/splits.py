@@ -1,0 +1,166 @@
+"""The ring of a catalog, and the two commands that split a partition. Pure.
+
+A split is first planned (SplitPartition), then carried out by the partition's leader, and finally recorded (SetSplit).
+Invariants: the parent keeps the lower part of its range. A partition has one plan at a time. Partitions never
+disappear, and a recovery skips the ids of forgotten plans, so no id is used twice (limits: docs/decisions/0012).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from topology.base.ring import HASH_BYTES, PARTITIONS_MAX, RING_SIZE, PartitionRing
+from topology.placement.assignment import CATALOG_PARTITION
+from topology.placement.moves import find
+from topology.placement.nodes import layout_of
+from wire import catalog_pb2 as pb
+from wire.levels import SKIPPED_PARTITION_IDS_LEVEL
+
+# The most splits that are assumed to be planned in the time that disks can forget. Partition ids are too scarce to skip
+# as many as table ids.
+FORGOTTEN_SPLITS_MAX = 32
+
+
+class Refused(Exception):
+    """The catalog does not take the command. The message says why."""
+
+
+def data_partitions(catalog: pb.Catalog) -> list[pb.Partition]:
+    return [partition for partition in catalog.partitions if partition.id != CATALOG_PARTITION]
+
+
+def ring_of(catalog: pb.Catalog) -> PartitionRing:
+    """The ring of the data partitions. Raises ValueError when they do not cover it."""
+    return _ring(data_partitions(catalog))
+
+
+def founding_ring(catalog: pb.Catalog) -> PartitionRing:
+    """The ring as it was before any split."""
+    return _ring([partition for partition in data_partitions(catalog) if not partition.parent])
+
+
+def _ring(partitions: Iterable[pb.Partition]) -> PartitionRing:
+    slices = sorted((partition.first_hash, partition.id) for partition in partitions)
+    return PartitionRing([first_hash for first_hash, _ in slices], [number for _, number in slices])
+
+
+def middle_of(catalog: pb.Catalog, partition_id: int) -> bytes:
+    """The hash that divides the range of a data partition into equal halves."""
+    first, end = ring_of(catalog).range_of(partition_id)
+    total = int.from_bytes(first, "big") + (RING_SIZE if end is None else int.from_bytes(end, "big"))
+    return (total // 2).to_bytes(HASH_BYTES, "big")
+
+
+def child_at(catalog: pb.Catalog, parent_id: int, first_hash: bytes) -> int:
+    """The child of a partition, planned or existing, that starts at this hash; 0 if there is none."""
+    for partition in catalog.partitions:
+        if partition.parent == parent_id != CATALOG_PARTITION and partition.first_hash == first_hash:
+            return partition.id
+        if partition.id == parent_id and partition.split.first_hash == first_hash:
+            return partition.split.child
+    return 0
+
+
+def children_of(catalog: pb.Catalog, partition_id: int) -> list[pb.Partition]:
+    """The partitions that were split from this one."""
+    return [partition for partition in catalog.partitions if partition.parent == partition_id != CATALOG_PARTITION]
+
+
+def last_split_ms(catalog: pb.Catalog, partition_id: int) -> int:
+    """When a partition got its current range; 0 if it has had it from the start."""
+    related = [one for one in catalog.partitions if partition_id in (one.id, one.parent)]
+    return max((partition.created_at_ms for partition in related), default=0)
+
+
+def planned_count(catalog: pb.Catalog) -> int:
+    """The number of data partitions once all plans are carried out."""
+    return sum(1 + bool(partition.split.child) for partition in data_partitions(catalog))
+
+
+def has_plans(catalog: pb.Catalog) -> bool:
+    return any(partition.split.child for partition in catalog.partitions)
+
+
+def skip_forgotten_ids(catalog: pb.Catalog) -> None:
+    """Skip the ids of splits that only their partitions remember. A second child with one would lose its rows."""
+    if catalog.level >= SKIPPED_PARTITION_IDS_LEVEL:
+        catalog.last_partition_id = _last_id(catalog) + FORGOTTEN_SPLITS_MAX
+
+
+def _last_id(catalog: pb.Catalog) -> int:
+    return max([catalog.last_partition_id, *(max(one.id, one.split.child) for one in catalog.partitions)])
+
+
+def apply(catalog: pb.Catalog, command: pb.CatalogCommand) -> bool:
+    """Apply a SplitPartition or a SetSplit, and return whether the catalog has changed. Raises Refused."""
+    if command.HasField("split_partition"):
+        return _plan(catalog, command.split_partition)
+    return _record(catalog, command.set_split)
+
+
+def refusal(catalog: pb.Catalog, command: pb.CatalogCommand) -> str:
+    """Why the catalog would refuse the command. Empty if it would not."""
+    try:
+        apply(layout_of(catalog), command)
+    except Refused as error:
+        return str(error)
+    return ""
+
+
+def _plan(catalog: pb.Catalog, command: pb.SplitPartition) -> bool:
+    if child_at(catalog, command.partition, command.first_hash):
+        return False
+    parent = _parent(catalog, command.partition, command.first_hash)
+    if parent.split.child:
+        raise Refused(f"partition {parent.id} is already being split")
+    if command.HasField("if_children") and command.if_children != len(children_of(catalog, parent.id)):
+        raise Refused(f"partition {parent.id} has been split in the meantime")
+    count, count_max, child = planned_count(catalog), min(command.count_max, PARTITIONS_MAX), _last_id(catalog) + 1
+    # Until ids have been skipped, the result must be that of older programs, which compare the id with the limit.
+    if (count if catalog.last_partition_id else child - 1) >= count_max:
+        raise Refused(f"the cluster already has {count} partitions, and partitions.count_max is {count_max}")
+    if child > PARTITIONS_MAX:
+        raise Refused("no partition id is left, because recoveries of the catalog have skipped the unused ones")
+    if catalog.last_partition_id:
+        catalog.last_partition_id = child  # recording a forgotten split of this parent would withdraw the plan
+    parent.split.CopyFrom(pb.SplitPlan(child=child, first_hash=command.first_hash, reason=command.reason))
+    return True
+
+
+def _record(catalog: pb.Catalog, command: pb.SetSplit) -> bool:
+    if find(catalog, command.child) is not None:
+        return False
+    parent = _parent(catalog, command.parent, command.first_hash)
+    zones = {node.id: node.az for node in catalog.nodes}
+    replicas = sorted(zones.keys() & set(command.replicas), key=lambda node_id: (zones[node_id], node_id))
+    if not replicas:
+        raise Refused(f"none of the replicas of partition {command.child} is on a node of the cluster")
+    child = pb.Partition(
+        id=command.child,
+        first_hash=command.first_hash,
+        replicas=replicas,
+        preferred_leader=parent.preferred_leader if parent.preferred_leader in replicas else replicas[0],
+        generation=1,
+        parent=parent.id,
+        created_at_ms=command.created_at_ms,
+        reason=parent.split.reason,
+        awaits_placement=True,
+    )
+    parent.ClearField("split")
+    catalog.partitions.append(child)
+    catalog.partitions.sort(key=lambda partition: partition.id)
+    return True
+
+
+def _parent(catalog: pb.Catalog, partition_id: int, first_hash: bytes) -> pb.Partition:
+    """The record of a partition that can be split at this hash."""
+    if partition_id == CATALOG_PARTITION:
+        raise Refused("partition 0 holds the catalog, and cannot be split")
+    partition = find(catalog, partition_id)
+    if partition is None:
+        raise Refused(f"there is no partition {partition_id}")
+    if len(first_hash) != HASH_BYTES or ring_of(catalog).locate(first_hash) != partition_id:
+        raise Refused(f"the split point is outside the range of partition {partition_id}")
+    if first_hash == partition.first_hash:
+        raise Refused(f"the split point is the first hash of partition {partition_id}, which would be left empty")
+    return partition

@@ -1,0 +1,30 @@
+"""The account of a cluster, as a setting and as a part of the cluster's identity. Pure.
+
+Invariant: stores, nodes, routers and cache nodes already reject any other cluster id. The id includes the account, so
+they also reject another account, whichever version they run.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from pydantic import BeforeValidator
+
+from dynamo.arns import ACCOUNT_PATTERN, DEFAULT_ACCOUNT
+from topology.settings.functions import must_be
+
+_SEPARATOR: Final = "-account-"
+
+# Without quotes, YAML reads most account ids as numbers.
+AccountId = Annotated[str, must_be(ACCOUNT_PATTERN.fullmatch, "12 digits, such as 111122223333"), BeforeValidator(str)]
+
+
+def qualified(identity: str, account_id: str) -> str:
+    """A cluster id or a region token, made specific to an account. The default account leaves it unchanged."""
+    return identity if account_id == DEFAULT_ACCOUNT else f"{identity}{_SEPARATOR}{account_id}"
+
+
+def account_in(cluster_id: str) -> str:
+    """The account that a cluster id was qualified with."""
+    _, separator, account_id = cluster_id.rpartition(_SEPARATOR)
+    return account_id if separator and ACCOUNT_PATTERN.fullmatch(account_id) else DEFAULT_ACCOUNT

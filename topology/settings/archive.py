@@ -1,0 +1,60 @@
+"""The sections of cluster.yaml that say where backups, exports and imports lie.
+
+Invariant: folders, addresses and credentials are named here, never in a request.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated, Any, Final
+
+from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
+
+from runtime.texts import codec_name
+from topology.settings.functions import Credential, Endpoint, is_path, must_be
+from topology.settings.values import Section
+
+S3_SCHEME: Final = "s3://"
+BUCKET_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,254}")
+_REGION: Final = re.compile(r"[A-Za-z]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?")
+_DAY_MS: Final = 24 * 3600 * 1000
+
+
+def is_store_url(text: str) -> bool:
+    """Whether it is a folder's path or s3://bucket/prefix."""
+    if not text.startswith(S3_SCHEME):
+        return is_path(text)
+    bucket, *folders = text.removeprefix(S3_SCHEME).rstrip("/").split("/")
+    return text.isprintable() and bool(BUCKET_NAME.fullmatch(bucket)) and not {"", ".", ".."} & set(folders)
+
+
+class ArchiveSettings(Section):
+    """Where backups and the changes for point-in-time recovery are kept, and at what pace."""
+
+    url: Annotated[str, must_be(lambda text: not text or is_store_url(text), "a directory or s3://bucket/prefix")] = ""
+    ship_interval_ms: Annotated[int, Field(ge=100, le=3_600_000)] = 60_000
+    check_interval_ms: Annotated[int, Field(ge=100, le=35 * _DAY_MS)] = _DAY_MS
+    base_interval_ms: Annotated[int, Field(ge=100, le=35 * _DAY_MS)] = _DAY_MS
+    latest_lag_ms: Annotated[int, Field(ge=0, le=3_600_000)] = 0
+    copy_bytes_per_s: Annotated[int, Field(ge=1024, le=1 << 40)] = 8 << 20
+    incremental_export_ms_min: Annotated[int, Field(ge=0, le=_DAY_MS)] = 900_000
+
+
+class S3Settings(Section):
+    """What the name of a bucket means: one of an S3-compatible server, or without a server a folder."""
+
+    endpoint: Endpoint = ""
+    region: Annotated[str, must_be(_REGION.fullmatch, "a name such as us-east-1")] = "us-east-1"
+    access_key_id: Credential = "local"
+    secret_access_key: Credential = Field(default="local", repr=False)
+    buckets_folder: Annotated[str, must_be(lambda text: not text or is_path(text), "a directory")] = ""
+    credential_chain: bool = False
+    import_encoding: Annotated[
+        str, must_be(lambda text: not text or codec_name(text), "an encoding such as cp1252")
+    ] = ""
+
+    @model_serializer(mode="wrap", when_used="json")
+    def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Older programs read the resolved file during an upgrade, and refuse keys that they do not know."""
+        newer = ("credential_chain", "import_encoding")
+        return {name: value for name, value in serialize(self).items() if value or name not in newer}

@@ -1,0 +1,17 @@
+"""The section of cluster.yaml that makes routers behave like DynamoDB Local where it differs from DynamoDB."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from topology.settings.values import Section
+
+# The default region of the commands and the console, so that they need no --region.
+SHARED_REGION: Final = "us-east-1"
+
+
+class DynamoDbLocalSettings(Section):
+    """The single container (deploy.single) sets these."""
+
+    shared_db: bool = False
+    reject_ping: bool = False

@@ -1,0 +1,53 @@
+"""The `partitions` and `splits` sections of cluster.yaml: how many partitions there are, and when they split."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
+
+from topology.base.ring import PARTITIONS_MAX
+from topology.settings.values import Section
+
+_DAY_MS = 24 * 3600 * 1000
+_Count = Annotated[int, Field(ge=1, le=PARTITIONS_MAX)]
+
+
+class PartitionSettings(Section):
+    """How the hash ring is cut. Fewer, fuller groups are faster on few cores."""
+
+    count: _Count = 6
+    # Use `count_limit`.
+    count_max: _Count = 64
+    replicas: int = 3
+    # Where leaders are preferred. `trizone up` and `init` put one of the others for auto (local.settings.resolve); what
+    # nobody resolved is spread.
+    leaders: Literal["auto", "spread", "one_az"] = "auto"
+
+    @model_serializer(mode="wrap", when_used="json")
+    def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """See ClusterSettings._without_unused_sections."""
+        is_unused = self.count_max == PartitionSettings.model_fields["count_max"].default
+        return {name: value for name, value in serialize(self).items() if not (is_unused and name == "count_max")}
+
+    @property
+    def count_limit(self) -> int:
+        """The number of data partitions at which splits stop."""
+        return max(self.count, self.count_max)
+
+    @property
+    def shares_cores(self) -> bool:
+        """Whether nodes take turns on few cores, so that fewer and fuller messages beat work side by side."""
+        return self.leaders == "one_az"
+
+
+class SplitSettings(Section):
+    """When partitions split without a command. Partitions never merge, so the defaults make that rare."""
+
+    automatic: bool = True
+    size_bytes: Annotated[int, Field(ge=64 * 1024, le=1 << 50)] = 10 * 1024**3
+    cpu_percent: Annotated[int, Field(ge=1, le=100)] = 30
+    key_range_percent: Annotated[int, Field(ge=1, le=100)] = 80
+    # How long either of these two must be exceeded.
+    sustained_ms: Annotated[int, Field(ge=1000, le=_DAY_MS)] = 120_000
+    rest_ms: Annotated[int, Field(ge=0, le=365 * _DAY_MS)] = 600_000

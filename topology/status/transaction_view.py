@@ -1,0 +1,199 @@
+"""The transactions of a whole cluster, from what each node says of the partitions that it leads. Pure.
+
+Called by cli.transactions and server.admin, so that the command and the console never differ. Invariant: nothing is
+invented: a partition whose leader said nothing is named, for a transaction may wait for it. The cluster's own
+transactions, on its internal tables, are left out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass
+from typing import Any
+
+import orjson
+
+from dynamo.keys import key_text
+from dynamo.values import Item
+from topology.base.transaction_outcome import begun_of
+from topology.catalog.tables import SYSTEM_REGION
+from wire import data_pb2 as pb
+
+# A router ends a transaction within milliseconds, and a leader one that its router has left within a second.
+STALLED_MS = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    # Both empty: the table is deleted.
+    region: str
+    table: str
+    # None: its bytes are no key of the table.
+    key: Item | None
+    key_hex: str
+
+    @property
+    def key_text(self) -> str:
+        return key_text(self.key) if self.key is not None else self.key_hex
+
+    @property
+    def table_text(self) -> str:
+        return self.table or "(deleted)"
+
+
+@dataclass(frozen=True, slots=True)
+class OpenRow:
+    """A transaction that holds items."""
+
+    id: str
+    # By its router's idea of the time, in milliseconds since 1970.
+    began_at_ms: int
+    locked_ms: int
+    partitions: tuple[int, ...]
+    # Those of them where items are locked now; the others have ended it, have not voted, or say nothing.
+    locked_in: tuple[int, ...]
+    # Those that nobody speaks for: until they can be asked nobody may decide.
+    unheard: tuple[int, ...]
+    items: int
+    first_items: tuple[Place, ...]
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether its items are locked for longer than a lost router explains."""
+        return self.locked_ms >= STALLED_MS
+
+
+@dataclass(frozen=True, slots=True)
+class EndedRow:
+    """One that has ended lately."""
+
+    id: str
+    ending: str  # committed, cancelled
+    ended_at_ms: int
+    # In the partition where they were locked longest.
+    locked_ms: int
+    # Those that have told its end.
+    partitions: tuple[int, ...]
+    # The names of the tables that it touched in these partitions.
+    tables: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ContendedRow:
+    """An item where somebody met the lock of a transaction."""
+
+    item: Place
+    conflicts: int
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionsView:
+    """What a person is shown."""
+
+    # The longest open first.
+    open: tuple[OpenRow, ...]
+    # The latest first.
+    ended: tuple[EndedRow, ...]
+    # The most conflicts first.
+    contended: tuple[ContendedRow, ...]
+    # Since the nodes' processes began.
+    conflicts: int
+    recovered: int
+    # Node -> why it said nothing.
+    silent: Mapping[str, str]
+
+    @property
+    def stalled(self) -> int:
+        """How many are."""
+        return sum(one.is_stalled for one in self.open)
+
+    @property
+    def summary(self) -> str:
+        stalled = f"{self.stalled} stalled" if self.stalled else "none stalled"
+        by_leaders = f"{self.recovered} recovered by leaders"
+        return f"{len(self.open)} open, {stalled}; since the nodes started: {self.conflicts} conflicts, {by_leaders}"
+
+    def to_json(self) -> dict[str, Any]:
+        """Everything as JSON values."""
+        rows = [{**asdict(one), "is_stalled": one.is_stalled} for one in self.open]
+        return {**asdict(self), "open": rows, "stalled": self.stalled, "summary": self.summary}
+
+
+def view_of(answers: Mapping[str, pb.TransactionsReply | str]) -> TransactionsView:
+    """The view, from each node's answer or the reason why there is none."""
+    replies = [answer for answer in answers.values() if not isinstance(answer, str)]
+    led = {partition for reply in replies for partition in reply.led_partitions}
+    internal_conflicts = sum(one.conflicts for reply in replies for one in reply.contended if _is_internal([one.item]))
+    return TransactionsView(
+        open=_open_rows(replies, led),
+        ended=_ended_rows(replies),
+        contended=_contended_rows(replies),
+        conflicts=sum(reply.conflicts for reply in replies) - internal_conflicts,
+        recovered=sum(reply.recovered for reply in replies),
+        silent={node: answer for node, answer in answers.items() if isinstance(answer, str)},
+    )
+
+
+def _is_internal(places: Iterable[pb.ItemPlace]) -> bool:
+    return any(place.region == SYSTEM_REGION for place in places)
+
+
+def _open_rows(replies: list[pb.TransactionsReply], led: set[int]) -> tuple[OpenRow, ...]:
+    by_id: dict[bytes, dict[int, pb.OpenTransaction]] = {}
+    for reply in replies:
+        for one in reply.open:
+            if not _is_internal(one.first_items):
+                by_id.setdefault(one.id, {})[one.partition] = one
+    rows = []
+    for transaction_id, by_partition in by_id.items():
+        told = list(by_partition.values())
+        partitions = tuple(told[0].partitions)
+        rows.append(
+            OpenRow(
+                id=transaction_id.hex(),
+                began_at_ms=begun_of(transaction_id) >> 16,
+                locked_ms=max(one.locked_ms for one in told),
+                partitions=partitions,
+                locked_in=tuple(sorted(by_partition)),
+                unheard=tuple(sorted(set(partitions) - led)),
+                items=sum(one.items for one in told),
+                first_items=tuple(_place(item) for one in told for item in one.first_items),
+            )
+        )
+    return tuple(sorted(rows, key=lambda row: (-row.locked_ms, row.id)))
+
+
+def _ended_rows(replies: list[pb.TransactionsReply]) -> tuple[EndedRow, ...]:
+    by_id: dict[bytes, list[pb.EndedTransaction]] = {}
+    for reply in replies:
+        for one in reply.ended:
+            if not _is_internal(one.tables):
+                by_id.setdefault(one.id, []).append(one)
+    rows = [
+        EndedRow(
+            id=transaction_id.hex(),
+            ending="committed" if told[0].time else "cancelled",
+            ended_at_ms=max(one.ended_at_ms for one in told),
+            locked_ms=max(one.locked_ms for one in told),
+            partitions=tuple(sorted({one.partition for one in told})),
+            tables=tuple(sorted({_place(table).table_text for one in told for table in one.tables})),
+        )
+        for transaction_id, told in by_id.items()
+    ]
+    return tuple(sorted(rows, key=lambda row: (-row.ended_at_ms, row.id)))
+
+
+def _contended_rows(replies: list[pb.TransactionsReply]) -> tuple[ContendedRow, ...]:
+    # A partition that got another leader has conflicts at both.
+    found: dict[tuple[int, bytes], tuple[pb.ItemPlace, int]] = {}
+    for reply in replies:
+        for one in reply.contended:
+            place = one.item.table_id, one.item.key
+            found[place] = one.item, one.conflicts + found.get(place, (one.item, 0))[1]
+    rows = [ContendedRow(_place(item), conflicts) for item, conflicts in found.values() if not _is_internal([item])]
+    return tuple(sorted(rows, key=lambda row: (-row.conflicts, row.item.table, row.item.key_hex)))
+
+
+def _place(item: pb.ItemPlace) -> Place:
+    key: Item | None = orjson.loads(item.key_json) if item.key_json else None
+    return Place(region=item.region, table=item.table, key=key, key_hex=item.key.hex())
