@@ -1,1 +1,1 @@
-"""dynamo: see OVERVIEW.md."""
+"""DynamoDB's data model, request validation and errors. See OVERVIEW.md."""

@@ -1,7 +1,7 @@
-"""The names of this cluster's resources. It has one account.
+"""ARNs of this cluster's resources, which all belong to one account.
 
-A process works for one cluster, so it calls `use_account` once, when it has read the settings. Never keep the account
-in a constant: modules are imported before that.
+A process serves one cluster, so it calls `use_account` once, after it has read the settings. Never store the account in
+a constant: modules are imported before that call.
 """
 
 from __future__ import annotations
@@ -17,13 +17,11 @@ _account = DEFAULT_ACCOUNT
 
 
 def use_account(account_id: str) -> None:
-    """Set the account of this process."""
     global _account
     _account = account_id
 
 
 def own_account() -> str:
-    """The id of the cluster's account."""
     return _account
 
 
@@ -36,26 +34,26 @@ def table_arn(region: str, name: str) -> str:
 
 
 def cache_arn(region: str, name: str) -> str:
-    """The ARN of a DAX cluster."""
+    """Return the ARN of a DAX cluster."""
     return f"arn:aws:dax:{region}:{_account}:cache/{name}"
 
 
 def account_of(arn: str) -> str:
-    """The account in a DynamoDB ARN; empty if it names none or is no such ARN."""
+    """Return the account id in a DynamoDB ARN, or "" if `arn` has no account or is not a DynamoDB ARN."""
     parts = _DYNAMO_ARN.fullmatch(arn)
     return parts[2] if parts else ""
 
 
 def in_own_account(arn: str) -> str:
-    """The ARN that a DynamoDB resource of any account would have in this one."""
+    """Replace the account in a DynamoDB ARN with this cluster's. Any other text is returned unchanged."""
     parts = _DYNAMO_ARN.fullmatch(arn)
     return f"arn:aws:dynamodb:{parts[1]}:{_account}:{parts[3]}" if parts else arn
 
 
 def canonical_arn(arn: str) -> str:
-    """A DynamoDB ARN as this cluster writes it: in the partition `aws`. Any other text is returned unchanged.
+    """Normalise a DynamoDB ARN to the partition `aws`. Any other text is returned unchanged.
 
-    Clients build ARNs from their region (`arn:aws-cn:...`), and some leave the account out.
+    Clients derive the partition from their region (`arn:aws-cn:...`), and some omit the account.
     """
     parts = _DYNAMO_ARN.fullmatch(arn)
     return f"arn:aws:dynamodb:{parts[1]}:{parts[2] or _account}:{parts[3]}" if parts else arn

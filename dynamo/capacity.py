@@ -1,7 +1,6 @@
-"""Capacity units of reads and writes, and the ConsumedCapacity member of an answer.
+"""Capacity units of reads and writes, and the ConsumedCapacity member of a response.
 
-Called by the router after an operation, with sizes by dynamo.values.item_size. Source: developer guide, "DynamoDB read
-and write operations".
+Sizes are measured by dynamo.values.item_size. Source: developer guide, "DynamoDB read and write operations".
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from dynamo.limits import READ_UNIT_BYTES, WRITE_UNIT_BYTES
 
 
 def read_units(size_bytes: int, consistent: bool, *, transactional: bool = False) -> float:
-    """Units to read an item of `size_bytes` (0: there is none, which costs as much as the smallest item)."""
+    """Return the units consumed by reading an item. A missing item (size 0) costs as much as the smallest item."""
     blocks = max(1, -(-size_bytes // READ_UNIT_BYTES))
     if transactional:
         return 2.0 * blocks
@@ -21,9 +20,9 @@ def read_units(size_bytes: int, consistent: bool, *, transactional: bool = False
 
 
 def write_units(before_bytes: int, after_bytes: int, *, transactional: bool = False) -> float:
-    """Units to turn an item of `before_bytes` into one of `after_bytes` (0: none); the larger of the two counts.
+    """Return the units consumed by a write, based on the larger of the old and new size (0 for a missing item).
 
-    A write whose condition failed is charged as well: pass the size of the item it found for both.
+    A write whose condition fails is also charged: pass the size of the existing item for both arguments.
     """
     blocks = _write_blocks(max(before_bytes, after_bytes))
     return 2.0 * blocks if transactional else float(blocks)
@@ -32,10 +31,10 @@ def write_units(before_bytes: int, after_bytes: int, *, transactional: bool = Fa
 def index_write_units(
     old_entry_bytes: int | None, new_entry_bytes: int | None, *, same_key: bool, changed: bool
 ) -> int:
-    """Write units that one write takes in one index; sizes are of the projected entries, None: there is none.
+    """Return the units that one write consumes in one index. An entry size of None means that there is no entry.
 
-    An entry that comes, goes or changes costs its size once, one whose key changes is deleted and put, and one that the
-    write does not touch costs nothing. `same_key` and `changed` matter only when there is an entry before and after.
+    Inserting, deleting or changing an entry is charged once, by its projected size. A key change is charged as a delete
+    plus a put, and an unchanged entry is free. `same_key` and `changed` apply only if both entries exist.
     """
     if old_entry_bytes is None or new_entry_bytes is None:
         return sum(_write_blocks(size) for size in (old_entry_bytes, new_entry_bytes) if size is not None)
@@ -57,11 +56,11 @@ def consumed_capacity_json(
     *,
     kind: str = "",
 ) -> dict[str, Any] | None:
-    """The ConsumedCapacity member for a ReturnConsumedCapacity of `mode`; None when it is to be left out.
+    """Build the ConsumedCapacity member of a response, or return None if the request did not ask for it.
 
-    `mode` is INDEXES, TOTAL, NONE or None (not given); units of indexes come by index name, those that took any. The
-    total is the table's and all indexes' (API reference: ConsumedCapacity). Transactions say besides what `kind` of
-    units they are, ReadCapacityUnits or WriteCapacityUnits.
+    `mode` is the request's ReturnConsumedCapacity. `local_units` and `global_units` map the name of each index that
+    consumed capacity to its units, and the total includes them (API reference: ConsumedCapacity). Transactions also
+    report the units under `kind`, which is ReadCapacityUnits or WriteCapacityUnits.
     """
 
     def shown(units: float) -> dict[str, Any]:

@@ -1,8 +1,7 @@
-"""The errors a DynamoDB client can see: code, message, HTTP status, extra members.
+"""The errors that a DynamoDB client can see. Routers and leaders raise them, and router/http renders them.
 
-Raised by everything that judges a request (router and leader alike) and rendered once, by router/http. Invariant: the
-text is exactly DynamoDB's, as recorded from the service; whoever must act decides the class, not the place where it was
-found.
+Invariant: messages match those recorded from DynamoDB exactly. The class of an error depends on who must act on it, not
+on where it was detected.
 """
 
 from __future__ import annotations
@@ -13,14 +12,14 @@ from typing import Any
 import orjson
 
 INVALID_PARAMETER = "One or more parameter values were invalid: "
-# Errors from this status up are the server's. With exactly this status, a write may have taken effect.
+# Statuses of 500 and above are server errors. A write that fails with exactly 500 may still have taken effect.
 SERVER_ERROR_STATUS = 500
 
 _DYNAMO_PREFIX = "com.amazonaws.dynamodb.v20120810#"
 _CORAL_PREFIX = "com.amazon.coral.service#"
 _VALIDATE_PREFIX = "com.amazon.coral.validate#"
 
-# Errors that the service framework raises before DynamoDB itself sees the request carry the framework's name space.
+# AWS's service framework raises these errors before DynamoDB sees the request, so they have the framework's namespace.
 _PREFIX_BY_CODE = {
     "SerializationException": _CORAL_PREFIX,
     "UnknownOperationException": _CORAL_PREFIX,
@@ -37,10 +36,10 @@ _PREFIX_BY_CODE = {
 
 
 class DynamoError(Exception):
-    """One error answer.
+    """An error response.
 
-    `code` is the short name a client matches on, `status` the HTTP status, `members` further JSON members of the body
-    (such as `Item`) as already encoded JSON bytes by name.
+    `code` is the short name that clients match on, and `status` is the HTTP status. `members` maps the names of
+    additional body members, such as `Item`, to their encoded JSON.
     """
 
     def __init__(
@@ -54,63 +53,60 @@ class DynamoError(Exception):
 
     @property
     def type_name(self) -> str:
-        """The value of `__type` in the body."""
+        """The value of `__type` in the response body."""
         return _PREFIX_BY_CODE.get(self.code, _DYNAMO_PREFIX) + self.code
 
 
 def validation(message: str) -> DynamoError:
-    """ValidationException with `message`."""
     return DynamoError("ValidationException", message)
 
 
 def invalid_parameter(detail: str) -> DynamoError:
-    """ValidationException with the usual opening of semantic checks."""
+    """Return a ValidationException whose message starts with "One or more parameter values were invalid"."""
     return DynamoError("ValidationException", INVALID_PARAMETER + detail)
 
 
 def serialization(message: str | None = None) -> DynamoError:
-    """SerializationException: the body is not JSON, or a member has the wrong JSON type."""
+    """Return the error for a body that is not JSON, or that has a member of the wrong JSON type."""
     return DynamoError("SerializationException", message or "")
 
 
 def unknown_operation(name: str) -> DynamoError:
-    """UnknownOperationException for an action that is not known or not built yet."""
     text = f"The operation {name} is not supported by this version of Trizone" if name else ""
     return DynamoError("UnknownOperationException", text)
 
 
 def conditional_check_failed(item_json: bytes = b"") -> DynamoError:
-    """ConditionalCheckFailedException; `item_json` is the item in the way when the request asked for it."""
+    """Return the error for a failed condition. `item_json` is the existing item, if the request asked for it."""
     members = {"Item": item_json} if item_json else None
     return DynamoError("ConditionalCheckFailedException", "The conditional request failed", members=members)
 
 
 def transaction_conflict() -> DynamoError:
-    """TransactionConflictException: a single write met an item that an open transaction holds."""
+    """Return the error for a single-item write to an item that an open transaction has locked."""
     return DynamoError("TransactionConflictException", "Transaction is ongoing for the item")
 
 
 def replicated_write_conflict() -> DynamoError:
-    """ReplicatedWriteConflictException: nothing happened, for another region of a strong table writes the item."""
+    """Return the error for a write rejected because another region of a strongly consistent table writes the item."""
     text = "One or more items in this request are being modified by a request in another Region."
     return DynamoError("ReplicatedWriteConflictException", text)
 
 
 def transaction_canceled(reasons: Sequence[Mapping[str, Any]]) -> DynamoError:
-    """TransactionCanceledException with a CancellationReason for each action."""
+    """Return the error for a cancelled transaction. `reasons` has one CancellationReason per action."""
     codes = ", ".join([reason["Code"] for reason in reasons])
     text = f"Transaction cancelled, please refer cancellation reasons for specific reasons [{codes}]"
     return DynamoError("TransactionCanceledException", text, members={"CancellationReasons": orjson.dumps(reasons)})
 
 
 def transaction_in_progress() -> DynamoError:
-    """TransactionInProgressException: another one with the same token is under way. SDKs try again."""
+    """Return the error for a transaction whose request token is used by one still in flight. SDKs retry it."""
     text = "The transaction with the given request token is already in progress."
     return DynamoError("TransactionInProgressException", text)
 
 
 def idempotent_parameter_mismatch() -> DynamoError:
-    """IdempotentParameterMismatchException: the token was used for something else."""
     return DynamoError(
         "IdempotentParameterMismatchException",
         "Specified idempotent token was used with different request parameters within the idempotency window",
@@ -118,27 +114,24 @@ def idempotent_parameter_mismatch() -> DynamoError:
 
 
 def item_collection_too_large() -> DynamoError:
-    """ItemCollectionSizeLimitExceededException: the write would grow a collection of a table with local indexes."""
     return DynamoError("ItemCollectionSizeLimitExceededException", "Item collection size limit exceeded")
 
 
 def resource_not_found(message: str = "Requested resource not found") -> DynamoError:
-    """ResourceNotFoundException; the data plane uses the short text, the control plane names the table."""
+    """Data plane operations use the default message. Control plane operations pass one that names the table."""
     return DynamoError("ResourceNotFoundException", message)
 
 
 def resource_in_use(message: str) -> DynamoError:
-    """ResourceInUseException, such as `Table already exists: X`."""
     return DynamoError("ResourceInUseException", message)
 
 
 def limit_exceeded(message: str) -> DynamoError:
-    """LimitExceededException of the control plane."""
     return DynamoError("LimitExceededException", message)
 
 
 def kms_error(code: str, message: str, replica_region: str = "") -> DynamoError:
-    """The error of a request that needs a key which the KMS refuses with this code and message."""
+    """Return the error for a request that failed because KMS rejected its key with `code` and `message`."""
     is_denied = code == "AccessDeniedException"
     kind = "key access denied" if is_denied else "key disabled" if code == "DisabledException" else "validation"
     place = f" for region {replica_region}" if replica_region else ""
@@ -150,14 +143,14 @@ def kms_error(code: str, message: str, replica_region: str = "") -> DynamoError:
 
 
 def internal_server_error(message: str = "Internal server error") -> DynamoError:
-    """InternalServerError (500): the outcome of a write is not known, or an invariant broke."""
+    """Return a 500 error, which means that the outcome of a write is unknown or that an invariant was violated."""
     return DynamoError("InternalServerError", message, status=500)
 
 
 def service_unavailable(message: str = "Service is temporarily unavailable") -> DynamoError:
-    """ServiceUnavailable (503): nothing happened; no leader or no quorum within the time-out, or no room.
+    """Return a 503 error for a request that had no effect: no leader or quorum within the timeout, or no capacity.
 
-    SDKs repeat it within milliseconds, a ThrottlingException only after a second and more.
+    SDKs retry this error within milliseconds, whereas they wait a second or more after a ThrottlingException.
     """
     return DynamoError("ServiceUnavailable", message, status=503)
 
@@ -170,11 +163,10 @@ HISTORY_FULL = (
 
 
 def history_full() -> DynamoError:
-    """ThrottlingException: nothing happened, for the write's stream record has no room."""
+    """Return the error for a write that was rejected because there is no space for its stream record."""
     return DynamoError("ThrottlingException", HISTORY_FULL)
 
 
 def trimmed_data_access() -> DynamoError:
-    """TrimmedDataAccessException: the records that a reader asks for are gone."""
     text = "The operation attempted to read past the oldest stream record in a shard."
     return DynamoError("TrimmedDataAccessException", text)

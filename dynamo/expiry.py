@@ -1,8 +1,7 @@
-"""Time to live: whether an item is expired. Pure.
+"""Time to live: decides whether an item has expired.
 
-Called by the sweeper for each row (`may_be_expired`, without decoding) and by the leader for the newest item
-(`is_expired`), so that an item that was given more time is kept. Invariant: only `is_expired` decides; the other may
-say yes to an item that is not, and never no to one that is.
+The sweeper calls `may_be_expired` on every row, without decoding it. That check can give false positives but no false
+negatives. The leader then calls `is_expired` on the latest item, so an item whose TTL was extended is kept.
 """
 
 from __future__ import annotations
@@ -16,19 +15,19 @@ from dynamo.values import Item
 
 # "Items with an expired timestamp greater than five years old are not deleted" (API guide, How it works: TTL).
 EXPIRED_FOR_S_MAX: Final = 5 * 365 * 24 * 3600
-# A canonical number is hardly ever longer; one that is, is decoded.
+# Canonical numbers are rarely longer than this. An item with a longer one has to be decoded.
 _INSPECTED_NUMBER_BYTES_MAX: Final = 64
 
 
 def is_expired(item: Item, attribute: str, now_s: int) -> bool:
-    """Whether the attribute is a Number of seconds since 1970 that lies before `now_s`, by five years at most."""
+    """Whether the attribute is a Number of epoch seconds that is before `now_s`, by at most five years."""
     value = item.get(attribute)
     text = value.get("N") if value is not None else None
     return text is not None and _is_expired_timestamp(text, now_s)
 
 
 def _is_expired_timestamp(text: str, now_s: int) -> bool:
-    # Most are whole seconds; a float has 15 digits and more, seconds ten.
+    # Most timestamps are whole seconds, so try int first.
     seconds: int | Decimal
     try:
         seconds = int(text)
@@ -41,14 +40,14 @@ def _is_expired_timestamp(text: str, now_s: int) -> bool:
 
 
 def expiry_mark(attribute: str) -> bytes:
-    """What the JSON of every item with this attribute as a Number contains just before the number's digits."""
+    """Return the bytes that precede the digits of this Number attribute in an item's JSON."""
     return orjson.dumps(attribute) + b':{"N":"'
 
 
 def may_be_expired(record: bytes, mark: bytes, now_s: int) -> bool:
-    """False when the item of a record is surely not expired. `mark`: expiry_mark().
+    """Return False if the record's item has certainly not expired. `mark` comes from `expiry_mark`.
 
-    A map inside the item may hold a member of the same name: every one is looked at.
+    A nested map may have a member with the same name, so every occurrence of `mark` is checked.
     """
     begin = record.find(mark)
     while begin >= 0:

@@ -1,8 +1,7 @@
-"""Event patterns, as Lambda's FilterCriteria and EventBridge write them. Pure.
+"""Event patterns, as used by Lambda's FilterCriteria and by EventBridge.
 
-A dot in a key joins the parts of a path, in patterns and in events: `{"a.b": [1]}` means `{"a": {"b": [1]}}`.
-
-Invariant: a pattern is refused when it is compiled, or it judges every event without raising and without backtracking.
+A dot in a key separates the parts of a path, in patterns and in events: `{"a.b": [1]}` means `{"a": {"b": [1]}}`.
+Invariant: an invalid pattern is rejected when it is compiled. A compiled pattern never raises and never backtracks.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _TEXT_RULES: Final = ("prefix", "suffix", "equals-ignore-case", "wildcard")
 
 
 def compile_pattern(text: str) -> Test:
-    """The test of an event. Raises ValueError with the reason."""
+    """Compile a pattern into a function that tests an event. Raises ValueError if the pattern is invalid."""
     pattern = orjson.loads(text)
     return (lambda _event: True) if pattern == {} else _object(_members(pattern), 0)
 
@@ -44,7 +43,7 @@ def _members(pattern: Any) -> list[tuple[str, Any]]:
 def _object(members: list[tuple[str, Any]], depth: int) -> Test:
     if depth > DEPTH_MAX:
         raise ValueError(f"the pattern is nested more than {DEPTH_MAX} levels deep")
-    # Of two spellings of one path the last counts, as of two equal keys.
+    # If a path is given in two spellings, the last one wins, as with duplicate keys.
     leaves: dict[str, Test] = {}
     nested: dict[str, list[tuple[str, Any]]] = {}
     alternatives: list[Test] = []
@@ -75,7 +74,7 @@ def _object(members: list[tuple[str, Any]], depth: int) -> Test:
 
 
 def _with_dotted_keys_nested(parent: dict[str, Any]) -> dict[str, Any]:
-    """`{"a.b": 1}` as `{"a": {"b": 1}}`, one level deep."""
+    """Convert `{"a.b": 1}` to `{"a": {"b": 1}}`, splitting only at the first dot of each key."""
     if "." not in "".join(parent):
         return parent
     groups: dict[str, dict[str, Any]] = {}
@@ -91,7 +90,7 @@ def _with_dotted_keys_nested(parent: dict[str, Any]) -> dict[str, Any]:
 
 
 def _matches_any(test: Test, value: Any) -> bool:
-    """A list matches if one of its elements does."""
+    """Whether `test` accepts the value or, if the value is a list, any of its elements."""
     return any(map(test, value or [_ABSENT])) if isinstance(value, list) else test(value)
 
 
@@ -100,7 +99,7 @@ def _any_of(tests: list[Test]) -> Test:
 
 
 def _exists(value: Any) -> bool:
-    """Rules see leaves only."""
+    """Whether the value is present and is a leaf. Rules never match objects."""
     return value is not _ABSENT and not isinstance(value, dict)
 
 
@@ -125,7 +124,7 @@ def _rule(rule: Any) -> Test:
 def _equal(wanted: Any) -> Test:
     if isinstance(wanted, dict | list):
         raise ValueError("a value must be text, a number, true, false or null")
-    # In Python True equals 1.
+    # In Python, True == 1.
     return lambda value: value == wanted and isinstance(value, bool) == isinstance(wanted, bool)
 
 
@@ -182,7 +181,7 @@ def _split_wildcard(wildcard: str) -> list[str]:
 
 
 def _has_parts(text: str, parts: list[str]) -> bool:
-    """Whether the text is these parts with anything between them."""
+    """Whether `text` consists of `parts` in order, with any characters between them."""
     if len(parts) == 1:
         return text == parts[0]
     at = len(parts[0])

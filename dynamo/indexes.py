@@ -1,20 +1,20 @@
-"""Secondary indexes: what an index holds of an item, and where its entries lie. Pure.
+"""Secondary indexes: which items and attributes an index contains, and the keys of its entries.
 
-Called by the leader for every write to a table with indexes, and by the router to validate and to find ranges.
-Invariant: whether an item is in an index, with which key and which attributes, is a function of the item and the
-definition only, so every node and every backfill decides alike.
+Invariant: an item's index entry depends only on the item and the index definition, so every node and every backfill
+computes the same entry.
 
-An entry's key, below the index id:
+The layout of an entry's key, after the index id:
 
     local    hash | table partition key | index sort key, delimited | table sort key
     global   hash of the index partition key | its attributes, delimited | sort attributes, delimited | table key
 
-The hash of a global index is combined_hash of its partition attributes. The table key of a global entry is the item's
-key without its hash: it makes entries of equal index keys distinct, and of one item at most one.
+A global index hashes its partition attributes with `combined_hash`. The table key is the item key without its hash. It
+distinguishes entries with equal index keys, and gives each item at most one entry.
 
-A global index of an encrypted table has a `hash_key`, and hashes take the place of both partition keys:
+A global index of an encrypted table has a `hash_key`, and both partition keys are replaced by hashes:
 
-    global   hash of the index partition key | sort attributes, delimited | hash of the table's | table sort key
+    global   hash of the index partition key | sort attributes, delimited | hash of the table partition key | table sort
+    key
 """
 
 from __future__ import annotations
@@ -34,15 +34,13 @@ _KEY_BYTES_MAX: Final = {"HASH": PARTITION_KEY_BYTES_MAX, "RANGE": SORT_KEY_BYTE
 
 
 class IndexKind(Enum):
-    """Where the entries of an index lie."""
-
     LOCAL = "local"
     GLOBAL = "global"
-    COLLECTION_SIZES = "collection sizes"  # hidden: sizes of item collections
+    COLLECTION_SIZES = "collection sizes"  # a hidden index of item collection sizes
 
 
 class IndexState(Enum):
-    """IndexStatus of the API reference; BACKFILLING shows as CREATING with Backfilling true."""
+    """The IndexStatus values of the API. BACKFILLING is reported as CREATING with Backfilling set to true."""
 
     CREATING = "CREATING"
     BACKFILLING = "BACKFILLING"
@@ -51,7 +49,7 @@ class IndexState(Enum):
 
 
 class KeyFault(Enum):
-    """Why an attribute cannot be part of an index key."""
+    """The reason why a value cannot be used as a key attribute."""
 
     TYPE = "type"
     EMPTY = "empty"
@@ -60,7 +58,7 @@ class KeyFault(Enum):
 
 @dataclass(frozen=True)
 class IndexDefinition:
-    """One index of a table whose own key is `table_key`."""
+    """A secondary index. `table_key` is the primary key of its table."""
 
     index_id: int
     name: str
@@ -68,28 +66,28 @@ class IndexDefinition:
     table_key: KeySchema
     partition: tuple[KeyAttribute, ...]
     sort: tuple[KeyAttribute, ...]
-    # None: every attribute. Else the NonKeyAttributes of the index, without key attributes.
+    # The NonKeyAttributes of the index, or None if the index projects all attributes.
     included: tuple[str, ...] | None
     state: IndexState = IndexState.ACTIVE
     settings_json: bytes = field(default=b"", compare=False)
     hash_key: bytes = field(default=b"", repr=False)
-    # The hash of the index partition key is not keyed, because the index is older than its `hash_key`.
+    # If true, the index partition key is hashed without `hash_key`, because the index existed before that key.
     keeps_ring_hash: bool = False
 
     @cached_property
     def key_names(self) -> tuple[str, ...]:
-        """Index key attributes, then those of the table's key that are not among them: what LastEvaluatedKey holds."""
+        """The attribute names in LastEvaluatedKey: the index's key attributes, then the table's remaining ones."""
         return _distinct([attribute.name for attribute in (*self.partition, *self.sort)] + [*self.table_key.names])
 
     @cached_property
     def projected_names(self) -> tuple[str, ...] | None:
-        """Every attribute that an entry may hold; None: all of the item's."""
+        """The names of the attributes that an entry can hold, or None if the index projects all attributes."""
         return None if self.included is None else _distinct([*self.key_names, *self.included])
 
     def fault_in(self, item: Item) -> tuple[KeyAttribute, KeyFault] | None:
-        """The first index key attribute that an item has and that no index can hold; None when all can be indexed.
+        """Return the item's first invalid index key attribute and the reason, or None if all are valid.
 
-        A missing attribute is no fault: such an item is just not in the index.
+        A missing attribute is valid: the item is simply not in the index.
         """
         for role, attributes in (("HASH", self.partition), ("RANGE", self.sort)):
             for attribute in attributes:
@@ -100,11 +98,11 @@ class IndexDefinition:
         return None
 
     def holds(self, item: Item) -> bool:
-        """Whether the item has all index key attributes, each fit to be one."""
+        """Whether the item is in the index, which requires a valid value for every index key attribute."""
         return all(attribute.name in item for attribute in (*self.partition, *self.sort)) and not self.fault_in(item)
 
     def entry_key(self, item: Item, item_key: bytes) -> bytes | None:
-        """The key of the item's entry, None when the item is not in the index. `item_key`: dynamo.keys."""
+        """Return the key of the item's index entry, or None if the item is not in the index."""
         if not self.holds(item):
             return None
         sort = b"".join([_delimited(attribute, item) for attribute in self.sort])
@@ -118,26 +116,26 @@ class IndexDefinition:
         return prefix + sort + combined_hash(self.hash_key + item_key[:end]) + item_key[end:]
 
     def global_prefix(self, partition: bytes) -> bytes:
-        """What all entries of a global index with these delimited partition attributes begin with."""
+        """Return the key prefix of a global index's entries. `partition` is their delimited partition attributes."""
         if not self.hash_key:
             return combined_hash(partition) + partition
         return combined_hash(partition if self.keeps_ring_hash else self.hash_key + partition)
 
     def projected(self, item: Item) -> Item:
-        """The attributes of the item that the index holds; the item itself when it holds all."""
+        """Return the item's projected attributes, or the item itself if the index projects all attributes."""
         names = self.projected_names
         return item if names is None else {name: item[name] for name in names if name in item}
 
 
 def partition_end(table_key: KeySchema, item: Item, item_key: bytes) -> int:
-    """Where the partition key ends in an item key: the prefix that all items of one collection share."""
+    """Return the length of the hash and partition key in `item_key`. All items of a collection share this prefix."""
     if table_key.sort is None:
         return len(item_key)
     return PARTITION_HASH_BYTES + len(_delimited(table_key.partition, item))
 
 
 def key_fault(attribute: KeyAttribute, value: AttributeValue, bytes_max: int) -> KeyFault | None:
-    """Why a canonical value cannot be this key attribute; None when it can."""
+    """Return the reason why a canonical value is invalid for this key attribute, or None if it is valid."""
     text = value.get(attribute.type)
     if text is None:
         return KeyFault.TYPE

@@ -1,6 +1,6 @@
-"""Items as Amazon Ion text, spelled as the service's exports spell them.
+"""Formats items as Amazon Ion text, in the same style as DynamoDB's exports.
 
-Called by services.exports. Invariant: the text is one line, and any reader of Ion gets the same item back.
+Invariant: the text is a single line, and any Ion reader decodes it to the same item.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ from typing import Any, Final
 
 from dynamo.values import AttributeValue, Item
 
-# Keywords and symbol ids mean something else without quotes.
+# Keywords and symbol ids must be quoted to be used as field names.
 _PLAIN_NAME: Final = re.compile(r"(?!(?:null|true|false|nan|\$[0-9]+)$)[A-Za-z_$][A-Za-z0-9_$]*")
-# The last two end a line for some readers.
+# Some readers treat U+2028 and U+2029 as line breaks.
 _SPECIAL: Final = {quote: re.compile(rf"[{quote}\\\x00-\x1f\x7f-\x9f\u2028\u2029]") for quote in "'\""}
 _SHORT_ESCAPES: Final = dict(zip("\0\a\b\t\n\v\f\r\\'\"", "0abtnvfr\\'\"", strict=True))
 
 
 def ion_struct(item: Item) -> str:
-    """The text of a canonical item."""
+    """Return the Ion text of a canonical item."""
     return "{" + ",".join([f"{_name(name)}:{_value(value)}" for name, value in item.items()]) + "}"
 
 

@@ -1,6 +1,6 @@
-"""An item or key of a request, made canonical and measured: in one pass when it is a few texts and numbers.
+"""Canonicalises and measures an item or key, in a single pass if it has only a few strings and numbers.
 
-Called by the router. Invariant: the same result and the same errors as dynamo.values, which gets all other items.
+Invariant: results and errors are the same as those of dynamo.values, which handles all other items.
 """
 
 from __future__ import annotations
@@ -12,21 +12,21 @@ from dynamo.errors import DynamoError
 from dynamo.limits import ATTRIBUTE_NAME_BYTES_MAX
 from dynamo.values import Item, canonical_item, item_size
 
-# No other thread runs during a compiled loop.
+# Bounds the fast path, because no other thread can run during a compiled loop.
 _FLAT_ATTRIBUTES_MAX: Final = 256
 
 
 def measured_item(raw: dict[str, Any]) -> tuple[Item, int]:
-    """The canonical item, made in place, and its size. Raises as `canonical_item` does."""
+    """Canonicalise an item in place, and return it with its size. Raises the same errors as `canonical_item`."""
     try:
         size = _flat_size(raw) if len(raw) <= _FLAT_ATTRIBUTES_MAX else 0
     except DynamoError:
-        size = 0  # another fault may have to be told first
+        size = 0  # the slow path may have to report a different error first
     return raw, size or item_size(canonical_item(raw))
 
 
 def _flat_size(raw: dict[str, Any]) -> int:
-    """The size of what is canonical already and has nothing but ASCII texts and numbers; else 0."""
+    """Return the size of an item that is already canonical and has only ASCII strings and numbers, or else 0."""
     size = 0
     for name, value in raw.items():
         if not (name.isascii() and 0 < len(name) <= ATTRIBUTE_NAME_BYTES_MAX):

@@ -1,7 +1,6 @@
-"""JSON read in pieces: what orjson.loads gives, without holding up the process's other threads for longer than a piece.
+"""Parses large JSON texts in pieces, so that other threads of the process can run between the pieces.
 
-Called in the threads in which routers and nodes read requests and items of many thousand values. Pure. Invariant: every
-text means the same here and there, or is refused here.
+Invariant: a text either parses to the same value as with orjson.loads, or is rejected.
 """
 
 from __future__ import annotations
@@ -11,13 +10,13 @@ from typing import Any, Final
 
 import orjson
 
-# Bytes that are read without a pause: some milliseconds at most.
+# The bytes parsed without a pause, which takes a few milliseconds at most.
 PIECE_BYTES: Final = 16 * 1024
-# orjson reads so many bytes in some 50 ms, whatever they hold.
+# orjson parses this many bytes in about 50 ms, whatever their content.
 _WHOLE_BYTES_MAX: Final = 2 * 1024 * 1024
-# Around the innermost value of an item stand 31 lists or maps, of two brackets each, and those of the request.
+# An item can have 31 nested lists or maps, with two JSON levels each. The request adds a few more levels.
 _LEVELS_MAX: Final = 128
-# Brackets within one element that a pattern follows; a deeper element is read by its own elements.
+# The nesting depth that the regular expressions can match. Deeper elements are parsed recursively.
 _PATTERN_LEVELS: Final = 6
 
 
@@ -29,8 +28,8 @@ def _value_pattern() -> bytes:
     return rb'(?:[^"{}\[\],:\s]++|' + text + rb"|" + nested + rb")"
 
 
-# What may follow is told by its first byte, so little is tried twice. The groups are greedy all the same: possessive
-# ones with choices in them match too much in Python before 3.11.5.
+# The first byte determines which alternative matches, so there is little backtracking. The groups are greedy rather
+# than possessive, because possessive groups with alternatives match too much before Python 3.11.5.
 _VALUE: Final = _value_pattern()
 _NAME: Final = rb'\s*+"[^"\\]*+(?:\\.[^"\\]*+)*+"\s*+:'
 _elements = re.compile(rb"(?:\s*+" + _VALUE + rb"\s*+,)+", re.DOTALL).match
@@ -41,7 +40,7 @@ _space = re.compile(rb"[ \t\r\n]*+").match
 
 
 def loads(body: bytes) -> Any:
-    """The value of a JSON text. Raises orjson.JSONDecodeError."""
+    """Parse a JSON text in pieces. Raises orjson.JSONDecodeError."""
     value, end = _read(body, _skip(body, 0), 0)
     if _skip(body, end) != len(body):
         raise _malformed(body, end)
@@ -49,12 +48,12 @@ def loads(body: bytes) -> Any:
 
 
 def loads_any_size(text: bytes) -> Any:
-    """The same, but in one piece if the text is short enough, which is faster."""
+    """Parse a JSON text. A short text is parsed in one piece, which is faster."""
     return orjson.loads(text) if len(text) <= _WHOLE_BYTES_MAX else loads(text)
 
 
 def _read(body: bytes, at: int, level: int) -> tuple[Any, int]:
-    """The value that begins at `at`, and where it ends."""
+    """Parse the value that starts at `at`, and return it with its end offset."""
     opening = body[at : at + 1]
     if opening in (b"[", b"{") and level >= _LEVELS_MAX:
         raise _malformed(body, at)
@@ -76,7 +75,7 @@ def _read_list(body: bytes, at: int, level: int) -> tuple[list[Any], int]:
         while (some := _elements(body, at, at + PIECE_BYTES)) is not None:
             elements += orjson.loads(b"[" + body[at : some.end() - 1] + b"]")
             at = some.end()
-        # The last one, one that is larger than a piece, or one that is nested deeply.
+        # This element is the last one, is larger than a piece, or is deeply nested.
         element, at = _read(body, _skip(body, at), level)
         elements.append(element)
         at, is_last = _separator(body, at, b"]")
@@ -103,7 +102,7 @@ def _read_map(body: bytes, at: int, level: int) -> tuple[dict[str, Any], int]:
 
 
 def _separator(body: bytes, at: int, closing: bytes) -> tuple[int, bool]:
-    """Behind the comma or the closing bracket that follows a value, and whether it is the bracket."""
+    """Return the offset after the next comma or closing bracket, and whether it was the bracket."""
     at = _skip(body, at)
     found = body[at : at + 1]
     if found not in (b",", closing):

@@ -1,8 +1,7 @@
-"""SerializationException texts: what the service says when a JSON value has the wrong type for its member.
+"""Checks JSON types, and builds DynamoDB's SerializationException messages for values of the wrong type.
 
-Called by dynamo.values for attribute values and by dynamo.requests for everything else. Invariant: but for check_base64
-nothing here is reached by a usual request, so clarity wins over speed. Source of the texts: answers of the real service
-recorded by the dynalite test-suite.
+Except for `check_base64`, typical requests never reach this code, so it favours clarity over speed. The messages come
+from DynamoDB responses recorded by the dynalite test suite.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ STRUCTURE_FOUND = "Start of structure or map found where not expected"
 UNEXPECTED_FIELD = "Unexpected field type"
 UNEXPECTED_VALUE = "Unexpected value type in payload"
 
-# The Java class behind a scalar, as the service names it when a list stands in its place.
+# The Java class that DynamoDB's message names when a list is given instead of a scalar.
 _JAVA_CLASS: Final = {
     "String": "java.lang.String",
     "Boolean": "java.lang.Boolean",
@@ -33,7 +32,7 @@ _JAVA_CLASS: Final = {
 
 _BASE64_ALPHABET = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=")
 
-# Deeper values are refused as nested too deeply before their types matter; the bound keeps recursion small.
+# Deeper values are rejected for their nesting, so their types do not matter. This bounds the recursion.
 _CHECKED_LEVELS_MAX = 64
 
 _MEMBER_KIND: Final = {
@@ -47,7 +46,7 @@ _SET_KIND: Final = {"SS": "String", "NS": "String", "BS": "Blob"}
 
 
 def scalar_error(value: object, kind: str) -> DynamoError:
-    """`value` where a scalar of `kind` (String, Boolean, Integer, Long, Double, Date, Blob) belongs."""
+    """Return the error for `value` when a scalar of `kind`, such as String, Long or Blob, was expected."""
     if isinstance(value, dict):
         return serialization(STRUCTURE_FOUND)
     if isinstance(value, list):
@@ -60,12 +59,12 @@ def scalar_error(value: object, kind: str) -> DynamoError:
 
 
 def list_error(value: object) -> DynamoError:
-    """`value` where a list belongs."""
+    """Return the error for `value` when a list was expected."""
     return serialization(STRUCTURE_FOUND if isinstance(value, dict) else UNEXPECTED_FIELD)
 
 
 def map_error(value: object, element: str) -> DynamoError:
-    """`value` where a map to `element` (a shape name, or a Java class with dots) belongs."""
+    """Return the error for `value` when a map was expected. `element` is a shape name or a qualified Java class."""
     if isinstance(value, list):
         name = element if "." in element else _MODEL_PACKAGE + element
         return serialization(f"Unrecognized collection type java.util.Map<java.lang.String, {name}>")
@@ -73,7 +72,7 @@ def map_error(value: object, element: str) -> DynamoError:
 
 
 def structure_error(value: object, shape: str, *, is_element: bool) -> DynamoError:
-    """`value` where a structure belongs; `is_element`: inside a list or map instead of a named member."""
+    """Return the error for `value` when a structure was expected. `is_element` is true inside a list or map."""
     if isinstance(value, list):
         return serialization(f"Unrecognized collection type class {_MODEL_PACKAGE}{shape}")
     return serialization(UNEXPECTED_VALUE if is_element else UNEXPECTED_FIELD)
@@ -84,7 +83,7 @@ def check_scalar(value: object, kind: str) -> None:
     if kind in ("String", "Blob"):
         accepted = isinstance(value, str)
     elif kind == "Boolean":
-        # The parser takes the words as strings too.
+        # DynamoDB also accepts "true" and "false" as strings.
         accepted = isinstance(value, bool) or (isinstance(value, str) and value.lower() in ("true", "false"))
     else:
         accepted = isinstance(value, int | float) and not isinstance(value, bool)
@@ -95,10 +94,10 @@ def check_scalar(value: object, kind: str) -> None:
 
 
 def check_base64(text: str) -> None:
-    """Raise SerializationException unless `text` is the one canonical base64 form of some bytes."""
+    """Raise SerializationException unless `text` is canonical base64."""
     try:
         a2b_base64(text, strict_mode=True)
-        # Unused bits of the last group must be zero, or two texts would stand for the same bytes.
+        # The unused bits of the last group must be zero. Otherwise two strings would encode the same bytes.
         tail = text[-4:]
         canonical = text[-1:] != "=" or b2a_base64(a2b_base64(tail), newline=False).decode() == tail
     except (Base64Error, ValueError):
@@ -108,14 +107,14 @@ def check_base64(text: str) -> None:
 
 
 def check_attribute_map(value: object) -> None:
-    """Raise SerializationException unless `value` has the JSON types of a map of attribute values, all levels."""
+    """Raise SerializationException unless `value` is a map of attribute values with correct JSON types throughout."""
     if not isinstance(value, dict):
         raise map_error(value, _ATTRIBUTE_VALUE)
     _check_map(value, 1)
 
 
 def check_attribute_value(value: object, level: int = 1, *, is_element: bool = True) -> None:
-    """Raise SerializationException unless `value` has the JSON types of an AttributeValue, all levels."""
+    """Raise SerializationException unless `value` is an AttributeValue with correct JSON types throughout."""
     if value is None or level > _CHECKED_LEVELS_MAX:
         return
     if not isinstance(value, dict):

@@ -1,15 +1,12 @@
-"""Key schema of a table and the bytes that name an item: hash, partition key, sort key.
+"""Key schemas, and the encoding of primary keys as item keys. Nodes treat item keys as opaque, ordered bytes.
 
-Called by the router for every request; nodes treat the result as opaque bytes in order. Invariant: distinct keys never
-have the same bytes, the first 16 bytes place the item on the ring, and within one partition key byte order is
-DynamoDB's sort order (S by UTF-8 bytes, N by value, B by unsigned bytes).
+Invariant: different primary keys have different item keys, and the first 16 bytes place the item on the hash ring.
+Within one partition key, byte order is DynamoDB's sort order (S by UTF-8 bytes, N by value, B by unsigned bytes).
 
-Layout of an item key:
+    blake2b-128(type, partition key) | partition key, self-delimiting | sort key, if the table has one
 
-    blake2b-128(type, partition key) | partition key, self-delimiting | sort key (nothing without one)
-
-S and B partition keys write 0x00 as 0x00 0xFF and end with 0x00 0x01; a number is self-delimiting as it is. A
-table that was created encrypted also has a secret in the hash, so that the hash does not confirm a guessed key.
+S and B partition keys escape 0x00 as 0x00 0xFF and end with 0x00 0x01. Encoded numbers are already self-delimiting. A
+table that was created encrypted also mixes a secret into the hash, so that the hash cannot confirm a guessed key.
 """
 
 from __future__ import annotations
@@ -31,15 +28,13 @@ KeyType = Literal["S", "N", "B"]
 PARTITION_HASH_BYTES: Final = 16
 _END: Final = b"\x00\x01"
 _ESCAPED_ZERO: Final = b"\x00\xff"
-# The type goes into the hash, so that equal bytes of tables with different key types still spread differently. Copying
-# one that has begun costs half of making one.
+# The hash includes the key type, so that equal bytes of different types are placed differently. Copying an initialised
+# hasher costs half as much as creating one.
 _HASH_BY_TYPE: Final = {kind: blake2b(kind.encode(), digest_size=PARTITION_HASH_BYTES) for kind in ("S", "N", "B")}
 
 
 @dataclass(frozen=True, slots=True)
 class KeyAttribute:
-    """One attribute of a primary key."""
-
     name: str
     type: KeyType
 
@@ -50,7 +45,7 @@ class KeySchema:
 
     partition: KeyAttribute
     sort: KeyAttribute | None = None
-    # The secret in the ring hash; empty if the table has none. To compare the keys of two tables, use `attributes`.
+    # The secret mixed into the ring hash, or empty. To compare the key schemas of two tables, use `attributes`.
     hash_key: bytes = field(default=b"", repr=False)
 
     @property
@@ -64,9 +59,9 @@ class KeySchema:
         return (self.partition,) if self.sort is None else (self.partition, self.sort)
 
     def item_key_of_item(self, item: Item) -> bytes:
-        """The item key of a whole item, as PutItem stores it.
+        """Return the item key of a complete item, such as the Item of a PutItem request.
 
-        Raises ValidationException when a key attribute is missing, of the wrong type, empty or too large.
+        Raises ValidationException if a key attribute is missing, of the wrong type, empty or too large.
         """
         partition = _encode_partition(self.partition, _key_text_of_item(self.partition, item), self.hash_key)
         sort = self.sort
@@ -75,10 +70,9 @@ class KeySchema:
         return partition + _encode_sort(sort, _key_text_of_item(sort, item))
 
     def item_key_of_key(self, key: Item) -> bytes:
-        """The item key of a Key member, as GetItem, UpdateItem and DeleteItem name an item.
+        """Return the item key for the Key of a GetItem, UpdateItem or DeleteItem request.
 
-        Raises ValidationException when the attributes are not exactly those of the schema, or a value is empty or too
-        large.
+        Raises ValidationException if the attributes do not match the schema exactly, or a value is empty or too large.
         """
         sort = self.sort
         if len(key) != (1 if sort is None else 2):
@@ -86,16 +80,15 @@ class KeySchema:
         partition_text = _key_text(self.partition, key)
         if sort is None:
             return _encode_partition(self.partition, partition_text, self.hash_key)
-        # Both types are judged before either content.
+        # Check the types of both values before the content of either.
         sort_text = _key_text(sort, key)
         return _encode_partition(self.partition, partition_text, self.hash_key) + _encode_sort(sort, sort_text)
 
     def key_of_item(self, item: Item) -> Item:
-        """The key attributes of an item that has them."""
         return {name: item[name] for name in self.names}
 
     def key_of_item_key(self, item_key: bytes) -> Item:
-        """The key attributes that an item key was made of, for people who look at stored bytes. Raises ValueError."""
+        """Decode an item key into its key attributes. Raises ValueError if it is malformed."""
         value, end = _read_delimited(self.partition.type, item_key, PARTITION_HASH_BYTES)
         key: Item = {self.partition.name: value}
         if self.sort is not None:
@@ -106,13 +99,13 @@ class KeySchema:
         return key
 
     def rehashed(self, item_key: bytes) -> bytes:
-        """This table's form of an item key from a table with the same key attributes but another `hash_key`."""
+        """Convert an item key from a table with the same key attributes but a different `hash_key` to this table."""
         kind, rest = self.partition.type, item_key[PARTITION_HASH_BYTES:]
         encoded = rest[: delimited_end(kind == "N", rest, 0)]
         return _ring_hash(kind, self.hash_key, encoded if kind == "N" else _unescape(encoded)) + rest
 
     def key_schema_json(self) -> list[dict[str, Any]]:
-        """The KeySchema member of a table description."""
+        """Return the KeySchema member of a table description."""
         return [
             {"AttributeName": attribute.name, "KeyType": role}
             for attribute, role in zip(self.attributes, ("HASH", "RANGE"), strict=False)
@@ -120,7 +113,7 @@ class KeySchema:
 
 
 def partition_hash(item_key: bytes) -> bytes:
-    """The 16 bytes that place an item on the ring; equal for all items of one item collection."""
+    """Return the 16 bytes that place an item on the hash ring. All items of an item collection share them."""
     return item_key[:PARTITION_HASH_BYTES]
 
 
@@ -144,13 +137,13 @@ def _key_text(attribute: KeyAttribute, key: Item) -> str:
 
 
 def _encode_partition(attribute: KeyAttribute, text: str, hash_key: bytes) -> bytes:
-    """Hash and self-delimiting form of a partition key value."""
+    """Encode a partition key value as its ring hash followed by its self-delimiting form."""
     if attribute.type == "N":
         raw = encoded = sort_bytes(text)
     else:
         raw = _raw_bytes(attribute, text)
         if len(raw) > PARTITION_KEY_BYTES_MAX:
-            # The missing space is the service's.
+            # DynamoDB's message also lacks the space after "of".
             raise invalid_parameter(
                 f"Size of hashkey has exceeded the maximum size limit of{PARTITION_KEY_BYTES_MAX} bytes"
             )
@@ -166,28 +159,28 @@ def _ring_hash(kind: str, hash_key: bytes, raw: bytes) -> bytes:
 
 
 def delimited_end(is_number: bool, encoded: bytes, start: int) -> int:
-    """Where the `delimited` value that begins at `start` ends, or -1 if it is incomplete."""
+    """Return the end offset of the `delimited` value that begins at `start`, or -1 if the value is incomplete."""
     if is_number:
         return sort_bytes_end(encoded, start)
-    # Every other zero byte is followed by 0xFF.
+    # Zero bytes inside the value are followed by 0xFF, so they cannot match the terminator.
     end = encoded.find(_END, start)
     return end if end < 0 else end + len(_END)
 
 
 def escape(raw: bytes) -> bytes:
-    """Bytes that keep their order and never hold the end mark; a prefix of `raw` becomes a prefix of the result."""
+    """Escape zero bytes so that the result never contains the terminator. Order and prefixes are preserved."""
     return raw.replace(b"\x00", _ESCAPED_ZERO) if 0 in raw else raw
 
 
 def delimited(kind: KeyType, text: str) -> bytes:
-    """A key value in order-preserving form that ends by itself, so that more may follow; any length, even empty."""
+    """Encode a key value in an order-preserving, self-delimiting form. The value may have any length, including 0."""
     if kind == "N":
         return sort_bytes(text)
     return escape(text.encode() if kind == "S" else a2b_base64(text)) + _END
 
 
 def _read_delimited(kind: KeyType, encoded: bytes, start: int) -> tuple[AttributeValue, int]:
-    """The value whose `delimited` form begins at `start`, and where that ends. Raises ValueError."""
+    """Decode the `delimited` value at `start`, and return it with its end offset. Raises ValueError."""
     if kind == "N":
         text, end = from_sort_bytes(encoded, start)
         return {"N": text}, end
@@ -206,7 +199,7 @@ def _value_of(kind: KeyType, raw: bytes) -> AttributeValue:
 
 
 def key_text(key: Item) -> str:
-    """Key attributes for people: strings quoted, numbers as they are, binary values in base64."""
+    """Format key attributes for display: strings in quotes, numbers unchanged, and binary values in base64."""
     shown = []
     for name, value in key.items():
         ((kind, content),) = value.items()
@@ -216,12 +209,12 @@ def key_text(key: Item) -> str:
 
 
 def combined_hash(encoded: bytes) -> bytes:
-    """The ring hash of a partition key of several attributes, from their delimited forms one after the other."""
+    """Return the ring hash of a partition key that may have several attributes, given their joined delimited forms."""
     return blake2b(b"M" + encoded, digest_size=PARTITION_HASH_BYTES).digest()
 
 
 def _encode_sort(attribute: KeyAttribute, text: str) -> bytes:
-    """Order-preserving form of a sort key value; the last part of a key, so it needs no end."""
+    """Encode a sort key value, preserving order. It is the last part of an item key, so it needs no terminator."""
     if attribute.type == "N":
         return sort_bytes(text)
     raw = _raw_bytes(attribute, text)
@@ -243,5 +236,4 @@ def _raw_bytes(attribute: KeyAttribute, text: str) -> bytes:
 
 
 def schema_mismatch() -> DynamoError:
-    """A Key member whose attributes are not those of the table's key."""
     return validation("The provided key element does not match the schema")

@@ -1,8 +1,7 @@
 """DynamoDB numbers as canonical decimal strings: up to 38 significant digits, magnitude 1E-130 to 9.99...E+125.
 
-Called for every N and NS by dynamo.values, by expressions for arithmetic and by dynamo.keys for sort keys. Invariant:
-two equal numbers have one text (plain notation, no exponent, no needless zero, never "-0"), so equality is string
-equality; arithmetic is exact and is refused where it would not be.
+Invariant: equal numbers have the same string (no exponent, no redundant zeros, never "-0"), so numeric equality is
+string equality. Arithmetic is exact, and fails rather than rounds.
 """
 
 from __future__ import annotations
@@ -17,17 +16,17 @@ from dynamo.wording import TwoWordings
 
 _SYNTAX: Final = re.compile(r"([+-]?)([0-9]*)(?:\.([0-9]*))?(?:[eE]([+-]?[0-9]+))?")
 
-# Exact for any two canonical numbers: their digits span at most 126 + 130 + 38 places.
+# Enough precision to add any two canonical numbers exactly, because their digits span at most 126 + 130 + 38 places.
 _EXACT: Final = Context(prec=NUMBER_EXPONENT_MAX - NUMBER_EXPONENT_MIN + NUMBER_DIGITS_MAX + 2)
 
-# The service reads an exponent as a 64-bit integer; the bound keeps int() from stalling on a megabyte of digits.
+# DynamoDB parses an exponent as a 64-bit integer. The bound also keeps int() from stalling on a megabyte of digits.
 _EXPONENT_DIGITS_MAX: Final = 19
 _EXPONENT_WRITTEN_MAX: Final = 2**63 - 1
 
 _NOT_NUMERIC: Final = "The parameter cannot be converted to a numeric value"
 _OVERFLOW: Final = "Number overflow. Attempting to store a number with magnitude larger than supported range"
 
-# sort_bytes: two digits a byte. Byte 0 (255 for negative numbers) is kept for the end, so values start at 1.
+# `sort_bytes` stores two digits per byte. Byte 0 (255 in negative numbers) is the terminator, so pairs start at 1.
 _PAIR_BYTE: Final = {f"{pair:02d}": pair + 1 for pair in range(100)}
 _COMPLEMENT: Final = bytes(range(255, -1, -1))
 _ZERO_BYTES: Final = b"\x80"
@@ -36,19 +35,19 @@ _POSITIVE_END: Final = 0x00
 
 
 def normalize(text: str) -> str:
-    """The canonical form of a number as a client wrote it: '1.0' -> '1', '1E2' -> '100', '-0' -> '0'.
+    """Return the canonical form of a number: '1.0' -> '1', '1E2' -> '100', '-0' -> '0'.
 
-    Accepts what java.math.BigDecimal reads ('+5', '.5', '5.', '1e-3'), in ASCII digits and without spaces.
-    Raises ValidationException with DynamoDB's texts for bad syntax, overflow, underflow and too many digits.
+    Accepts the syntax of java.math.BigDecimal ('+5', '.5', '5.', '1e-3'), with ASCII digits and no spaces. Raises
+    ValidationException for bad syntax, overflow, underflow or too many digits.
     """
-    # Two calls in C settle the usual number, a plain integer; isdigit alone accepts digits of other scripts.
+    # Fast path for plain integers. isascii is needed because isdigit also accepts the digits of other scripts.
     if text.isdigit() and text.isascii() and len(text) <= NUMBER_DIGITS_MAX and (text[0] != "0" or text == "0"):
         return text
     return _normalize_any(text)
 
 
 def compare(left: str, right: str) -> int:
-    """-1, 0 or 1 as `left` is less than, equal to or greater than `right`, both canonical."""
+    """Return -1, 0 or 1 if the canonical number `left` is less than, equal to or greater than `right`."""
     if left == right:
         return 0
     if "." not in left and "." not in right:
@@ -57,28 +56,25 @@ def compare(left: str, right: str) -> int:
 
 
 def add(left: str, right: str) -> str:
-    """`left` + `right` of canonical numbers, exact.
-
-    Raises ValidationException when the result leaves the range or needs more than 38 digits.
-    """
-    # Eighteen digits: the sum cannot reach a limit, and small integers are the counters people increment.
+    """Add two canonical numbers exactly. Raises ValidationException if the sum is out of range or exceeds 38 digits."""
+    # Fast path for counters. The sum of two integers of up to 18 digits cannot reach a limit.
     if len(left) <= 18 and len(right) <= 18 and "." not in left and "." not in right:
         return str(int(left) + int(right))
     return _result(_EXACT.add(Decimal(left), Decimal(right)))
 
 
 def subtract(left: str, right: str) -> str:
-    """`left` - `right` of canonical numbers, exact. Raises as `add` does."""
+    """Subtract two canonical numbers exactly. Raises the same errors as `add`."""
     if len(left) <= 18 and len(right) <= 18 and "." not in left and "." not in right:
         return str(int(left) - int(right))
     return _result(_EXACT.subtract(Decimal(left), Decimal(right)))
 
 
 def sort_bytes(text: str) -> bytes:
-    """An encoding of a canonical number whose byte order is the numeric order; 1 to 22 bytes.
+    """Encode a canonical number in 1 to 22 bytes, such that byte order is numeric order.
 
-    Layout: sign class, scientific exponent + 130, digit pairs + 1, an end byte. It is self-delimiting: no encoding is a
-    prefix of another, so other bytes may follow. Negative numbers complement everything.
+    Layout: a sign byte, the scientific exponent + 130, each digit pair + 1, and a terminator. No encoding is a prefix
+    of another, so other bytes may follow. For a negative number, every byte is complemented.
     """
     if text == "0":
         return _ZERO_BYTES
@@ -98,22 +94,22 @@ def sort_bytes(text: str) -> bytes:
 
 
 def sort_bytes_end(encoded: bytes, start: int) -> int:
-    """Where the `sort_bytes` that begin at `start` end, or -1 if they are incomplete."""
+    """Return the end offset of the encoded number that begins at `start`, or -1 if it is incomplete."""
     head = encoded[start : start + 1]
     if head == _ZERO_BYTES:
         return start + 1
-    # The exponent may look like an end, too.
+    # Skip the exponent byte, which can have the same value as the terminator.
     end = encoded.find(_COMPLEMENT[_POSITIVE_END] if head < _ZERO_BYTES else _POSITIVE_END, start + 2)
     return end if end < 0 else end + 1
 
 
 def from_sort_bytes(encoded: bytes, start: int = 0) -> tuple[str, int]:
-    """The canonical number whose `sort_bytes` begin at `start`, and where they end. Raises ValueError."""
+    """Decode the number encoded by `sort_bytes` at `start`, and return it with its end offset. Raises ValueError."""
     head = encoded[start : start + 1]
     if head == _ZERO_BYTES:
         return "0", start + 1
     negative = head < _ZERO_BYTES
-    # Empty if it is incomplete: in compiled code, a slice of bytes must not end before it starts.
+    # An incomplete number gives an empty slice. In compiled code, a slice of bytes must not end before it starts.
     end = max(start, sort_bytes_end(encoded, start) - 1)
     plain = encoded[start:end].translate(_COMPLEMENT) if negative else encoded[start:end]
     if len(plain) < 3 or plain[0] != _POSITIVE or max(plain[2:]) > len(_PAIR_BYTE):
@@ -125,11 +121,11 @@ def from_sort_bytes(encoded: bytes, start: int = 0) -> tuple[str, int]:
 
 
 def size_bytes(text: str) -> int:
-    """Bytes a canonical number counts for in an item; 1 to 22.
+    """Return the bytes that a canonical number contributes to the size of an item, from 1 to 22.
 
-    One, plus one for each started pair of significant digits before the decimal point and again after it, plus one for
-    a minus sign; zero takes one. Source: captured on the real service at the 400 KB boundary (dynamodb-conformance,
-    numberByteSize); the developer guide gives it as "approximately" one byte for two digits plus one.
+    The size is one byte, plus one per pair of significant digits (rounded up separately before and after the decimal
+    point), plus one for a minus sign. This was measured on DynamoDB at the 400 KB limit (dynamodb-conformance,
+    numberByteSize). The developer guide says only "approximately" one byte per two digits, plus one.
     """
     if text == "0":
         return 1
@@ -143,7 +139,7 @@ def size_bytes(text: str) -> int:
 
 
 def _result(exact: Decimal) -> str:
-    """A sum or difference in canonical form. The service calls one with too many digits an overflow."""
+    """Canonicalise a sum or difference. DynamoDB reports a result with too many digits as an overflow."""
     text = format(exact, "f")
     if len(text) > NUMBER_DIGITS_MAX and len(text.lstrip("-").replace(".", "").strip("0")) > NUMBER_DIGITS_MAX:
         raise validation(_OVERFLOW)
@@ -151,7 +147,6 @@ def _result(exact: Decimal) -> str:
 
 
 def _normalize_any(text: str) -> str:
-    """`normalize` without the fast path."""
     if not text:
         raise TwoWordings(_NOT_NUMERIC, f"{_NOT_NUMERIC}: ")
     match = _SYNTAX.fullmatch(text)
@@ -163,7 +158,7 @@ def _normalize_any(text: str) -> str:
     digits = (whole + fraction if fraction else whole).lstrip("0")
     significant = digits.rstrip("0")
     exponent = _exponent(exponent_text, text) if exponent_text else 0
-    # Zero is range-checked by the exponent it is written with: 0e126 overflows, 0e125 is 0.
+    # Zero is range-checked by its written exponent: 0e126 overflows, but 0e125 is 0.
     last = exponent + len(digits) - len(significant) - (len(fraction) if fraction and significant else 0)
     adjusted = last + max(len(significant) - 1, 0)
     if adjusted > NUMBER_EXPONENT_MAX:
@@ -179,7 +174,7 @@ def _normalize_any(text: str) -> str:
 
 
 def _exponent(written: str, text: str) -> int:
-    """The exponent of `text`. Past 64 bits the service cannot convert the number at all."""
+    """Parse the exponent `written` of the number `text`. DynamoDB rejects one beyond 64 bits as not numeric."""
     digits = written.lstrip("+-").lstrip("0")
     value = int(digits or "0") if len(digits) <= _EXPONENT_DIGITS_MAX else _EXPONENT_WRITTEN_MAX + 1
     if value > _EXPONENT_WRITTEN_MAX:
@@ -188,7 +183,7 @@ def _exponent(written: str, text: str) -> int:
 
 
 def _plain(significant: str, last: int) -> str:
-    """Digits times ten to the power `last`, written without an exponent."""
+    """Format `significant` times 10 ** `last` without an exponent."""
     if last >= 0:
         return significant + "0" * last
     point = len(significant) + last
@@ -198,7 +193,7 @@ def _plain(significant: str, last: int) -> str:
 
 
 def _scientific(text: str) -> tuple[str, int]:
-    """Significant digits and scientific exponent of a canonical number above zero."""
+    """Return the significant digits and the scientific exponent of a positive canonical number."""
     whole, _, fraction = text.partition(".")
     if whole == "0":
         digits = fraction.lstrip("0")

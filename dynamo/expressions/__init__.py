@@ -1,7 +1,7 @@
-"""Expressions of DynamoDB: condition, update and projection. See OVERVIEW.md.
+"""DynamoDB's condition, update and projection expressions. See OVERVIEW.md.
 
-The router parses and checks, the leader parses (from its own cache) and evaluates. Invariant: pure functions of their
-arguments; every refusal is a DynamoError with the service's text; nothing handed in is changed.
+The router parses and validates them, and the leader parses them again and evaluates them. Invariant: the functions are
+pure and do not modify their arguments, and every rejection is a DynamoError with DynamoDB's message.
 """
 
 from __future__ import annotations
@@ -46,9 +46,9 @@ __all__ = [
     "project",
 ]
 
-# Compiled texts kept of each kind. A text that is kept is at most 4 KB (larger ones are refused, or translations that
-# are read again) and its compiled form a few hundred times that at worst; an application has tens of texts, one that
-# builds values into its texts just evicts its own.
+# The cache size for each kind of expression. Only texts of up to 4 KB are cached (longer ones are rejected, or are
+# translations that are parsed each time), and a compiled form is at worst a few hundred times larger. A typical
+# application uses tens of texts. One that generates many different texts only evicts its own.
 CACHED_EXPRESSIONS_MAX = 1024
 
 CONDITION = "ConditionExpression"
@@ -57,12 +57,11 @@ _EMPTY: Item = {}
 
 
 def parse_condition(text: str, parameter: str = CONDITION, *, may_be_translated: bool = False) -> Condition:
-    """The condition in `text`. `parameter` is the request member it came in, FilterExpression for instance.
+    """Parse a condition. `parameter` is the request member that it came from, such as FilterExpression.
 
-    `may_be_translated` says that no client wrote the text as it is: dynamo.queries.legacy did, or a router sent it
-    that has judged it. Without it a translation is the syntax error that it would be at the service.
-
-    Raises ValidationException with the text of the service. Cached by text and parameter; the result is immutable.
+    Set `may_be_translated` only if the text does not come directly from a client, but from dynamo.queries.legacy or
+    from a router that has validated it. Otherwise a translated legacy parameter is a syntax error, as in DynamoDB. The
+    result is immutable and cached. Raises ValidationException.
     """
     if may_be_translated and is_translation(text):
         return (_translated_condition if _is_cacheable(text) else _translated_condition.__wrapped__)(text, parameter)
@@ -70,14 +69,14 @@ def parse_condition(text: str, parameter: str = CONDITION, *, may_be_translated:
 
 
 def parse_update(text: str, *, may_be_translated: bool = False) -> Update:
-    """The update in `text`, an UpdateExpression; else as parse_condition."""
+    """Parse an UpdateExpression. See `parse_condition` for `may_be_translated`, caching and errors."""
     if may_be_translated and is_translation(text):
         return (_translated_update if _is_cacheable(text) else _translated_update.__wrapped__)(text)
     return (_parse_update if _is_cacheable(text) else _parse_update.__wrapped__)(text)
 
 
 def parse_projection(text: str, *, may_be_translated: bool = False) -> Projection:
-    """The projection in `text`, a ProjectionExpression; else as parse_condition."""
+    """Parse a ProjectionExpression. See `parse_condition` for `may_be_translated`, caching and errors."""
     if may_be_translated and is_translation(text):
         return (_translated_projection if _is_cacheable(text) else _translated_projection.__wrapped__)(text)
     return (_parse_projection if _is_cacheable(text) else _parse_projection.__wrapped__)(text)
@@ -98,13 +97,12 @@ def check_expressions(
     value_expressions: Sequence[str] = (CONDITION,),
     legacy: bool = False,
 ) -> None:
-    """Everything that can be said of the expressions of one request without its item; raises ValidationException.
+    """Run all checks of a request's expressions that do not need the item. Raises ValidationException.
 
-    `names` and `values` are ExpressionAttributeNames and the canonical ExpressionAttributeValues, None where the
-    request has none; `key_names` the key attributes of the table, partition key first. `value_expressions` are the
-    parameters of the operation that may use :values, for the error about values without any of them (UpdateItem passes
-    UpdateExpression and ConditionExpression). `legacy` says that the expressions were translated by
-    dynamo.queries.legacy, which has checked all but the key attributes.
+    `names` and `values` are ExpressionAttributeNames and the canonical ExpressionAttributeValues, or None if absent.
+    `key_names` are the table's key attributes, partition key first. `value_expressions` lists the operation's
+    parameters that can use :values, for the error about values given without any expression. `legacy` means that
+    dynamo.queries.legacy translated the expressions, and has already checked everything except key attributes.
     """
     if legacy:
         check_translated(update, names, key_names)
@@ -121,9 +119,9 @@ def check_expressions(
 
 
 def matches(condition: Condition, item: Item | None, bindings: Bindings) -> bool:
-    """Whether the condition holds for a canonical item; None for an item that does not exist.
+    """Whether the condition holds for a canonical item. `item` is None if the item does not exist.
 
-    Raises ValidationException only for expressions that check_expressions refuses.
+    Raises ValidationException only for expressions that `check_expressions` rejects.
     """
     try:
         return condition.test(_EMPTY if item is None else item, bindings)
@@ -137,11 +135,11 @@ def matches(condition: Condition, item: Item | None, bindings: Bindings) -> bool
 def apply_update(
     update: Update, item: Item, bindings: Bindings, *, want_updated: bool = False, exists: bool = True
 ) -> Updated:
-    """The item after the update, and with `want_updated` the parts its paths name before and after (UPDATED_OLD, _NEW).
+    """Apply an update to a canonical item. `want_updated` also computes UPDATED_OLD and UPDATED_NEW.
 
-    `item` is the canonical item or, with `exists` False, the key attributes of the one that does not exist; see also
-    Update.creates_item. `item` is not changed; what the update leaves alone is shared with the result. Raises
-    ValidationException when the item does not fit the update: missing attributes, types, number range, size, nesting.
+    If `exists` is False, `item` holds only the key attributes (see also Update.creates_item). `item` is not modified,
+    and the result shares its unchanged values. Raises ValidationException for a missing attribute, a wrong type, a
+    number out of range, or a result that is too large or too deeply nested.
     """
     try:
         return apply_compiled(update, item, bindings.names, bindings.values, want_updated=want_updated, exists=exists)
@@ -150,9 +148,9 @@ def apply_update(
 
 
 def project(projection: Projection, item: Item, bindings: Bindings) -> Item:
-    """The part of a canonical item that a projection names, nested as in the item; list elements close up in order.
+    """Return the projected parts of a canonical item, nested as in the item. Selected list elements keep their order.
 
-    Raises ValidationException only for projections that check_expressions refuses.
+    Raises ValidationException only for projections that `check_expressions` rejects.
     """
     if projection.flat:
         return {name: item[name] for name in projection.flat if name in item}
@@ -186,7 +184,7 @@ def _parse_condition(text: str, parameter: str) -> Condition:
 
 @lru_cache(CACHED_EXPRESSIONS_MAX)
 def _translated_condition(text: str, parameter: str) -> Condition:
-    """Without units and placeholders, for nothing is left to check but its paths against the table's keys."""
+    """Compile a translated legacy condition. It has no units or placeholders to check, only paths."""
     node, paths = read_condition(text, parameter)
     return Condition(
         parameter=parameter,
@@ -233,12 +231,12 @@ def _translated_projection(text: str) -> Projection:
 
 
 def _top_level_names(projection: Projection, names: Mapping[str, str]) -> frozenset[Hashable]:
-    """The attributes that a projection of single names asks for."""
+    """Return the attribute names of a projection that has no nested paths."""
     return frozenset([resolve(path.elements, names)[0] for path in projection.paths])
 
 
 def _undefined_placeholder_error(parameter: str, missing: KeyError) -> DynamoError:
-    """The error for a placeholder that evaluation looked up in vain; any other KeyError is ours and goes on."""
+    """Convert the KeyError of an undefined placeholder to a ValidationException. Re-raise any other KeyError."""
     key = missing.args[0] if missing.args else None
     if isinstance(key, str) and key[:1] in ("#", ":"):
         return invalid_expression(parameter, undefined_placeholder(key))

@@ -1,8 +1,7 @@
-"""Updates as closures, and the application of one to an item.
+"""Compiles updates into closures and applies them to items.
 
-compile_update is called by dynamo.expressions.parse_update; apply_compiled by dynamo.expressions.apply_update on the
-leader. Invariants: every right side sees the item as it was; the item handed in is not changed;
-an update that fails changes nothing.
+Invariants: every right-hand side sees the item as it was before the update, and the input item is never modified, so a
+failed update changes nothing.
 """
 
 from __future__ import annotations
@@ -41,13 +40,13 @@ from dynamo.values import AttributeValue, Item, item_size, ordered_elements, val
 
 UPDATE = "UpdateExpression"
 
-# Once: an update of AttributeUpdates has thousands of actions.
+# These unions are built once, because AttributeUpdates can have thousands of actions.
 _CREATING_ACTION = SetAction | AddAction
 _ADD_OR_DELETE = AddAction | DeleteAction
 
 
 class _Compute(Protocol):
-    """A right side that always has a value; raises ValidationException where the item does not give it one."""
+    """A right-hand side of SET. It returns a value, or raises ValidationException if the item does not provide one."""
 
     def __call__(self, item: Item, names: Mapping[str, str], values: Item, /) -> AttributeValue: ...
 
@@ -55,9 +54,9 @@ class _Compute(Protocol):
 def compile_update(
     nodes: tuple[UpdateAction, ...], placeholders: tuple[str, ...], calls: tuple[Call, ...], *, is_translated: bool
 ) -> Update:
-    """The compiled form of parsed actions; `placeholders` in reading order, `calls` inner ones first.
+    """Compile parsed actions. `placeholders` are in source order, and `calls` lists inner calls first.
 
-    `is_translated` is true for the translation of AttributeUpdates, whose ADD takes lists too.
+    `is_translated` is true for a translation of AttributeUpdates, whose ADD also accepts lists.
     """
     rules = _ATTRIBUTE_UPDATES if is_translated else _UPDATE_EXPRESSION
     actions = tuple([_compile_action(node, rules) for node in nodes])
@@ -81,21 +80,21 @@ def compile_update(
 def apply_compiled(
     update: Update, item: Item, names: Mapping[str, str], values: Item, *, want_updated: bool, exists: bool
 ) -> Updated:
-    """Apply to `item`; raises ValidationException, and KeyError with a placeholder that is not defined."""
+    """Apply an update to `item`. Raises ValidationException, or KeyError for an undefined placeholder."""
     changed = _apply_flat(update, item, names, values) if update.flat else None
     if changed is None:
         changed = _apply_nested(update, item, names, values, exists=exists)
     if not want_updated:
         return Updated(changed, {}, {})
-    # The service reads both images through the paths of the text: after REMOVE l[0] the new l[0] is what moved there.
+    # DynamoDB applies the same paths to both images, so after REMOVE l[0] it returns the element that moved to l[0].
     paths = [resolve(path.elements, names) for path in update.paths]
     return Updated(changed, select(item, paths), select(changed, paths))
 
 
 def _apply_flat(update: Update, item: Item, names: Mapping[str, str], values: Item) -> Item:
-    """The update of top-level attributes only."""
+    """Apply an update that changes only top-level attributes."""
     changed = dict(item)
-    # An item's own values fit: only an operand of the request can be too deep for a top-level attribute.
+    # The item's own values are within the nesting limit, so only a value from the request can exceed it.
     may_be_too_deep = any(_nesting_depth(operand) > NESTING_LEVELS_MAX for operand in values.values())
     growth_bytes = written_bytes = 0
     for action in update.actions:
@@ -115,19 +114,19 @@ def _apply_flat(update: Update, item: Item, names: Mapping[str, str], values: It
         if old is None:
             growth_bytes += len(name.encode())
         changed[name] = value
-    # An item that did not grow cannot have outgrown the limit, which spares counters the measuring of their item.
+    # An item that did not grow cannot exceed the limit, so counter updates usually skip measuring the item.
     if growth_bytes > 0 and item_size(changed) > ITEM_BYTES_MAX:
         raise validation(ITEM_TOO_LARGE)
     return changed
 
 
 def _apply_nested(update: Update, item: Item, names: Mapping[str, str], values: Item, *, exists: bool) -> Item:
-    """The update of any paths: all changes are computed from the old item, then made together."""
+    """Apply an update with nested paths. All changes are computed from the old item and then made together."""
     tree: ChangeTree = {}
     written_bytes = 0
     for action in update.actions:
         if action.removes and not exists:
-            # The service ignores REMOVE a.b without an item, where it refuses it without an attribute a.
+            # DynamoDB ignores REMOVE a.b if the item is missing, but rejects it if only attribute a is missing.
             continue
         elements = resolve(action.elements, names)
         value = action.compute(item, names, values)
@@ -143,14 +142,16 @@ def _apply_nested(update: Update, item: Item, names: Mapping[str, str], values: 
 
 
 def _add_written(written_bytes: int, size_bytes: int) -> int:
-    """Refuse an update as soon as its new values alone are too large: it can copy one value hundreds of times."""
+    """Add to the bytes written, failing as soon as they exceed the item limit. An update can copy a value many
+    times.
+    """
     if written_bytes + size_bytes > ITEM_BYTES_MAX:
         raise validation(ITEM_TOO_LARGE)
     return written_bytes + size_bytes
 
 
 def _nesting_depth(value: AttributeValue) -> int:
-    """Nesting levels of a value; 1 for a scalar or a set."""
+    """Return the number of nesting levels in a value, which is 1 for a scalar or a set."""
     ((kind, inner),) = value.items()
     if kind == "M":
         return 1 + max(map(_nesting_depth, inner.values()), default=0)
@@ -160,7 +161,7 @@ def _nesting_depth(value: AttributeValue) -> int:
 
 
 class _Rules(NamedTuple):
-    """Where ADD and DELETE of UpdateExpression and of AttributeUpdates differ."""
+    """The rules for ADD and DELETE that differ between UpdateExpression and AttributeUpdates."""
 
     addable: frozenset[str]
     mismatch: str
@@ -192,7 +193,7 @@ def _no_value(_item: Item, _names: Mapping[str, str], _values: Item) -> Attribut
 
 
 def _operand(operand: Operand) -> _Compute:
-    """The value of an operand on the right side of a SET."""
+    """Compile an operand on the right-hand side of SET."""
     if isinstance(operand, Path):
         return _required(compile_path(operand.elements))
     if isinstance(operand, Call):
@@ -210,7 +211,7 @@ def _operand(operand: Operand) -> _Compute:
 
 
 def _invalid_operand(detail: str) -> _Compute:
-    """A right side that the checks refuse; it refuses by itself when it is evaluated without them."""
+    """Compile an invalid operand into a function that raises, in case it is evaluated without being validated."""
 
     def refuse(_item: Item, _names: Mapping[str, str], _values: Item) -> AttributeValue:
         raise invalid_expression(UPDATE, detail)
@@ -229,7 +230,7 @@ def _required(path: Lookup) -> _Compute:
 
 
 def _if_not_exists(call: Call) -> _Compute:
-    """A chain of if_not_exists as one loop, so that its length costs no Python frames."""
+    """Compile nested if_not_exists calls into one loop, so that a long chain does not deepen the Python stack."""
     paths: list[Lookup] = []
     operand: Operand = call
     while isinstance(operand, Call) and operand.function == "if_not_exists":
@@ -318,7 +319,7 @@ def _deletion(path: Lookup, placeholder: str, rules: _Rules) -> Lookup:
         if present is None:
             raise validation(rules.mismatch)
         left = set(present).difference(inner)
-        # There is no empty set: the attribute goes with its last element.
+        # Sets cannot be empty, so deleting the last element removes the attribute.
         return {kind: ordered_elements(kind, left)} if left else None
 
     return deleted

@@ -1,9 +1,8 @@
-"""What can be judged of a request's expressions without an item: placeholders, operand types, paths, key attributes.
+"""Checks of a request's expressions that need no item: placeholders, operand types, paths and key attributes.
 
-Called once a request by the router, through check_expressions; the leader evaluates without checking again. Invariant:
-a request that passes here fails later only because of what its item contains. Errors come in the service's order: the
-maps of placeholders, then expression by expression the first faulty clause, then unused placeholders, then key
-attributes.
+The router runs them once per request, and the leader does not repeat them. Invariant: a request that passes can fail
+later only because of its item. Errors are reported in DynamoDB's order: the placeholder maps, the first invalid clause
+of each expression, unused placeholders, and key attributes.
 """
 
 from __future__ import annotations
@@ -56,7 +55,7 @@ _ATTRIBUTE_TYPES = frozenset({"S", "N", "B", "SS", "NS", "BS", "BOOL", "NULL", "
 _ORDERED_TYPES = frozenset({"S", "N", "B"})
 _ORDERING = frozenset({"<", "<=", ">", ">="})
 _TYPES_WITHOUT_SIZE = frozenset({"N", "BOOL", "NULL"})
-# How ADD and DELETE name the types they refuse; they alone use the long names.
+# Only the error messages of ADD and DELETE use these long type names.
 _LONG_TYPE_NAMES = {
     "S": "STRING",
     "N": "NUMBER",
@@ -83,7 +82,7 @@ def check_request(
     key_names: Collection[str],
     value_expressions: Sequence[str],
 ) -> None:
-    """The body of dynamo.expressions.check_expressions, which documents it."""
+    """Implement `dynamo.expressions.check_expressions`, which documents the arguments."""
     expressions = [expression for expression in (condition, update, projection) if expression is not None]
     if names is not None:
         if not expressions:
@@ -113,7 +112,7 @@ def check_request(
 
 
 def check_translated(update: Update | None, names: Mapping[str, str] | None, key_names: Collection[str]) -> None:
-    """What is left to check of expressions that dynamo.queries.legacy made: no update of a key attribute."""
+    """Reject a translated legacy update that changes a key attribute. dynamo.queries.legacy checks the rest."""
     if update is not None:
         _check_keys(update, _NO_NAMES if names is None else names, key_names)
 
@@ -125,7 +124,7 @@ def check_unused_in_read(
     names: Mapping[str, str] | None,
     values: Item | None,
 ) -> None:
-    """Refuse placeholders that no expression of a Query or Scan uses; the expressions themselves are checked."""
+    """Reject placeholders that no expression of a Query or Scan uses."""
     conditions = [condition for condition in (key_condition, filter_condition) if condition is not None]
     used = [condition.names for condition in conditions]
     if projection is not None:
@@ -137,10 +136,9 @@ def check_unused_in_read(
 
 
 def check_substitutions_size(names: Mapping[str, str] | None, values: Item | None) -> None:
-    """Refuse placeholders that expand to more than 2 MB together.
+    """Raise ValidationException if the placeholders and their substitutions exceed 2 MB in total.
 
-    Apart from check_request because it measures every value: a body below the limit cannot break it. Raises
-    ValidationException.
+    This is separate from `check_request` because it measures every value, which is unnecessary for a smaller body.
     """
     total_bytes = 0
     for placeholder, name in (names or _NO_NAMES).items():
@@ -151,11 +149,11 @@ def check_substitutions_size(names: Mapping[str, str] | None, values: Item | Non
         raise validation(f"{_VALUES_MAP} exceeds max size")
 
 
-# -- the maps of placeholders
+# -- placeholder maps
 
 
 def check_names_map(names: Mapping[str, str]) -> None:
-    """Check ExpressionAttributeNames: placeholders and the names behind them."""
+    """Validate the placeholders and attribute names in ExpressionAttributeNames."""
     if not names:
         raise validation(f"{_NAMES_MAP} must not be empty")
     for placeholder, name in names.items():
@@ -167,7 +165,7 @@ def check_names_map(names: Mapping[str, str]) -> None:
 
 
 def check_values_map(values: Item) -> None:
-    """Check the placeholders of ExpressionAttributeValues."""
+    """Validate the placeholders in ExpressionAttributeValues."""
     if not values:
         raise validation(f"{_VALUES_MAP} must not be empty")
     for placeholder in values:
@@ -175,11 +173,11 @@ def check_values_map(values: Item) -> None:
 
 
 def _check_placeholder(parameter: str, syntax: re.Pattern[str], placeholder: str) -> None:
-    # Usual placeholders are a sign and letters or digits: settled without the pattern, which takes five times as long.
+    # Fast path for placeholders of only letters and digits. The regular expression takes five times as long.
     usual = placeholder[:1] == syntax.pattern[:1] and placeholder[1:].isalnum() and placeholder.isascii()
     if not usual and not syntax.fullmatch(placeholder):
         raise validation(f'{parameter} contains invalid key: Syntax error; key: "{placeholder}"')
-    # ASCII by its syntax: characters are bytes.
+    # A valid placeholder is ASCII, so its length is its size in bytes.
     if len(placeholder) > EXPRESSION_PLACEHOLDER_BYTES_MAX:
         raise validation(
             f"{parameter} contains invalid key: The expression attribute map contains a key that is too long; "
@@ -203,13 +201,12 @@ def _check_unused(parameter: str, defined: Iterable[str], used: Sequence[frozens
 
 
 def check_condition(condition: Condition, names: Mapping[str, str], values: Item) -> None:
-    """Check a condition that a client wrote, clause by clause."""
     for unit in condition.units:
         check_unit(unit, condition.parameter, names, values)
 
 
 def check_unit(unit: CheckedUnit, parameter: str, names: Mapping[str, str], values: Item) -> None:
-    """Check one simple condition: placeholders, operand counts, distinct operands, operand types, in this order."""
+    """Check a simple condition's placeholders, operand counts, distinct operands and operand types, in that order."""
     for placeholder in unit.placeholders:
         if placeholder not in (names if placeholder[0] == "#" else values):
             raise invalid_expression(parameter, undefined_placeholder(placeholder))
@@ -245,7 +242,7 @@ def _check_distinct(operator: str, first: Operand, second: Operand, parameter: s
 
 
 def _type_of(operand: Operand, values: Item) -> str | None:
-    """The type an operand has in every item; None for a path, whose type the item decides."""
+    """Return the type of an operand, or None if the type depends on the item."""
     if isinstance(operand, Value):
         return next(iter(values[operand.placeholder]))
     if isinstance(operand, Call):
@@ -261,7 +258,7 @@ def _check_ordered(operator: str, operands: Iterable[Operand], parameter: str, v
 
 
 def _check_bounds(node: Between, parameter: str, values: Item) -> None:
-    """Both bounds from the request: of one type and in order."""
+    """If both bounds of a BETWEEN are :values, check that they have the same type and are in order."""
     if not (isinstance(node.low, Value) and isinstance(node.high, Value)):
         return
     low, high = values[node.low.placeholder], values[node.high.placeholder]
@@ -280,7 +277,7 @@ def _check_bounds(node: Between, parameter: str, values: Item) -> None:
 
 
 def _format_scalar(value: AttributeValue) -> str:
-    """A scalar as error texts show it: {N:5}."""
+    """Format a scalar as error messages show it, for example {N:5}."""
     ((type_name, inner),) = value.items()
     return f"{{{type_name}:{inner}}}"
 
@@ -291,7 +288,7 @@ def _check_takes_path(call: Call, parameter: str, _values: Item) -> None:
 
 
 def _check_attribute_type(call: Call, parameter: str, values: Item) -> None:
-    """The second operand must be a :value that names a type."""
+    """Check that the second operand of attribute_type is a :value that names a type."""
     second = call.arguments[1]
     type_name = _type_of(second, values)
     if type_name != "S" or not isinstance(second, Value):
@@ -328,7 +325,7 @@ def _check_list_append(call: Call, parameter: str, values: Item) -> None:
 
 
 def _check_nothing(_call: Call, _parameter: str, _values: Item) -> None:
-    """contains takes operands of every type."""
+    """Accept any operands, as the `contains` function does."""
 
 
 _FUNCTION_CHECKS: Mapping[str, Callable[[Call, str, Item], None]] = {
@@ -344,13 +341,13 @@ _FUNCTION_CHECKS: Mapping[str, Callable[[Call, str, Item], None]] = {
 
 
 def depends_on_request(unit: CheckedUnit, parameter: str) -> bool:
-    """Whether a simple condition must be checked for every request: it has placeholders, or is faulty for all."""
+    """Whether a simple condition must be checked on every request, because it has placeholders or is always invalid."""
     if unit.placeholders:
         return True
     try:
         check_unit(unit, parameter, _NO_NAMES, _NO_VALUES)
     except DynamoError:
-        # Raised again in its turn, when the request is checked: a faulty placeholder before it comes first.
+        # The error is raised when a request is checked, so that errors in earlier clauses are reported first.
         return True
     return False
 
@@ -360,7 +357,7 @@ def depends_on_request(unit: CheckedUnit, parameter: str) -> bool:
 
 def _check_update(update: Update, names: Mapping[str, str], values: Item) -> None:
     if not (update.names <= names.keys() and update.values <= values.keys()):
-        # All names come before all values here, unlike in conditions.
+        # Unlike in conditions, all undefined names are reported before any undefined value.
         for sigil, defined in (("#", names), (":", values)):
             for placeholder in update.placeholders:
                 if placeholder[0] == sigil and placeholder not in defined:
@@ -388,7 +385,7 @@ def _check_update(update: Update, names: Mapping[str, str], values: Item) -> Non
 
 
 def check_projection(projection: Projection, names: Mapping[str, str]) -> None:
-    """Check a projection: placeholders, then overlapping paths."""
+    """Check a projection for undefined placeholders, and then for overlapping paths."""
     for placeholder in projection.placeholders:
         if placeholder not in names:
             raise invalid_expression(PROJECTION, undefined_placeholder(placeholder))
@@ -404,9 +401,9 @@ def _check_keys(update: Update, names: Mapping[str, str], key_names: Collection[
 
 
 def check_overlap(paths: list[tuple[PathElement, ...]], parameter: str) -> None:
-    """Refuse two paths of which one contains the other, or which take one attribute as a map and as a list.
+    """Reject two paths if one is a prefix of the other, or if they use the same attribute as a map and as a list.
 
-    A tree of the paths so far finds the culprit in time linear in the text; only then its partner is looked for.
+    A trie finds the offending path in linear time. The earlier path that it clashes with is searched for afterwards.
     """
     if len(set(paths)) == len(paths) and all(len(path) == 1 for path in paths):
         return
@@ -417,7 +414,7 @@ def check_overlap(paths: list[tuple[PathElement, ...]], parameter: str) -> None:
         for depth, element in enumerate(path):
             if conflict is None and node and isinstance(next(iter(node)), str) is not isinstance(element, str):
                 conflict = (_first_below(paths[:at], path[:depth]), path)
-            # A path so far that ends here has an empty node, one that is just being made is not in the tree yet.
+            # An existing node without children is the end of an earlier path.
             known = element in node
             node = node.setdefault(element, {})
             if known and (not node or depth == len(path) - 1):

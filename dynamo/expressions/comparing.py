@@ -1,9 +1,8 @@
-"""What comparators and functions say of two values, in time that does not grow with how often a condition asks.
+"""Comparison operators and functions on values, memoised so that repeated tests of a large value are cheap.
 
-Called by the closures of dynamo.expressions.evaluation. An item can hold a list of two hundred thousand elements, and
-a condition can ask three hundred times about it. Invariant: whatever costs time in proportion to a value (the elements
-of a list by type, the bytes behind base64, the form by which documents are compared) is made at most once for each
-value and evaluation, and kept in a Memo; equality is that of dynamo.values.equal_values.
+An item can hold a list of 200,000 elements, and a condition can test it 300 times. Invariant: data whose cost is
+proportional to a value's size (element sets, decoded base64, normal forms) is computed at most once per value and
+evaluation, and stored in a Memo. Equality agrees with dynamo.values.equal_values.
 """
 
 from __future__ import annotations
@@ -16,21 +15,21 @@ import orjson
 
 from dynamo.values import AttributeValue, compare_values, value_size
 
-# By purpose and id() of what is inside a value: valid as long as item and request are, which one evaluation is.
+# Keyed by purpose and the id() of a value's content. The ids are valid for one evaluation, while item and request live.
 Memo = dict[tuple[str, int], Hashable]
 
 _SCALARS: Final = frozenset({"S", "N", "B", "BOOL", "NULL"})
 _SETS: Final = frozenset({"SS", "NS", "BS"})
-# Up to so many elements are looked through each time.
+# Collections of up to this many elements are searched linearly every time.
 _SHORT_ELEMENTS_MAX: Final = 16
-# Base64 up to so many characters is decoded each time.
+# Base64 strings of up to this length are decoded every time.
 _SHORT_CHARACTERS_MAX: Final = 256
 _SEARCHED_ONCE: Final = "asked once"
 
 
 def equal(first: AttributeValue, second: AttributeValue, memo: Memo) -> bool:
-    """Deep equality of canonical values: lists in order, sets in any order, maps by name."""
-    # Most of what is compared, settled in half the time.
+    """Whether two canonical values are deeply equal. Order matters in lists, but not in sets or maps."""
+    # Fast path for strings, the most common case. It halves the time.
     text = first.get("S")
     if text is not None:
         return bool(text == second.get("S"))
@@ -46,13 +45,13 @@ def equal(first: AttributeValue, second: AttributeValue, memo: Memo) -> bool:
 
 
 def comparable(value: AttributeValue, memo: Memo) -> Hashable:
-    """What equals the same of another canonical value exactly when the two are equal."""
+    """Return a hashable key for a canonical value. Two keys are equal exactly when their values are equal."""
     ((kind, inner),) = value.items()
     return (kind, inner if kind in _SCALARS else _cached_normal_form(value, memo))
 
 
 def comparable_elements(container: AttributeValue) -> Iterator[Hashable]:
-    """`comparable` of each element of a list or set. Other threads can run while a large set is built from it."""
+    """Yield the `comparable` key of each element of a list or set, lazily so that other threads can run meanwhile."""
     ((kind, inner),) = container.items()
     if kind in _SETS:
         return ((kind[0], member) for member in inner)
@@ -60,7 +59,7 @@ def comparable_elements(container: AttributeValue) -> Iterator[Hashable]:
 
 
 def compare(first: AttributeValue, second: AttributeValue, memo: Memo) -> int | None:
-    """-1, 0 or 1 as dynamo.values.compare_values says; None when the two cannot be compared."""
+    """Return -1, 0 or 1 like dynamo.values.compare_values, or None if the values cannot be compared."""
     if "B" not in first or "B" not in second:
         return compare_values(first, second)
     left, right = _decoded(first["B"], memo), _decoded(second["B"], memo)
@@ -68,7 +67,7 @@ def compare(first: AttributeValue, second: AttributeValue, memo: Memo) -> int | 
 
 
 def contains(container: AttributeValue, element: AttributeValue, memo: Memo) -> bool:
-    """A substring of S or B, a member of a set of the same scalar type, an equal element of a list."""
+    """Whether `element` is a substring of a string or binary value, a member of a set, or an element of a list."""
     ((kind, inner),) = container.items()
     ((element_kind, searched),) = element.items()
     if kind == "L":
@@ -83,7 +82,7 @@ def contains(container: AttributeValue, element: AttributeValue, memo: Memo) -> 
 
 
 def begins_with(value: AttributeValue, prefix: AttributeValue) -> bool:
-    """Whether S or B begins with another of its type; of base64 only the last group is decoded."""
+    """Whether a string or binary value starts with a prefix of the same type. At most one base64 group is decoded."""
     if "S" in value and "S" in prefix:
         return bool(value["S"].startswith(prefix["S"]))
     if "B" not in value or "B" not in prefix:
@@ -99,9 +98,9 @@ def begins_with(value: AttributeValue, prefix: AttributeValue) -> bool:
 
 
 def size_of(value: AttributeValue) -> int | None:
-    """What size() gives: UTF-16 units of S, bytes of B, elements of sets, lists and maps; None for N, BOOL and NULL.
+    """Return the result of size(): UTF-16 units for S, bytes for B, elements for a collection, or else None.
 
-    Source: the service counts strings as Java does (recorded answers).
+    Recorded responses show that DynamoDB measures strings as Java does.
     """
     ((kind, inner),) = value.items()
     if kind == "S":
@@ -114,7 +113,7 @@ def size_of(value: AttributeValue) -> int | None:
 
 
 def _has_member(members: list[str], searched: str, memo: Memo) -> bool:
-    """Looked through the first time, by a set of all of them from the second on."""
+    """Whether a set contains `searched`. The first search of a large set is linear, and the second builds an index."""
     if len(members) <= _SHORT_ELEMENTS_MAX:
         return searched in members
     key = ("members", id(members))
@@ -128,7 +127,7 @@ def _has_member(members: list[str], searched: str, memo: Memo) -> bool:
 
 
 def _has_element(elements: list[AttributeValue], element: AttributeValue, memo: Memo) -> bool:
-    """The same for elements of any type, of which only those of the type that is searched for are looked at."""
+    """Whether a list contains `element`. The second search of a large list indexes its elements of that type."""
     ((kind, searched),) = element.items()
     if kind not in _SCALARS:
         return _has_document(elements, element, memo)
@@ -138,7 +137,7 @@ def _has_element(elements: list[AttributeValue], element: AttributeValue, memo: 
     known = memo.get(key)
     if known is None:
         memo[key] = _SEARCHED_ONCE
-        # Scalars are equal exactly when their dictionaries are, which the list finds out by itself.
+        # Scalars are equal exactly when their dictionaries are, so Python's `in` is correct.
         return element in elements
     if not isinstance(known, frozenset):
         known = memo[key] = frozenset([candidate[kind] for candidate in elements if kind in candidate])
@@ -146,7 +145,7 @@ def _has_element(elements: list[AttributeValue], element: AttributeValue, memo: 
 
 
 def _has_document(elements: list[AttributeValue], element: AttributeValue, memo: Memo) -> bool:
-    """The same for a set, list or map."""
+    """Whether a list contains `element`, which is a set, list or map."""
     (kind,) = element
     key = (kind, id(elements))
     known = memo.get(key)
@@ -159,7 +158,6 @@ def _has_document(elements: list[AttributeValue], element: AttributeValue, memo:
 
 
 def _cached_normal_form(value: AttributeValue, memo: Memo) -> Hashable:
-    """The document of a set, list or map, made once."""
     ((_kind, inner),) = value.items()
     key = ("document", id(inner))
     form = memo.get(key)
@@ -169,7 +167,7 @@ def _cached_normal_form(value: AttributeValue, memo: Memo) -> Hashable:
 
 
 def _normal_form(value: AttributeValue) -> Hashable:
-    """The same for what is equal: the elements of a set in order, else JSON with names in order and sets as well."""
+    """Return a form of a set, list or map that ignores the order of set elements and map keys, for comparison."""
     ((kind, inner),) = value.items()
     if kind in _SETS:
         return tuple(sorted(inner))
@@ -180,7 +178,7 @@ def _normal_form(value: AttributeValue) -> Hashable:
 
 
 def _may_contain_sets(document: Hashable) -> bool:
-    """Whether there may be sets in a list or map: a name may look like one, then it is only gone through in vain."""
+    """Whether the JSON of a list or map may contain a set. A false positive only costs an extra traversal."""
     return isinstance(document, bytes) and b'S":[' in document
 
 

@@ -1,7 +1,7 @@
-"""What the parsers hand out: compiled expressions, and the placeholders of one request to run them with.
+"""Compiled expressions, and the per-request Bindings that they are evaluated with.
 
-Built by dynamo.expressions.parse_*, held in its cache, used by any number of requests at once. Invariant: immutable; a
-compiled expression knows no request, so whatever differs between two requests comes through Bindings.
+Invariant: compiled expressions are immutable, cached and shared by concurrent requests. Everything that is specific to
+a request is passed in Bindings.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from dynamo.expressions.nodes import (
 )
 from dynamo.values import AttributeValue, Item
 
-# (item, names, values) -> the value, or None where the item has none.
+# (item, names, values) -> the value, or None if the item does not have it.
 Lookup = Callable[[Item, Mapping[str, str], Item], AttributeValue | None]
 # (item, bindings) -> whether the condition holds.
 Test = Callable[[Item, "Bindings"], bool]
@@ -33,10 +33,10 @@ _NO_VALUES: Item = {}
 
 
 class Bindings:
-    """ExpressionAttributeNames and ExpressionAttributeValues of one request; canonical, None where not given.
+    """The ExpressionAttributeNames and canonical ExpressionAttributeValues of one request, plus evaluation caches.
 
-    Also what evaluating with them has worked out: `memo` of one item, emptied by dynamo.expressions.matches, and
-    `sets` of the request, by whatever compiled part asked for them.
+    `memo` caches data about the current item, and dynamo.expressions.matches clears it. `sets` caches sets built from
+    the request's names and values, and lasts for the whole request.
     """
 
     __slots__ = ("memo", "names", "sets", "values")
@@ -50,46 +50,46 @@ class Bindings:
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """A condition; `parameter` is the request member that error texts name."""
+    """A compiled condition. `parameter` is the request member that error messages name."""
 
     parameter: str
     node: ConditionNode
     test: Test
-    # Simple conditions whose correctness depends on the request; the others were checked when the text was parsed.
+    # The simple conditions that must be checked on every request. The others were checked during parsing.
     units: tuple[CheckedUnit, ...]
-    # Every document path, in reading order.
+    # Every document path, in source order.
     paths: tuple[Path, ...]
-    # A NOT stands in the text.
+    # Whether the expression contains a NOT.
     negates: bool
     names: frozenset[str]
     values: frozenset[str]
-    # Translated from legacy parameters.
+    # Whether the condition was translated from legacy parameters.
     is_translated: bool
 
 
 @dataclass(frozen=True, slots=True)
 class CompiledAction:
-    """One action of an update: `compute` gives the new value at the path, None to have nothing there."""
+    """One action of an update. `compute` returns the new value at the path, or None to remove the value."""
 
     elements: tuple[PathElement, ...]
     head: str
     head_is_placeholder: bool
-    # REMOVE alone is without effect, and not even checked, on an item that does not exist.
+    # Whether this is a REMOVE, the only action that is skipped without checks if the item does not exist.
     removes: bool
     compute: Lookup
 
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """An update; actions stand in the order of the text."""
+    """A compiled update. The actions are in source order."""
 
     actions: tuple[CompiledAction, ...]
-    # Every path is a single name.
+    # Whether every path is a top-level attribute.
     flat: bool
-    # The update creates an item that does not exist: true unless it consists of REMOVE and DELETE.
+    # Whether the update creates a missing item. False if it has only REMOVE and DELETE actions.
     creates_item: bool
     paths: tuple[Path, ...]
-    # For the checks: placeholders in reading order, calls inner first, and what has operand types to be checked.
+    # Used for validation: placeholders in source order, calls (inner first), and nodes with operand types to check.
     placeholders: tuple[str, ...]
     calls: tuple[Call, ...]
     arithmetic: tuple[Arithmetic, ...]
@@ -99,15 +99,15 @@ class Update:
     values: frozenset[str]
 
 
-# Compared by identity, so that a request can keep what it makes of it.
+# Compared by identity, so that it can be a key in Bindings.sets.
 @dataclass(frozen=True, slots=True, eq=False)
 class Projection:
-    """A projection; paths stand in the order of the text."""
+    """A compiled projection. The paths are in source order."""
 
     paths: tuple[Path, ...]
-    # Every path is a single name or #placeholder.
+    # Whether every path is a single name or #placeholder.
     is_flat: bool
-    # The names when every path is a single name, else empty.
+    # The attribute names if every path is a single name and none is a placeholder. Otherwise empty.
     flat: tuple[str, ...]
     placeholders: tuple[str, ...]
     names: frozenset[str]
@@ -115,7 +115,7 @@ class Projection:
 
 @dataclass(frozen=True, slots=True)
 class Updated:
-    """The outcome of an update: `updated_old` and `updated_new` hold what its paths name, nested as in the item."""
+    """The result of an update. `updated_old` and `updated_new` hold the values at the updated paths."""
 
     item: Item
     updated_old: Item

@@ -1,7 +1,7 @@
-"""The grammar of conditions: ConditionExpression, and with another parameter name FilterExpression and key conditions.
+"""The grammar of ConditionExpression, FilterExpression and KeyConditionExpression.
 
-Called by dynamo.expressions.parse_condition. Precedence, tightest first: comparison, BETWEEN, IN, functions; NOT; AND;
-OR. Invariant: parenthesised levels are a list, not a recursion, because 4 KB of text can open four thousand of them.
+Precedence, highest first: comparisons, BETWEEN, IN and functions; NOT; AND; OR. Open parentheses are tracked in a list
+rather than by recursion, because a 4 KB expression can open 4,000 of them.
 """
 
 from __future__ import annotations
@@ -41,43 +41,41 @@ COMPARATORS = frozenset({"=", "<>", "<", "<=", ">", ">="})
 
 
 class _Level:
-    """What has been read of one parenthesised level: OR of ANDs, and the NOTs before the next term."""
+    """The parse state of one level of parentheses: an OR of ANDs, plus the NOTs before the next term."""
 
     __slots__ = ("alternatives", "group_only", "negated", "prefixed", "terms")
 
     def __init__(self) -> None:
         self.alternatives: list[ConditionNode] = []
         self.terms: list[ConditionNode] = []
-        # An odd number of NOTs stands before the next term.
+        # Whether an odd number of NOTs precedes the next term.
         self.negated = False
-        # At least one NOT stands before the next term.
+        # Whether any NOT precedes the next term.
         self.prefixed = False
-        # The level holds one parenthesised term and nothing else: closing it makes redundant parentheses.
+        # Whether the level holds only one parenthesised term, which makes its own parentheses redundant.
         self.group_only = False
 
     def is_empty(self) -> bool:
-        """Whether nothing at all stands before the next term."""
         return not (self.alternatives or self.terms or self.prefixed)
 
     def add(self, node: ConditionNode, *, grouped: bool) -> None:
-        """The next term of the current AND."""
+        """Append a term to the current AND."""
         self.group_only = grouped and self.is_empty()
         self.terms.append(_negation(node) if self.negated else node)
         self.negated = self.prefixed = False
 
     def end_alternative(self) -> None:
-        """An OR: the terms so far are one alternative."""
+        """Handle an OR by turning the terms read so far into one alternative."""
         self.alternatives.append(_joined(And, self.terms))
         self.terms = []
 
     def finish(self) -> ConditionNode:
-        """The whole level as one node."""
         self.end_alternative()
         return _joined(Or, self.alternatives)
 
 
 class ConditionParser(Parser):
-    """Parses one condition; `parse` gives the tree, `units` its simple conditions in reading order."""
+    """Parses one condition. `parse` returns the tree, and `units` then lists its simple conditions in source order."""
 
     keywords: ClassVar[frozenset[str]] = frozenset({"AND", "OR", "NOT", "BETWEEN", "IN"})
     error_order: ClassVar[tuple[str, ...]] = (
@@ -95,13 +93,13 @@ class ConditionParser(Parser):
     def __init__(self, text: str, parameter: str) -> None:
         super().__init__(text, parameter)
         self.units: list[CheckedUnit] = []
-        # A NOT was read; two that cancel leave no trace in the tree.
+        # Whether a NOT was read. The tree does not show this, because two NOTs cancel out.
         self.negates = False
         self._placeholders_taken = 0
         self._calls_taken = 0
 
     def parse(self) -> ConditionNode:
-        """The condition. Raises ValidationException with the service's text for anything else than a condition."""
+        """Return the syntax tree. Raises ValidationException if the text is not a valid condition."""
         level = _Level()
         outer: list[_Level] = []
         while True:
@@ -135,10 +133,10 @@ class ConditionParser(Parser):
             self.defer_error(FUNCTION_NAME, f"Invalid function name; function: {function}")
 
     def _close_levels(self, operand: Operand, level: _Level, outer: list[_Level]) -> _Level:
-        """Complete the condition that begins with `operand` and close every level that ends after it.
+        """Parse the condition that starts with `operand`, close the levels that end after it, and return the open
+        level.
 
-        Returns the level that is open then. Parentheses may hold a bare operand, `(a) = b`, and hand it on to the
-        comparison behind them.
+        Parentheses may also enclose a bare operand, as in `(a) = b`. The comparison then continues after them.
         """
         grouped = False
         node: ConditionNode
@@ -170,7 +168,7 @@ class ConditionParser(Parser):
             grouped = True
 
     def _comparison(self, left: Operand) -> SimpleCondition | None:
-        """The comparison that goes on after `left`, or None."""
+        """Parse the rest of a comparison, BETWEEN or IN that starts with `left`. Return None if no operator follows."""
         token = self.peek()
         node: SimpleCondition
         if token.kind is TokenKind.SYMBOL and token.text in COMPARATORS:
@@ -198,7 +196,7 @@ class ConditionParser(Parser):
         return node
 
     def _candidates(self) -> tuple[Operand, ...]:
-        """The list of an IN."""
+        """Parse the parenthesised list after IN."""
         self.expect("(")
         candidates = [self.operand()]
         while self.take(","):
@@ -212,14 +210,14 @@ class ConditionParser(Parser):
         return tuple(candidates)
 
     def _completed(self, call: Call) -> Call:
-        """A call that stands as a condition of its own."""
+        """Record a function call that is used as a condition."""
         if call.function == "size":
             self.defer_error(FUNCTION_PLACE, function_misused(call.function))
         self._take_unit(call)
         return call
 
     def _take_unit(self, node: SimpleCondition) -> None:
-        """Record a simple condition with the placeholders and calls read since the one before."""
+        """Record a simple condition, with the placeholders and calls read since the previous one."""
         self.units.append(
             CheckedUnit(
                 node,
@@ -232,12 +230,12 @@ class ConditionParser(Parser):
 
 
 def _negation(node: ConditionNode) -> ConditionNode:
-    """NOT `node`; two NOTs cancel, so a chain of them is never deep."""
+    """Negate `node`. Two NOTs cancel out, so a chain of them does not deepen the tree."""
     return node.part if isinstance(node, Not) else Not(node)
 
 
 def _joined(kind: type[And] | type[Or], parts: list[ConditionNode]) -> ConditionNode:
-    """`parts` under one AND or OR; parts of the same kind are merged, which keeps the tree flat."""
+    """Join `parts` with AND or OR. Nested nodes of the same kind are merged, which keeps the tree flat."""
     if len(parts) == 1:
         return parts[0]
     flat: list[ConditionNode] = []

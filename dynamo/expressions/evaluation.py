@@ -1,9 +1,8 @@
-"""Conditions as closures: a tree is turned into Python functions once, a request only calls them.
+"""Compiles conditions into closures once, so that a request only has to call them.
 
-compile_condition is called by dynamo.expressions.parse_condition, the result by `matches`. Invariant: total for every
-canonical item; a missing attribute or a type that does not fit makes a condition false, never an error, because only
-what the request itself contains is judged, and that by dynamo.expressions.check. What an evaluation works out of large
-values it keeps in its Bindings (dynamo.expressions.comparing).
+Invariant: a valid condition never fails on a canonical item. A missing attribute or a type mismatch makes it false.
+Only the request itself can be invalid, which dynamo.expressions.check detects. Data derived from large values is cached
+in the Bindings (see dynamo.expressions.comparing).
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ from dynamo.expressions.nodes import (
 from dynamo.expressions.paths import compile_path
 from dynamo.values import AttributeValue, Item
 
-# Operands each function takes.
+# The number of operands of each function.
 FUNCTION_OPERANDS: Mapping[str, int] = {
     "attribute_exists": 1,
     "attribute_not_exists": 1,
@@ -50,7 +49,7 @@ FUNCTION_OPERANDS: Mapping[str, int] = {
     "list_append": 2,
 }
 
-# Candidates of an IN that are compared one by one: a set costs as much as so many comparisons of one item.
+# An IN with up to this many :values compares them one by one. Building a set costs about as much as these comparisons.
 _LINEAR_CANDIDATES_MAX = 8
 
 _ORDERED: Mapping[str, Callable[[int], bool]] = {
@@ -62,9 +61,9 @@ _ORDERED: Mapping[str, Callable[[int], bool]] = {
 
 
 def compile_condition(node: ConditionNode, parameter: str) -> Test:
-    """The function that decides `node`.
+    """Return a function that evaluates `node`.
 
-    One Python frame a level, here and when it runs; the parser and the operator limit keep trees below 200 levels.
+    Compiling and evaluating use one Python frame per level. The parser and the operator limit keep the depth below 200.
     """
     if isinstance(node, And | Or):
         parts = []
@@ -87,7 +86,7 @@ def compile_condition(node: ConditionNode, parameter: str) -> Test:
 
 
 def compile_operand(operand: Operand, parameter: str) -> Lookup:
-    """The function that gives the value of an operand, None where there is none."""
+    """Return a function that evaluates an operand, and returns None if the value is missing."""
     if isinstance(operand, Path):
         return compile_path(operand.elements)
     if isinstance(operand, Value):
@@ -103,13 +102,13 @@ def compile_operand(operand: Operand, parameter: str) -> Lookup:
         return _invalid_operand(parameter, operand_count("size", len(operand.arguments)))
     argument = operand.arguments[0]
     if isinstance(argument, Call):
-        # A size is a number, which has no size; not followed further down, however deep the text nests it.
+        # size() returns a number, which has no size. Stop here, however deeply the calls are nested.
         return _invalid_operand(parameter, operand_type("size", "N"))
     return _size(compile_operand(argument, parameter))
 
 
 def _invalid_operand(parameter: str, detail: str) -> Lookup:
-    """An operand that the checks refuse; it refuses by itself when it is evaluated without them."""
+    """Compile an invalid operand into a function that raises, in case it is evaluated without being validated."""
 
     def refuse(_item: Item, _names: Mapping[str, str], _values: Item) -> AttributeValue | None:
         raise invalid_expression(parameter, detail)
@@ -150,7 +149,7 @@ def _compile_comparison(node: Comparison, parameter: str) -> Test:
     if node.operator == "=":
         return _binary_test(equal, left, right)
     if node.operator == "<>":
-        # Also true when an attribute, or both, are missing.
+        # `<>` is also true if either operand is missing.
         return _negated(_binary_test(equal, left, right))
     decide = _ORDERED[node.operator]
 
@@ -162,7 +161,7 @@ def _compile_comparison(node: Comparison, parameter: str) -> Test:
 
 
 def _binary_test(decide: Callable[[AttributeValue, AttributeValue, Memo], bool], first: Lookup, second: Lookup) -> Test:
-    """False without both: what is missing equals nothing, not even something else that is missing."""
+    """Return a test that applies `decide` to two operands. The test is false if either or both are missing."""
 
     def test(item: Item, bindings: Bindings) -> bool:
         names, values = bindings.names, bindings.values
@@ -189,7 +188,7 @@ def _between(subject: Lookup, low: Lookup, high: Lookup) -> Test:
 
 
 def _compile_in(node: In, parameter: str) -> Test:
-    """More than a few candidates that the request gives are looked up in a set of them, made once for the request."""
+    """Compile an IN. If it has more than a few :values, they are put in a set that is built once per request."""
     subject = compile_operand(node.subject, parameter)
     if node.is_listed:
         return _legacy_in(subject, compile_operand(node.candidates[0], parameter))
@@ -227,7 +226,7 @@ def _compile_in(node: In, parameter: str) -> Test:
 
 
 def _legacy_in(subject: Lookup, listed: Lookup) -> Test:
-    """IN of a legacy parameter. Its candidates are scalars of one type, so the set holds just their texts."""
+    """Compile the IN of a legacy parameter. The candidates are scalars of one type, so the set holds their strings."""
     cache_key = object()
 
     def found(item: Item, bindings: Bindings) -> bool:
@@ -276,7 +275,7 @@ def _compile_call(call: Call, parameter: str) -> Test:
 
 
 def _request_contains(placeholder: str, element: Lookup) -> Test:
-    """contains in a value of the request: what is in a list or set is made a set once, not for every item."""
+    """Compile `contains(:value, ...)`. A list or set value is indexed once per request rather than once per item."""
 
     def test(item: Item, bindings: Bindings) -> bool:
         values, memo = bindings.values, bindings.memo
@@ -292,7 +291,7 @@ def _request_contains(placeholder: str, element: Lookup) -> Test:
 
 
 def _elements_of(placeholder: str, bindings: Bindings) -> frozenset[Hashable]:
-    """The elements of a list or set in the request; built once, however many clauses name it."""
+    """Return the `comparable` keys of the elements of a list or set :value, cached for the request."""
     key = ("elements", placeholder)
     elements = bindings.sets.get(key)
     if elements is None:
@@ -301,7 +300,7 @@ def _elements_of(placeholder: str, bindings: Bindings) -> frozenset[Hashable]:
 
 
 def _singleton_set(placeholder: str, bindings: Bindings) -> frozenset[Hashable]:
-    """A value of the request as a set of one; built once in the same way."""
+    """Return a set that holds only the `comparable` key of a :value, cached for the request."""
     key = ("value", placeholder)
     value = bindings.sets.get(key)
     if value is None:

@@ -1,8 +1,7 @@
-"""Text of an expression to tokens.
+"""Splits an expression into tokens.
 
-Called by the parser only. Invariant: every character of the text is white space or part of exactly one token, so an
-error can name the token and its neighbours as the service does; a character outside the language becomes a token of its
-own that no rule accepts.
+Invariant: every character is either white space or part of exactly one token, so an error can quote a token and its
+neighbours as DynamoDB does. An invalid character becomes a token that no grammar rule accepts.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from dataclasses import dataclass
 
 
 class TokenKind(enum.Enum):
-    """What a token is; keywords are identifiers, each grammar knows its own."""
+    """Keywords are lexed as identifiers, because each grammar has its own keywords."""
 
     IDENTIFIER = "identifier"
     NAME = "name"  # #placeholder of an attribute name
@@ -25,7 +24,7 @@ class TokenKind(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """One token; `start` and `end` are character offsets into the expression."""
+    """A token. `start` and `end` are character offsets into the expression."""
 
     kind: TokenKind
     text: str
@@ -33,7 +32,7 @@ class Token:
     end: int
 
 
-# A name starts with a letter; a placeholder goes on with any of the word characters. White space is only these four.
+# A name must start with a letter, but a placeholder need not. Only space, tab, CR and LF are white space.
 _TOKEN = re.compile(
     r"(?P<IDENTIFIER>[A-Za-z][A-Za-z0-9_]*)"
     r"|(?P<NAME>\#[A-Za-z0-9_]+)"
@@ -46,19 +45,19 @@ END_TEXT = "<EOF>"
 
 
 def tokenize(text: str) -> list[Token]:
-    """Tokens of `text` in order, closed by one END token. Never raises."""
+    """Return the tokens of `text`, followed by one END token. Never raises."""
     tokens = [
         Token(TokenKind[match.lastgroup or "SYMBOL"], match.group(), match.start(), match.end())
         for match in _TOKEN.finditer(text)
     ]
-    # The end stands where the last token ends, so that `near` shows no trailing white space.
+    # END is placed right after the last token, so that the `near` part of an error has no trailing white space.
     end = tokens[-1].end if tokens else 0
     tokens.append(Token(TokenKind.END, END_TEXT, end, end))
     return tokens
 
 
 def syntax_error_detail(text: str, tokens: list[Token], at: int) -> str:
-    """The detail `Syntax error; token: "b", near: "a b c"`: the token and the source from its left to its right."""
+    """Return the message for a syntax error at token `at`. It quotes the token and both of its neighbours."""
     token = tokens[at]
     start = tokens[max(at - 1, 0)].start
     end = tokens[min(at + 1, len(tokens) - 1)].end

@@ -1,7 +1,7 @@
-"""The syntax trees of expressions: plain values, built once per text and shared by every request that sends it.
+"""Syntax tree nodes of expressions.
 
-Built by the parsers, read by the compiler and the checks. Invariant: immutable, and placeholders stay unresolved,
-because one tree serves requests with different ExpressionAttributeNames and ExpressionAttributeValues.
+Invariant: nodes are immutable and placeholders stay unresolved, because one tree is shared by requests with different
+ExpressionAttributeNames and ExpressionAttributeValues.
 """
 
 from __future__ import annotations
@@ -14,22 +14,20 @@ PathElement = str | int
 
 @dataclass(frozen=True, slots=True)
 class Path:
-    """A document path, as a.#b[3]; the first element is never an index."""
+    """A document path, such as a.#b[3]. The first element is never an index."""
 
     elements: tuple[PathElement, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Value:
-    """A :placeholder, with its colon."""
+    """A value placeholder, including its leading colon."""
 
     placeholder: str
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A function with its operands in order."""
-
     function: str
     arguments: tuple[Operand, ...]
 
@@ -39,7 +37,7 @@ Operand = Path | Value | Call
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """`left operator right`, operator one of = <> < <= > >=."""
+    """`left operator right`, where the operator is one of = <> < <= > >=."""
 
     operator: str
     left: Operand
@@ -48,7 +46,7 @@ class Comparison:
 
 @dataclass(frozen=True, slots=True)
 class Between:
-    """`subject BETWEEN low AND high`, bounds included."""
+    """`subject BETWEEN low AND high`. Both bounds are inclusive."""
 
     subject: Operand
     low: Operand
@@ -61,7 +59,7 @@ class In:
 
     subject: Operand
     candidates: tuple[Operand, ...]
-    # There is one candidate, a list in the request, and its elements are meant.
+    # If true, the only candidate is a list value, and the subject is compared with its elements.
     is_listed: bool = False
 
 
@@ -70,22 +68,20 @@ SimpleCondition = Comparison | Between | In | Call
 
 @dataclass(frozen=True, slots=True)
 class And:
-    """True when every part is; parts are tried left to right."""
+    """A conjunction, evaluated from left to right."""
 
     parts: tuple[ConditionNode, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Or:
-    """True when any part is; parts are tried left to right."""
+    """A disjunction, evaluated from left to right."""
 
     parts: tuple[ConditionNode, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Not:
-    """True when the part is not."""
-
     part: ConditionNode
 
 
@@ -94,9 +90,9 @@ ConditionNode = SimpleCondition | And | Or | Not
 
 @dataclass(frozen=True, slots=True)
 class CheckedUnit:
-    """One simple condition with what the request-time checks need of it.
+    """A simple condition, with the data needed to validate it against a request.
 
-    `placeholders` are the #names and :values in reading order, `calls` the function calls, inner ones first.
+    `placeholders` are its #names and :values in source order. `calls` are its function calls, inner calls first.
     """
 
     node: SimpleCondition
@@ -106,7 +102,7 @@ class CheckedUnit:
 
 @dataclass(frozen=True, slots=True)
 class Arithmetic:
-    """`left + right` or `left - right` in a SET."""
+    """`left + right` or `left - right` in a SET action."""
 
     operator: str
     left: Operand
@@ -115,7 +111,7 @@ class Arithmetic:
 
 @dataclass(frozen=True, slots=True)
 class SetAction:
-    """`path = value`."""
+    """`SET path = value`."""
 
     path: Path
     value: Operand | Arithmetic
@@ -123,14 +119,14 @@ class SetAction:
 
 @dataclass(frozen=True, slots=True)
 class RemoveAction:
-    """`path`, to be removed."""
+    """`REMOVE path`."""
 
     path: Path
 
 
 @dataclass(frozen=True, slots=True)
 class AddAction:
-    """`path :value`: number addition or set union."""
+    """`ADD path :value`, which is numeric addition or set union."""
 
     path: Path
     value: Value
@@ -138,7 +134,7 @@ class AddAction:
 
 @dataclass(frozen=True, slots=True)
 class DeleteAction:
-    """`path :value`: set difference."""
+    """`DELETE path :value`, which is set difference."""
 
     path: Path
     value: Value
@@ -148,8 +144,8 @@ UpdateAction = SetAction | RemoveAction | AddAction | DeleteAction
 
 
 def paths_of(node: SimpleCondition) -> list[Path]:
-    """The document paths in a simple condition, in reading order."""
-    # The last one is next.
+    """Return the document paths in a simple condition, in source order."""
+    # Reversed, because the list is used as a stack.
     pending = list(reversed(operands_of(node)))
     paths = []
     while pending:
@@ -162,7 +158,7 @@ def paths_of(node: SimpleCondition) -> list[Path]:
 
 
 def operands_of(node: SimpleCondition) -> tuple[Operand, ...]:
-    """The operands of a simple condition, in reading order; of a call its arguments."""
+    """Return the operands of a simple condition, or the arguments of a call, in source order."""
     if isinstance(node, Comparison):
         return (node.left, node.right)
     if isinstance(node, Between):

@@ -1,9 +1,8 @@
-"""What every expression grammar shares: the token stream, document paths, operands, function calls, faults.
+"""The base parser of conditions, updates and projections: tokens, document paths, operands and function calls.
 
-The grammars of condition, update and projection derive from Parser; dynamo.expressions calls them through a cache.
-Invariants: nothing recurses with the input, open parentheses and calls live on explicit stacks, so no text exhausts the
-Python stack; a syntax error is raised where it is met, any other fault is noted and raised after the whole text has
-parsed, in the order in which the service reports them.
+Invariants: open parentheses and calls are kept on explicit stacks, so no input can exhaust the Python stack. A syntax
+error is raised immediately. Most other errors are deferred until the whole text has been parsed, and are then raised in
+DynamoDB's order.
 """
 
 from __future__ import annotations
@@ -21,13 +20,13 @@ CONDITION_FUNCTIONS = frozenset(
 )
 UPDATE_FUNCTIONS = frozenset({"if_not_exists", "list_append"})
 
-# The service reads an index as a signed 32-bit integer.
+# DynamoDB parses a list index as a signed 32-bit integer.
 LIST_INDEX_MAX = 2**31 - 1
 _LIST_INDEX_DIGITS_MAX = 10
 
 _WHITE_SPACE = " \t\r\n"
 
-# Kinds of fault that do not stop the parse.
+# Kinds of error that are deferred until the whole text has been parsed.
 PARENTHESES = "parentheses"
 RESERVED = "reserved"
 FUNCTION_NAME = "function name"
@@ -39,7 +38,7 @@ IN_OPERANDS = "in operands"
 
 
 class _OpenCall:
-    """A function whose closing parenthesis has not been read."""
+    """A function call whose closing parenthesis has not been read yet."""
 
     __slots__ = ("arguments", "function")
 
@@ -49,15 +48,15 @@ class _OpenCall:
 
 
 class Parser:
-    """A token stream over one expression. `parameter` is the request member that error texts name."""
+    """The base class of the expression parsers. `parameter` is the request member that error messages name."""
 
-    # Identifiers with a meaning of their own in this grammar, in upper case; they are never names.
+    # The keywords of this grammar, in upper case. They cannot be used as names.
     keywords: ClassVar[frozenset[str]] = frozenset()
-    # The order in which the service reports noted faults.
+    # The order in which DynamoDB reports the kinds of deferred error.
     error_order: ClassVar[tuple[str, ...]] = ()
-    # Functions an operand of another function may be.
+    # The functions that may be an argument of another function.
     nestable_functions: ClassVar[frozenset[str]] = frozenset()
-    # Conditions take `(a.b).c`, updates do not.
+    # Whether a path may continue after parentheses, as in `(a.b).c`. Conditions allow this, but updates do not.
     continues_grouped_paths: ClassVar[bool] = False
 
     def __init__(self, text: str, parameter: str) -> None:
@@ -75,35 +74,32 @@ class Parser:
         self._at = 0
         self._operators = 0
         self._deferred_errors: dict[str, str] = {}
-        # Placeholders in reading order and calls in closing order, for the checks made with a request at hand.
+        # Placeholders in source order and calls in closing order, for the checks that run per request.
         self.placeholders: list[str] = []
         self.calls: list[Call] = []
 
     # -- tokens
 
     def peek(self) -> Token:
-        """The next token, not consumed."""
         return self._tokens[self._at]
 
     def next_is(self, symbol: str) -> bool:
-        """Whether the next token is this symbol."""
         token = self._tokens[self._at]
         return token.kind is TokenKind.SYMBOL and token.text == symbol
 
     def take(self, symbol: str) -> bool:
-        """Consume the next token if it is this symbol."""
+        """Consume the next token if it is `symbol`, and return whether it was."""
         if self.next_is(symbol):
             self._at += 1
             return True
         return False
 
     def expect(self, symbol: str) -> None:
-        """Consume this symbol or fail."""
         if not self.take(symbol):
             self.fail()
 
     def keyword(self) -> str:
-        """The next token as a keyword of this grammar in upper case, or an empty string."""
+        """Return the next token in upper case if it is a keyword of this grammar, or else ""."""
         token = self._tokens[self._at]
         if token.kind is TokenKind.IDENTIFIER:
             upper = token.text.upper()
@@ -112,43 +108,41 @@ class Parser:
         return ""
 
     def take_keyword(self, keyword: str) -> bool:
-        """Consume the next token if it is this keyword."""
+        """Consume the next token if it is `keyword`, and return whether it was."""
         if self.keyword() == keyword:
             self._at += 1
             return True
         return False
 
     def advance(self) -> Token:
-        """Consume and return the next token."""
         token = self._tokens[self._at]
         self._at += 1
         return token
 
     def at_end(self) -> bool:
-        """Whether the whole expression is consumed."""
         return self._tokens[self._at].kind is TokenKind.END
 
     def fail(self) -> NoReturn:
-        """Raise the syntax error at the next token."""
+        """Raise a syntax error at the next token."""
         raise invalid_expression(self.parameter, syntax_error_detail(self._text, self._tokens, self._at))
 
-    # -- faults
+    # -- deferred errors
 
     def defer_error(self, kind: str, detail: str) -> None:
-        """Keep the first fault of a kind."""
+        """Record an error to be raised after parsing. Only the first error of each kind is kept."""
         self._deferred_errors.setdefault(kind, detail)
 
     def raise_deferred_error(self) -> None:
-        """Raise the fault the service would report first, if there is one. Called when the whole text has parsed."""
+        """Raise the deferred error that DynamoDB would report first, if any. Call this after parsing the whole text."""
         for kind in self.error_order:
             if kind in self._deferred_errors:
                 raise invalid_expression(self.parameter, self._deferred_errors[kind])
 
     def count_operator(self) -> None:
-        """Count an operator or a function against the limit."""
+        """Count an operator or a function, and raise if the expression has too many."""
         self._operators += 1
         if self._operators > EXPRESSION_OPERATORS_MAX:
-            # Reported with the first count that is too large, whatever follows (seen on the service).
+            # DynamoDB was observed to report the first count above the limit, regardless of what follows.
             raise invalid_expression(
                 self.parameter,
                 f"The expression contains too many operators; operator count: {self._operators}",
@@ -157,11 +151,11 @@ class Parser:
     # -- shared rules
 
     def path(self) -> Path:
-        """A document path, checked for reserved words, index range and depth."""
+        """Parse a document path, and check it for reserved words, index range and depth."""
         return self.path_from((self._path_name(),))
 
     def path_from(self, start: tuple[PathElement, ...]) -> Path:
-        """The rest of a document path that has begun."""
+        """Parse the rest of a document path whose first elements are `start`."""
         elements = list(start)
         while True:
             if self.take("."):
@@ -176,7 +170,7 @@ class Parser:
         return Path(tuple(elements))
 
     def value(self) -> Value:
-        """A :placeholder."""
+        """Parse a :placeholder."""
         token = self.peek()
         if token.kind is not TokenKind.VALUE:
             self.fail()
@@ -185,7 +179,7 @@ class Parser:
         return Value(token.text)
 
     def operand(self) -> Operand:
-        """A path, a :value or a function call, each possibly in parentheses."""
+        """Parse a path, a :value or a function call, optionally in parentheses."""
         # None marks an open parenthesis.
         unclosed: list[_OpenCall | None] = []
         while True:
@@ -201,23 +195,22 @@ class Parser:
                 return closed
 
     def grouped(self, operand: Operand) -> Operand:
-        """An operand whose parentheses have just been closed; a path may go on after them."""
+        """Return an operand whose parentheses were just closed. If it is a path that continues, parse the rest."""
         if self.continues_grouped_paths and isinstance(operand, Path) and (self.next_is(".") or self.next_is("[")):
             return self.path_from(operand.elements)
         return operand
 
     def defer_parentheses_error(self) -> None:
-        """Note parentheses directly inside parentheses."""
         self.defer_error(PARENTHESES, "The expression has redundant parentheses;")
 
     def check_function(self, function: str) -> None:
-        """Note a function that this grammar does not have. Each grammar answers."""
+        """Defer an error if this grammar does not allow `function`. Subclasses implement this."""
         raise NotImplementedError
 
-    # -- parts of the rules
+    # -- helpers of the rules
 
     def _close(self, operand: Operand, unclosed: list[_OpenCall | None]) -> Operand | None:
-        """Close what ends after `operand`; None when a comma asks for the next argument of the innermost call."""
+        """Close the parentheses and calls that end after `operand`. Return None if another argument follows."""
         just_grouped = False
         while unclosed:
             innermost = unclosed[-1]
@@ -239,7 +232,7 @@ class Parser:
         return operand
 
     def _call(self, closing: _OpenCall) -> Call:
-        """The finished call; functions that may not stand inside another one are noted."""
+        """Build and record a Call. Defer an error if an argument is a function that cannot be nested."""
         for argument in closing.arguments:
             if isinstance(argument, Call) and argument.function not in self.nestable_functions:
                 self.defer_error(FUNCTION_PLACE, function_misused(argument.function))
@@ -248,7 +241,7 @@ class Parser:
         return call
 
     def _begins_call(self) -> bool:
-        """Whether a name directly followed by an opening parenthesis comes next."""
+        """Whether the next two tokens are a name and an opening parenthesis."""
         token = self._tokens[self._at]
         if token.kind is not TokenKind.IDENTIFIER or token.text.upper() in self.keywords:
             return False
@@ -264,7 +257,7 @@ class Parser:
         return function
 
     def _path_name(self) -> str:
-        """One name of a path: a bare name or a #placeholder."""
+        """Parse one name in a path, which is either a bare name or a #placeholder."""
         token = self.peek()
         if token.kind is TokenKind.NAME:
             self._at += 1
@@ -278,7 +271,7 @@ class Parser:
         return token.text
 
     def _list_index(self) -> int:
-        """The number between brackets; one out of range is noted and read as the largest."""
+        """Parse a list index. If it is out of range, defer an error and return the maximum."""
         token = self.peek()
         if token.kind is not TokenKind.INTEGER:
             self.fail()

@@ -1,7 +1,7 @@
-"""Document paths at work: reading a value, choosing a part of an item, changing an item along its paths.
+"""Reads, selects and changes the values at document paths.
 
-Called by the evaluation of conditions and updates. Invariant: an item is never changed in place; what a change does not
-touch is shared between the old and the new item, and only the containers along the changed paths are copied.
+Invariant: an item is never modified in place. Only the containers along the changed paths are copied, and the old and
+new item share everything else.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from dynamo.values import AttributeValue, Item
 
 
 class Change:
-    """A leaf of a tree of changes: the new value, or None to remove what is there."""
+    """A leaf of a ChangeTree. `value` is the new value, or None to remove the existing one."""
 
     __slots__ = ("value",)
 
@@ -25,12 +25,12 @@ class Change:
         self.value = value
 
 
-# Elements of paths as nested dictionaries; a Change ends a path.
+# A trie of path elements, stored as nested dictionaries. Each path ends in a Change.
 ChangeTree = dict[PathElement, Any]
 
 
 def compile_path(elements: tuple[PathElement, ...]) -> Lookup:
-    """A function that reads the value at a path; the usual lengths have their own, shorter, form."""
+    """Return a function that reads the value at a path. Top-level attributes have a faster implementation."""
     head = elements[0]
     if not isinstance(head, str):
         raise AssertionError("a document path starts with a name")
@@ -70,22 +70,22 @@ def _compile_nested(head: str, rest: tuple[PathElement, ...]) -> Lookup:
 
 
 def resolve(elements: tuple[PathElement, ...], names: Mapping[str, str]) -> tuple[PathElement, ...]:
-    """The path with its #placeholders replaced. Raises KeyError with the first one that `names` lacks."""
+    """Replace the #placeholders in a path. Raises KeyError for the first one that is not in `names`."""
     return tuple(
         [names[element] if isinstance(element, str) and element[0] == "#" else element for element in elements]
     )
 
 
 def format_path(elements: tuple[PathElement, ...]) -> str:
-    """A resolved path as error texts show it: a.b[3] is [a, b, [3]]."""
+    """Format a resolved path as error messages show it. For example, a.b[3] becomes [a, b, [3]]."""
     return f"[{', '.join(f'[{element}]' if isinstance(element, int) else element for element in elements)}]"
 
 
 def add_change(tree: ChangeTree, elements: tuple[PathElement, ...], change: Change) -> None:
-    """Add one path to a tree.
+    """Add a change at the given path to `tree`.
 
-    Raises ValidationException when it overlaps a path that is there: the checks refuse that with the exact text before
-    anything is evaluated, this is the guard that no change gets lost without them.
+    Raises ValidationException if the path overlaps one that is already in the tree. Validation normally rejects this
+    earlier, with the exact message. This check ensures that an unvalidated update cannot lose a change.
     """
     node = tree
     for element in elements[:-1]:
@@ -98,9 +98,9 @@ def add_change(tree: ChangeTree, elements: tuple[PathElement, ...], change: Chan
 
 
 def change_members(members: Item, tree: ChangeTree) -> Item:
-    """A copy of the attributes of an item, or the members of a map, with the changes of `tree`.
+    """Return a copy of an item's attributes, or of a map's members, with the changes in `tree` applied.
 
-    Raises ValidationException when a path leads through something that is not there or is of another type.
+    Raises ValidationException if a path passes through a value that is missing or has the wrong type.
     """
     changed = dict(members)
     for name, change in tree.items():
@@ -116,7 +116,7 @@ def change_members(members: Item, tree: ChangeTree) -> Item:
 
 
 def _change_value(value: AttributeValue | None, tree: ChangeTree) -> AttributeValue:
-    """A copy of a map or a list with the changes of `tree` in it."""
+    """Return a copy of a map or list value with the changes in `tree` applied."""
     if value is not None:
         members = value.get("M")
         if members is not None:
@@ -128,9 +128,9 @@ def _change_value(value: AttributeValue | None, tree: ChangeTree) -> AttributeVa
 
 
 def _change_elements(elements: list[AttributeValue], tree: ChangeTree) -> list[AttributeValue]:
-    """A copy of a list with the changes of `tree`.
+    """Return a copy of a list with the changes in `tree` applied.
 
-    Every index means the old list; those past its end append, in their order.
+    Every index refers to the old list. Values at indexes past its end are appended in index order.
     """
     changed = list(elements)
     appended: list[AttributeValue] = []
@@ -155,7 +155,7 @@ def _change_elements(elements: list[AttributeValue], tree: ChangeTree) -> list[A
 
 
 def _indexes(tree: ChangeTree) -> list[int]:
-    """The keys of a tree over a list. Raises when a name is among them."""
+    """Return the keys of a tree that applies to a list. Raises ValidationException if any key is a name."""
     indexes = [index for index in tree if isinstance(index, int)]
     if len(indexes) != len(tree):
         raise validation(DOCUMENT_PATH_INVALID)
@@ -163,9 +163,9 @@ def _indexes(tree: ChangeTree) -> list[int]:
 
 
 def select(item: Item, paths: Iterable[tuple[PathElement, ...]]) -> Item:
-    """The part of an item that resolved paths name, nested as in the item; list elements close up in their order.
+    """Return the parts of an item at the resolved paths, nested as in the item. List elements keep their order.
 
-    Paths that lead nowhere are left out, with the containers that only they would need.
+    Missing paths are omitted, and so are containers that would be left empty.
     """
     tree: ChangeTree = {}
     for elements in paths:
@@ -188,7 +188,7 @@ def _select_members(members: Item, tree: ChangeTree) -> Item:
 
 
 def _select_value(value: AttributeValue, tree: ChangeTree) -> AttributeValue | None:
-    """The part of a map or a list that `tree` names; None when it names nothing there."""
+    """Return the parts of a map or list that `tree` selects, or None if it selects nothing."""
     members = value.get("M")
     if members is not None:
         chosen_members = _select_members(members, tree)

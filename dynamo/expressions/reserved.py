@@ -1,7 +1,6 @@
-"""The words that an expression may not use as a bare attribute name.
+"""The reserved words, which an expression cannot use as bare attribute names.
 
-Called by the parser. Source: developer guide, appendix "Reserved words in DynamoDB" (573 words, matched without regard
-to case). A new word of the guide is added here and nowhere else.
+Source: developer guide, appendix "Reserved words in DynamoDB" (573 words, matched case-insensitively).
 """
 
 from __future__ import annotations
@@ -50,5 +49,4 @@ RESERVED_WORDS = frozenset(_WORDS.split())
 
 
 def is_reserved(name: str) -> bool:
-    """Whether `name` must be written through a #placeholder."""
     return name.upper() in RESERVED_WORDS

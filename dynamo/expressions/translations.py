@@ -1,12 +1,12 @@
-"""Translations of legacy parameters: the text that carries them from router to leader, read straight into nodes.
+"""The text format in which the router sends translated legacy parameters to the leader.
 
-Written by dynamo.queries.legacy alone, read by dynamo.expressions for callers that say that a text may be one. A
-parameter can name every attribute of an item, so its text is no expression of the grammar, whose parse costs twenty
-times as much an attribute, but one line for each attribute: an operator or action and its placeholders, so that names
-and values stay out of the text and parameters of one shape share one parse.
+Only dynamo.queries.legacy writes this format. A legacy parameter can name every attribute of an item, and the
+expression grammar costs twenty times as much per attribute to parse. The format therefore has one line per attribute,
+with an operator or action and its placeholders. Names and values stay out of the text, so parameters with the same
+structure share one cached parse.
 
-Invariant: what a line means is a node of the expression language. A text begins with MARK, which no grammar takes: from
-a client it is the syntax error that any other stray character is.
+Invariant: every line decodes to an ordinary expression node. A translation starts with MARK, which no grammar accepts,
+so a client that sends one gets a normal syntax error.
 """
 
 from __future__ import annotations
@@ -41,22 +41,26 @@ _JOINED: Final[Mapping[str, type[And] | type[Or]]] = {"AND": And, "OR": Or}
 
 
 def is_translation(text: str) -> bool:
-    """Whether a text that is no client's is a translation."""
+    """Whether `text` is a translation. Do not use this on text that comes directly from a client."""
     return text[:1] == MARK
 
 
 def write_condition(conditional_operator: str, lines: Sequence[str]) -> str:
-    """The text of a condition; a line is a legacy operator, a #name and its :values, by single spaces."""
+    """Encode a condition. Each line is a legacy operator, a #name and its :values, separated by spaces."""
     return f"{MARK}{conditional_operator}{LINE_END}{LINE_END.join(lines)}"
 
 
 def write_lines(lines: Sequence[str]) -> str:
-    """The text of an update, whose lines are an action, a #name and perhaps a :value, or of #names to project."""
+    """Encode an update (each line is an action, a #name and an optional :value) or a projection (one #name per
+    line).
+    """
     return MARK + LINE_END.join(lines)
 
 
 def read_condition(text: str, parameter: str) -> tuple[ConditionNode, tuple[Path, ...]]:
-    """What write_condition wrote, and its attributes. Raises ValidationException for anything else."""
+    """Decode the output of `write_condition` into a condition and its paths. Raises ValidationException if
+    malformed.
+    """
     joined, *lines = text[1:].split(LINE_END)
     parts: list[ConditionNode] = []
     paths = []
@@ -74,7 +78,7 @@ def read_condition(text: str, parameter: str) -> tuple[ConditionNode, tuple[Path
 
 
 def read_update(text: str, parameter: str) -> tuple[UpdateAction, ...]:
-    """The actions of an update. Raises ValidationException for anything but what write_lines wrote of actions."""
+    """Decode the actions of an update encoded by `write_lines`. Raises ValidationException if malformed."""
     actions = []
     try:
         for line in text[1:].split(LINE_END):
@@ -86,7 +90,6 @@ def read_update(text: str, parameter: str) -> tuple[UpdateAction, ...]:
 
 
 def read_projection(text: str) -> tuple[Path, ...]:
-    """The attributes of a projection."""
     return tuple([Path((name,)) for name in text[1:].split(LINE_END)])
 
 
@@ -107,7 +110,7 @@ _contains: Final = _call("contains")
 
 _CONDITIONS: Final[Mapping[str, Callable[[Path, Sequence[str]], ConditionNode]]] = {
     "EQ": _comparison("="),
-    # True for a missing attribute, as `<>` is.
+    # True for a missing attribute, like `<>`.
     "NE": _comparison("<>"),
     "LE": _comparison("<="),
     "LT": _comparison("<"),
@@ -116,10 +119,10 @@ _CONDITIONS: Final[Mapping[str, Callable[[Path, Sequence[str]], ConditionNode]]]
     "NULL": _call("attribute_not_exists"),
     "NOT_NULL": _exists,
     "CONTAINS": _contains,
-    # False for a missing attribute, unlike NOT contains.
+    # False for a missing attribute, unlike `NOT contains(...)`.
     "NOT_CONTAINS": lambda path, values: And((_exists(path, ()), Not(_contains(path, values)))),
     "BEGINS_WITH": _call("begins_with"),
-    # The candidates are the elements of one list value: however many there are, the text is the same.
+    # The candidates are passed as one list value, so the text does not depend on their number.
     "IN": lambda path, values: In(path, (Value(values[0]),), is_listed=True),
     "BETWEEN": lambda path, values: Between(path, Value(values[0]), Value(values[1])),
 }

@@ -1,7 +1,6 @@
 """The grammars of UpdateExpression and ProjectionExpression.
 
-Called by dynamo.expressions.parse_update and parse_projection. An update is up to four sections, SET, REMOVE, ADD and
-DELETE, each at most once and in any order; a projection is a list of document paths.
+An update has SET, REMOVE, ADD and DELETE sections, each at most once and in any order. A projection is a list of paths.
 """
 
 from __future__ import annotations
@@ -35,8 +34,6 @@ from dynamo.expressions.parser import (
 
 
 class UpdateParser(Parser):
-    """Parses one update; `parse` gives its actions in the order of the text."""
-
     keywords: ClassVar[frozenset[str]] = frozenset({"SET", "REMOVE", "ADD", "DELETE"})
     error_order: ClassVar[tuple[str, ...]] = (
         PARENTHESES,
@@ -50,7 +47,7 @@ class UpdateParser(Parser):
     nestable_functions: ClassVar[frozenset[str]] = frozenset({"if_not_exists"})
 
     def parse(self) -> tuple[UpdateAction, ...]:
-        """The actions. Raises ValidationException with the service's text for anything else than an update."""
+        """Return the actions in source order. Raises ValidationException if the text is not a valid update."""
         actions: list[UpdateAction] = []
         seen: set[str] = set()
         while not (self.at_end() and seen):
@@ -87,12 +84,12 @@ class UpdateParser(Parser):
         return DeleteAction(path, self.value())
 
     def _set_value(self) -> Operand | Arithmetic:
-        """The right side of a SET: an operand, or the sum or difference of two; parentheses around either."""
+        """Parse the right-hand side of SET: an operand, a sum or a difference, optionally in parentheses."""
         unclosed = 0
         while self.take("("):
             unclosed += 1
         left = self.operand()
-        # Parentheses that close here were around the left operand, the others are around the arithmetic.
+        # Parentheses that close here enclose the left operand. The remaining ones enclose the arithmetic.
         unclosed -= self._closing(unclosed)
         if not (self.next_is("+") or self.next_is("-")):
             if unclosed:
@@ -109,7 +106,7 @@ class UpdateParser(Parser):
         return node
 
     def _closing(self, unclosed: int) -> int:
-        """Consume up to `unclosed` closing parentheses; how many there were."""
+        """Consume up to `unclosed` closing parentheses, and return how many were consumed."""
         closed = 0
         while closed < unclosed and self.take(")"):
             closed += 1
@@ -119,12 +116,10 @@ class UpdateParser(Parser):
 
 
 class ProjectionParser(Parser):
-    """Parses one projection; `parse` gives its paths in the order of the text."""
-
     error_order: ClassVar[tuple[str, ...]] = (RESERVED, INDEX, NESTING)
 
     def parse(self) -> tuple[Path, ...]:
-        """The paths. Raises ValidationException with the service's text for anything else than a projection."""
+        """Return the paths in source order. Raises ValidationException if the text is not a valid projection."""
         paths = [self.path()]
         while self.take(","):
             paths.append(self.path())
