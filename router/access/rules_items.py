@@ -83,18 +83,14 @@ def _addressed_items(operation: str, request: Json) -> list[Json]:
 
 def _batch(scope: Scope, request: Json) -> Iterator[Requirement]:
     keys_of = _batch_get_keys if scope.operation == "BatchGetItem" else _batch_write_keys
-    for name, table_request in request["RequestItems"].items():
+    for name, entry in request["RequestItems"].items():
         target = scope.target(name)
-        keys = partial(keys_of, target, table_request, item_keys.request_keys(request))
+        keys = partial(keys_of, target, entry, item_keys.request_keys(request))
         yield Requirement(scope.action, target.arn, keys, uses_items=True)
 
 
-def _batch_get_keys(target: Target, table_request: Json, shared: Keys) -> Keys:
-    return (
-        shared
-        | item_keys.read_keys(table_request)
-        | _batch_keys(target, table_request["Keys"], item_keys.attributes_in(table_request))
-    )
+def _batch_get_keys(target: Target, entry: Json, shared: Keys) -> Keys:
+    return shared | item_keys.read_keys(entry) | _batch_keys(target, entry["Keys"], item_keys.attributes_in(entry))
 
 
 def _batch_write_keys(target: Target, writes: list[Json], shared: Keys) -> Keys:

@@ -21,7 +21,7 @@ from router.capacity.buckets import (
     Terms,
     draw,
     needed_units,
-    without_burst_capacity,
+    without_burst,
 )
 from runtime.clock import Clock
 
@@ -227,7 +227,7 @@ class Account:
 
     def _start_fallback(self, pending: _PendingDraw) -> None:
         if not self._is_fallback and not self._had_recent_copy(pending):
-            self._copy = without_burst_capacity(self._copy, self.terms, self._context.clock.wall_ms())
+            self._copy = without_burst(self._copy, self.terms, self._context.clock.wall_ms())
         self._is_fallback = True
         self._waiting, pending.claims = pending.claims + self._waiting, []
         self._draw_from_copy()
@@ -289,10 +289,10 @@ class Account:
     def _tick(self) -> None:
         self._used_before, self._used = self._used, {}
         pending, now_s = self._pending, self._context.clock.monotonic()
-        may_fall_back = (
+        may_switch = (
             pending is not None and not (self.is_frozen or self._is_fallback) and self._had_recent_copy(pending)
         )
-        if pending is not None and may_fall_back and now_s - pending.sent_s >= FALLBACK_AFTER_S:
+        if pending is not None and may_switch and now_s - pending.sent_s >= FALLBACK_AFTER_S:
             self._start_fallback(pending)
         else:
             self._draw()

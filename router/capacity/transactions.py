@@ -28,7 +28,7 @@ Actions = Sequence[data_pb2.Operation]
 # Keyed by the action's position in the transaction. Only actions on throttled tables have a ticket.
 Tickets = dict[int, Ticket]
 
-_FALSE_CONDITION: Final = orjson.dumps({"condition": "attribute_exists(a) AND attribute_not_exists(a)"})
+_FALSE: Final = orjson.dumps({"condition": "attribute_exists(a) AND attribute_not_exists(a)"})
 _NO_RESULT: Final = data_pb2.Result()
 
 
@@ -114,7 +114,7 @@ class MeteredTransactions:
             kind=data_pb2.CHECK,
             table_id=first.table_id,
             key=first.key,
-            expressions=_FALSE_CONDITION,
+            expressions=_FALSE,
         )
         self._write([check], token, token_checked)
 
@@ -136,10 +136,10 @@ class MeteredTransactions:
 
     def _count_conflicts(self, actions: Actions, outcome: TransactionOutcome) -> None:
         if outcome.ending is Ending.CANCELLED:
-            positions = [
+            locked = [
                 position for position, one in outcome.results.items() if one.status == data_pb2.TRANSACTION_CONFLICT
             ]
-            self._gate.count_conflicts([actions[position].table_id for position in positions])
+            self._gate.count_conflicts([actions[position].table_id for position in locked])
 
     def _was_read(self, actions: Actions, tickets: Tickets, ended: Ended, outcome: TransactionOutcome) -> None:
         self._count_conflicts(actions, outcome)

@@ -56,9 +56,7 @@ class Discovery:
             self._is_unsaved.clear()
             await self._sources.save(self._known.record())
 
-    async def keep_polling(
-        self, is_connected: Callable[[], bool], found: Callable[[catalog_pb2.Catalog], None]
-    ) -> None:
+    async def poll_nodes(self, is_connected: Callable[[], bool], found: Callable[[catalog_pb2.Catalog], None]) -> None:
         """Until cancelled, poll all known addresses while not `is_connected`, and pass their layouts to `found`.
 
         Links cannot do this, because they accept only the node that they expect at an address.

@@ -105,7 +105,7 @@ class Dispatcher:
         """Connect to every known node."""
         self._update_links()
         if (discovery := self._discovery) is not None:
-            self._tasks.start("find-nodes", discovery.keep_polling(lambda: self.reaches_majority, self._update_nodes))
+            self._tasks.start("find-nodes", discovery.poll_nodes(lambda: self.reaches_majority, self._update_nodes))
             self._tasks.start("save-nodes", discovery.keep_saving())
         self._tick()
 
