@@ -1,1 +1,1 @@
-"""node: see OVERVIEW.md."""
+"""The storage node, which hosts the replicas of many partitions. See OVERVIEW.md."""

@@ -1,7 +1,7 @@
-"""One of the three acceptors of a strong table's journal: a request and its rows give a reply and changes. Pure.
+"""One of the three Paxos acceptors of a strongly consistent global table's journal. Pure.
 
-Called by node.leader.journals. Invariants: a ballot is promised once, so no two proposers share one; an acceptor that
-was closed never opens again, for it has forgotten its promises.
+Invariants: a ballot is promised at most once, so no two proposers share one. A closed acceptor never reopens, because
+it no longer honors its promises.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final
 from topology.base.journals import BASE_SLOT, HEAD
 from wire import journal_pb2 as pb
 
-# Some milliseconds of the event loop.
+# Limits one read or trim to a few milliseconds on the event loop.
 STEP_SLOTS_MAX: Final = 1024
 PAGE_BYTES_MAX: Final = 512 * 1024
 
@@ -27,12 +27,12 @@ def _body_row(slot: int) -> str:
 
 class Acceptor:
     def __init__(self, stored: Callable[[str], bytes]) -> None:
-        """`stored` gives a row by its name; nothing if there is none."""
+        """`stored` returns the row with a given name, or empty bytes if there is none."""
         self._stored = stored
         self._stored_head = stored(HEAD)
         self._reply = pb.JournalReply(head=pb.JournalHead.FromString(self._stored_head))
         self._head = self._reply.head
-        # To be durable before the reply is given. An empty row is deleted.
+        # Rows that must be durable before the reply is sent. An empty value deletes the row.
         self.changes: dict[str, bytes] = {}
 
     def handle(self, request: pb.JournalRequest) -> pb.JournalReply:
@@ -88,7 +88,7 @@ class Acceptor:
         if slot >= head.last.slot:
             head.last.slot, head.last.ballot = slot, entry.ballot
         head.size_bytes += entry.size_bytes - self._entry(slot).size_bytes
-        # Apart: a new proposer reads the request ids of thousands of entries.
+        # The body has its own row, because a new proposer reads only the request ids of thousands of entries.
         self.changes[_body_row(slot)], entry.body = entry.body, b""
         self.changes[_entry_row(slot)] = entry.SerializeToString()
 

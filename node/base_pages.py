@@ -1,7 +1,6 @@
-"""One page of a table for the archive or for another region, its rows as they lie.
+"""Reads one page of a table's stored rows, undecoded, for the archive or for another region.
 
-Called by node.range_slices. Invariant: a page says of which time it is, so that a base is never taken for older than it
-is.
+Invariant: a base page carries the time of the state that it shows, so it is never taken to be older than it is.
 """
 
 from __future__ import annotations
@@ -15,13 +14,13 @@ from node.ranges import Rows
 from node.storage import keyspace
 from wire import data_pb2
 
-# About a millisecond of the event loop.
+# Limits a page to about a millisecond on the event loop.
 PAGE_ITEMS_MAX: Final = 512
 PAGE_BYTES_MAX: Final = 256 * 1024
 
 
 def read_base_page(rows: Rows, stream_id: int, request: data_pb2.BaseRead) -> data_pb2.BasePage | None:
-    """None: this replica cannot show the time that is asked for."""
+    """Return the next page of the stream's table, or None if this replica cannot serve the requested time."""
     stream = rows.history.streams.get(stream_id)
     if stream is None or not stream.is_open or stream.stored.table_id in rows.dropped_tables:
         return None
@@ -44,7 +43,7 @@ def read_base_page(rows: Rows, stream_id: int, request: data_pb2.BaseRead) -> da
 
 
 def read_versioned_page(rows: Rows, outbox_id: int, request: data_pb2.BaseRead) -> data_pb2.VersionedPage | None:
-    """Items with their versions, and the versions of deleted ones. None: as above."""
+    """Return the next page of item versions, including deleted items, or None if this replica cannot serve it."""
     outbox = rows.history.open_outbox(outbox_id)
     if outbox is None or outbox.stored.table_id in rows.dropped_tables or rows.history.written_time < request.time_min:
         return None

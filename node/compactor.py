@@ -1,7 +1,7 @@
-"""Runs the compactions that a node asks for itself, in short steps, and each only if the disk has room for it.
+"""Runs manual RocksDB compactions in short steps, each only if its output fits on the disk.
 
-Invariant: a compaction needs room only for what it writes, not the reserve of node.disk_space. It can therefore free
-space while other jobs are waiting.
+Invariant: a compaction needs space only for what it writes, not for the reserve of node.disk_space. It can therefore
+free space while other jobs are waiting.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ _MEASURE_PAUSE: Final = 50
 
 
 def table_bytes(store: RocksStore, *families: Family) -> int:
-    """The size of the table files of some families, or of all."""
+    """Return the size of the SST files of the given column families, or of all if none is given."""
     return sum(int(store.property_text(one, "live-sst-files-size") or 0) for one in families or Family)
 
 
 def memtable_bytes(store: RocksStore) -> int:
-    """RocksDB counts a whole block of 1 MiB for a family's first row, which is too much for a nearly empty store."""
+    """Return the memtables' size, capped at the bytes written because RocksDB counts 1 MiB for a family's first row."""
     counted_bytes = sum(int(store.property_text(one, "cur-size-all-mem-tables") or 0) for one in Family)
     return min(counted_bytes, store.written_bytes)
 
@@ -50,7 +50,7 @@ def gauge_of(store: RocksStore, folder: Path) -> Gauge:
 
 
 def step_ranges(store: RocksStore, family: Family, start: bytes, end: bytes, step_bytes: int) -> list[bytes]:
-    """Keys from `start` to `end`, with about `step_bytes` of table files between each two."""
+    """Return boundary keys that divide [start, end] into ranges of about `step_bytes` of SST files each."""
     keys, size_bytes = [start], 0
     for file in sorted(files_of(store, family, store.table_files())):
         if keys[-1] < file.first_key < end and size_bytes >= step_bytes:
@@ -96,7 +96,7 @@ class Compactor:
     async def try_compact(
         self, family: Family, start: bytes = b"", end: bytes = b"\xff", *, rewrites_all: bool = True
     ) -> bool:
-        """Returns false if it gave up for lack of space. Raises StoreError."""
+        """Compact a range in steps. Return False if it stopped for lack of disk space. Raises StoreError."""
         for first, last in pairwise(step_ranges(self._store, family, start, end, self._step_bytes)):
             if await self._step(family, first, last, rewrites_all=rewrites_all):
                 return False
@@ -114,7 +114,7 @@ class Compactor:
         return memtable_bytes(self._store) + MARGIN_BYTES
 
     async def _output_bytes(self, family: Family) -> int:
-        """The most that a step writes. Recently flushed files span all keys, so any step may rewrite all of them."""
+        """Estimate the most that a step can write. Fresh SST files span all keys, so any step may rewrite them all."""
         input_bytes = min(table_bytes(self._store, family), COMPACTION_BYTES_MAX)
         available_bytes, began_at = self._space.share_bytes() - self._flush_bytes(), self._monotonic()
         if not 0 < available_bytes < input_bytes or began_at < self._measure_at[family]:

@@ -1,12 +1,12 @@
 """Handles a damaged store: records the damage, sets the directory aside for diagnosis, and marks the node for rebuild.
 
-Called by node.startup and node.process. Invariants: from the moment damage is detected until the new store is marked as
-rebuilding, a marker file exists in or next to the directory. A crash in between therefore cannot make a replica that
-lost its votes start as if it were new. The most recent damaged store is never deleted.
+Invariants: from the moment damage is detected until the new store is marked as rebuilding, a marker file exists in or
+next to the directory. A crash in between therefore cannot make a replica that lost its votes start as if it were new.
+The most recent damaged store is never deleted.
 
-    <folder>/DAMAGED                what is damaged; the node will not use this store again
-    <folder>.rebuild                beside it: what starts in <folder> must be rebuilt
-    <folder>.damaged-<moment>       evidence; the newest DAMAGED_FOLDERS_MAX are kept
+    <folder>/DAMAGED                describes the damage; the node will not use this store again
+    <folder>.rebuild                the next store in <folder> must be rebuilt
+    <folder>.damaged-<time>         a damaged store; the newest DAMAGED_FOLDERS_MAX are kept
 """
 
 from __future__ import annotations
@@ -27,25 +27,25 @@ _MARK = "DAMAGED"
 
 
 class SetAsideFailed(Exception):
-    """The damaged folder cannot be moved out of the way; the text says why."""
+    """The damaged directory could not be moved aside."""
 
 
 def is_damage(error: BaseException) -> bool:
-    """Is this a disk that does not give back what was written? Everything else may be well after the next start."""
+    """Whether `error` means that stored data is corrupt. Other errors may go away after a restart."""
     return isinstance(error, StoreDamaged | JournalCorrupt)
 
 
 def note_damage(folder: Path, reason: str) -> None:
-    """Leave word for the next start. Never raises: this may be the last thing a process does."""
+    """Record the damage for the next start. Ignores I/O errors, because the process may be about to exit."""
     with contextlib.suppress(OSError):
         _write(folder / _MARK, reason[:REASON_CHARACTERS_MAX])
 
 
 def noted_damage(folder: Path) -> str:
-    """What an earlier process found; empty when nothing is known.
+    """Return the damage that an earlier process recorded, or an empty string.
 
-    Raises StoreError when that cannot be told: a folder that may not be read is not damaged, and a whole store must
-    not be set aside for it.
+    Raises StoreError if the marker is unreadable for a reason other than a bad disk, such as permissions. An intact
+    store must not be set aside for that.
     """
     try:
         return (folder / _MARK).read_text(encoding="utf-8", errors="replace").strip() or "damaged"
@@ -58,12 +58,12 @@ def noted_damage(folder: Path) -> str:
 
 
 def must_rebuild(folder: Path) -> bool:
-    """Was a damaged store set aside, and none marked for its rebuild yet?"""
+    """Whether a damaged store was set aside and its replacement is not yet marked as rebuilding."""
     return _rebuild_marker(folder).exists()
 
 
 def set_aside(folder: Path, reason: str, wall_ms: int) -> Path:
-    """Move the damaged folder away, its mark first; where it is now. Raises SetAsideFailed."""
+    """Write the rebuild marker, then move the damaged directory aside and return its path. Raises SetAsideFailed."""
     moment = datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y%m%dT%H%M%S")
     aside = folder.with_name(f"{folder.name}.damaged-{moment}.{wall_ms % 1000:03d}Z")
     try:
@@ -80,7 +80,7 @@ def set_aside(folder: Path, reason: str, wall_ms: int) -> Path:
 
 
 def rebuild_begun(folder: Path) -> None:
-    """The store in `folder` itself says by now that it must be rebuilt."""
+    """Remove the rebuild marker file. Call this only once the store itself records that it is rebuilding."""
     mark = _rebuild_marker(folder)
     if mark.exists():
         mark.unlink()
@@ -88,7 +88,7 @@ def rebuild_begun(folder: Path) -> None:
 
 
 def _damaged_folders(folder: Path) -> list[Path]:
-    # Moments of one length sort by their names.
+    # The timestamps have a fixed width, so the names sort from oldest to newest.
     return sorted(folder.parent.glob(f"{folder.name}.damaged-*"))
 
 

@@ -1,7 +1,7 @@
-"""Which messages may leave, and how far each journal is durable. Pure.
+"""Tracks which write batches are synced, and holds back messages until the batch that they depend on is. Pure.
 
-Used by node.syncs around every write and sync. Invariant 2: a message that tells of a journalled fact leaves only after
-a sync that began after the fact was written, and syncs are counted, never assumed.
+Invariant 2: a message that depends on a journal write is sent only after the end of a sync that started after that
+write. A sync covers only the batches that were written before it started.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ Held = TypeVar("Held")
 
 
 class Durability(Generic[Held]):
-    """Batches are numbered as they are written; a held item waits for the sync of its batch."""
+    """Numbers the batches that contain journal writes, and holds each item until its batch is synced."""
 
     def __init__(self) -> None:
         self._collecting = False
@@ -28,42 +28,41 @@ class Durability(Generic[Held]):
 
     @property
     def must_hold(self) -> bool:
-        """Whether something journalled is not durable yet."""
+        """Whether any journal write is not durable yet, including those in the batch that is still being built."""
         return self._collecting or self.wants_sync
 
     @property
     def wants_sync(self) -> bool:
-        """Whether something written is not durable yet."""
+        """Whether a written batch still has to be synced."""
         return self._written > self._synced
 
     def journal_changed(self) -> None:
-        """The batch being collected holds something to be synced."""
+        """Note that the current batch contains a journal write and must be synced."""
         self._collecting = True
 
     def hold(self, item: Held) -> None:
-        """Keep `item` until everything journalled so far is durable."""
+        """Hold `item` until all journal writes so far are durable."""
         self._held.append((self._written + (1 if self._collecting else 0), item))
 
     def revise(self, change: Callable[[Held], Held | None]) -> None:
-        """Let held items say what is still true once they may leave; None: nothing is."""
+        """Replace each held item with the result of `change`, and drop those for which it returns None."""
         revised = [(number, change(item)) for number, item in self._held]
         self._held = deque([(number, item) for number, item in revised if item is not None])
 
     def batch_written(self) -> None:
-        """The collected batch is written."""
         if self._collecting:
             self._collecting = False
             self._written += 1
 
     def start_sync(self) -> bool:
-        """Begin a sync of all that is written; false when one is under way or nothing is to be synced."""
+        """Begin a sync of all written batches. Return False if a sync is already running or none is needed."""
         if self._syncing or not self.wants_sync:
             return False
         self._syncing = self._written
         return True
 
     def sync_ended(self) -> list[Held]:
-        """The sync is done: the items that may leave now, in the order they were held."""
+        """Finish the running sync, and return the items that it releases, in the order in which they were held."""
         self._synced, self._syncing = self._syncing, 0
         released: list[Held] = []
         while self._held and self._held[0][0] <= self._synced:

@@ -1,7 +1,7 @@
-"""One write against one item: condition, update, what to store and what to answer. Pure.
+"""Evaluates one write against one item: checks the condition, applies the update and builds the response. Pure.
 
-Called by node.leader.evaluator, on the event loop or in a thread. Invariant: the same operation and item give the
-same decision; a refusal is a value, and nothing here touches the store.
+It runs on the event loop or in a thread. Invariant: the same operation and item always give the same decision. A
+rejection is returned as a value, and nothing here accesses the store.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from wire import data_pb2
 from wire.operation_kinds import NEEDS_ITEM
 
 OK: Final = data_pb2.OK
-# With one of these a write is answered more than OK, which a repeat of it must be answered too.
+# With any of these flags, the response to a write carries data, which a retry must receive too.
 RESPONSE_FLAGS: Final = (
     data_pb2.RETURN_OLD
     | data_pb2.RETURN_SIZES
@@ -32,7 +32,7 @@ RESPONSE_FLAGS: Final = (
     | data_pb2.RETURN_UPDATED_NEW
     | data_pb2.RETURN_COLLECTION_SIZE
 )
-# Judgements of the request itself; the other outcomes are of the moment.
+# Statuses that result from evaluating the request. All others are transient, and a retry may get another result.
 FINAL_STATUSES = frozenset(
     (
         OK,
@@ -47,7 +47,7 @@ _RETURNS_AFTER: Final = data_pb2.RETURN_UPDATED_OLD | data_pb2.RETURN_UPDATED_NE
 
 
 class Decision:
-    """The outcome of one write. `changes`: store the record `item` (None deletes); else nothing is stored."""
+    """The result of evaluating a write. If `changes` is set, `item` is the record to store, or None to delete it."""
 
     __slots__ = (
         "changes",
@@ -84,14 +84,14 @@ class Decision:
         self.collection_bytes = collection_bytes
 
     def copy(self) -> Decision:
-        """The same decision, before indexes have added to it."""
+        """Return a copy without the index costs and the collection size."""
         return Decision(self.status, self.changes, self.item, self.returned, self.message, self.old_size, self.new_size)
 
     def fill(self, result: data_pb2.Result) -> None:
-        """Put what is answered into `result`."""
+        """Copy the response fields into `result`."""
         result.status = self.status
         result.item = self.returned
-        # Each member costs to be named, also an empty one.
+        # Setting a protobuf field takes time even if the value is empty, so skip the empty ones.
         if self.message:
             result.message = self.message
         if self.old_size or self.new_size:
@@ -103,20 +103,20 @@ class Decision:
 
 
 def depends_on_item(operation: data_pb2.Operation) -> bool:
-    """Whether a write must see the item that is there; a plain put or delete needs not."""
+    """Whether evaluating a write requires the current item. A plain put or delete does not."""
     return operation.kind in NEEDS_ITEM or bool(operation.expressions or operation.flags)
 
 
 def measure_put(old: bytes | None) -> Decision | None:
-    """What to report of a plain put: the size of the replaced item, if that can raise its cost. Hot path."""
+    """Return a plain put's decision if the replaced item is large enough to raise its cost, else None. Hot path."""
     size = _size(old)
     return Decision(OK, changes=True, old_size=size) if size > WRITE_UNIT_BYTES else None
 
 
 def decide_write(operation: data_pb2.Operation, old: bytes | None, indexes: Iterable[IndexDefinition] = ()) -> Decision:
-    """Judge a PUT, UPDATE, DELETE, CHECK or EXPIRE against the item's record (None: there is no item).
+    """Evaluate a PUT, UPDATE, DELETE, CHECK or EXPIRE against the record `old`, which is None if there is no item.
 
-    `indexes` are those of the table: an update is refused when it makes a key attribute of one that cannot be one.
+    `indexes` are the table's indexes. An update is rejected if it gives one of their key attributes an invalid value.
     """
     if operation.kind == data_pb2.EXPIRE:
         return _decide_expiry(data_pb2.Expiry.FromString(operation.item), old)
@@ -175,7 +175,7 @@ def _update(
             update, base, bindings, want_updated=bool(flags & _RETURNS_AFTER), exists=old_item is not None
         )
         if old_item is None and not update.creates_item:
-            return Decision(OK)  # removing from an item that is not there does not make one
+            return Decision(OK)  # an update that only removes does not create the item
         if indexes:
             check_updated_index_keys(indexes, updated.item, old_item, _literal_names(update, bindings))
         new_item, updated_old, updated_new = updated.item, updated.updated_old, updated.updated_new
@@ -189,12 +189,12 @@ def _update(
         returned = encode_item(updated_new) if updated_new else b""
     elif flags & data_pb2.RETURN_UPDATED_OLD and old is not None:
         returned = encode_item(updated_old) if updated_old else b""
-    # An update that changes nothing is still answered from a proven state, but costs no log entry.
+    # An update that changes nothing needs no log entry. It is confirmed like a strongly consistent read.
     return Decision(OK, new != old, new, returned, old_size=_size(old), new_size=_size(new))
 
 
 def _literal_names(update: Update, bindings: Bindings) -> frozenset[str]:
-    """Attributes whose new type the request itself tells: set to a value or an arithmetic result, or added to."""
+    """Return the top-level attributes whose new type follows from the request: ADD, or SET to a value or arithmetic."""
     names: set[str] = set()
     for node in update.nodes:
         elements = node.path.elements

@@ -15,18 +15,18 @@ INLINE_WORK_MAX: Final = 20_000
 
 _BYTES_PER_UNIT: Final = 256
 _WORK_PER_PARSED_BYTE: Final = 2
-# So many clauses or actions can cost as much as one more pass over the item.
+# This many clauses or actions can cost as much as one more pass over the item.
 _TERMS_PER_PASS: Final = 4
 
 
 def json_work(encoded: bytes) -> int:
-    """One pass over an item or over the values of a request. It is never much more than the length in bytes."""
+    """Estimate the work of one pass over an item or a request's values. It never greatly exceeds the byte count."""
     return encoded.count(b"{") + encoded.count(b",") + len(encoded) // _BYTES_PER_UNIT
 
 
 def expression_work(expressions: bytes) -> tuple[int, int]:
-    """The work of `Operation.expressions` without an item, and how many passes they may make over an item."""
-    # The router puts the texts first: at most two, unless they are translations of legacy parameters.
+    """Estimate the work of `Operation.expressions` alone, and the number of passes that they may make over an item."""
+    # The router puts the expression texts first. There are at most two, unless translated from legacy parameters.
     texts = expressions[: 2 * EXPRESSION_BYTES_MAX].partition(b'"names":')[0].partition(b'"values":')[0]
     passes = 1 + (texts.count(b"(") + texts.count(b",")) // _TERMS_PER_PASS
     # Each line of a translation is a clause or an action.

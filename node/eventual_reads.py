@@ -1,11 +1,10 @@
-"""Eventual reads of one partition, from arrival to answer.
+"""Serves the eventually consistent reads of one partition from the local replica.
 
-Owned by node.replica, which says when a batch is written. They are answered at once from this replica's store, but
-for those of an item that is being written right now: its change is in this replica's log, or on its way into it, and a
-client that has just been told of its own write would miss it by a moment. These wait for the turn that applies it.
+Most reads are served immediately. A read waits if a write to its item is already in this replica's log, or about to be
+appended, but not applied yet. Otherwise a client that just got the response to its own write could miss that write.
 
-Invariant: no message is sent for a read, and nothing keeps one longer than WAIT_S_MAX: without a majority it shows what
-is here.
+Invariant: a read sends no message to other nodes and waits at most WAIT_S_MAX. Without a quorum, it returns the local
+state.
 """
 
 from __future__ import annotations
@@ -24,20 +23,20 @@ from wire import data_pb2
 
 _RANGE_EVENTUAL: Final = data_pb2.RANGE_EVENTUAL
 _STREAM_KINDS: Final = frozenset((data_pb2.STREAM_READ, data_pb2.BASE_READ, data_pb2.VERSIONS_READ))
-# A commit takes a few milliseconds, a hundred on a busy machine. One that takes longer than this is what staleness is
-# made of. Less than a router waits before it asks the next replica.
+# A commit takes a few milliseconds, or a hundred on a busy machine. After this long the read returns stale data. The
+# limit is shorter than the time after which a router tries the next replica.
 WAIT_S_MAX = 0.2
-# More than these are answered at once.
+# Beyond this number, further reads are served without waiting.
 READS_WAITING_MAX = 1024
 
 
 class _Waiting(NamedTuple):
-    """A read, and what is to be applied before it is answered."""
+    """A read that waits for a log entry or an index feed to be applied."""
 
     session: RouterSession
     operation: data_pb2.Operation
-    log_index: int  # 0: none
-    feed: int  # as node.indexing.incoming numbers them; 0: none
+    log_index: int  # 0 if it waits for no entry
+    feed: int  # the feed's number in node.indexing.incoming, or 0
 
 
 class EventualReads:
@@ -49,23 +48,23 @@ class EventualReads:
         self._incoming_feeds = incoming_feeds
         self._range_slices = range_slices
         self._waiting: list[_Waiting] = []
-        # When all that wait are answered, whatever is applied; infinite until the first turn that they wait for.
+        # When all waiting reads are served regardless. Infinite until the end of the first turn with a waiting read.
         self._deadline = math.inf
 
     @property
     def next_event_at(self) -> float:
-        """When time alone makes this want a turn."""
+        """The monotonic time at which waiting reads need a turn, even if nothing is applied."""
         return self._deadline
 
     def arrive(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
-        """Take a read. True: it waits, and the partition wants a turn."""
+        """Serve, reject or queue a read. Return True if it was queued and the partition needs a turn."""
         group = self._group
         if group.rebuild is not None or not group.is_voter:
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
             return False
         if operation.kind in _STREAM_KINDS:
             return self._read_stream(session, operation)
-        # The leader hears of it with the next answer, and tells this replica of commits at once from then on.
+        # The next response carries this flag to the leader, which then notifies this replica of commits at once.
         group.is_read = True
         index = feed = 0
         if group.is_leader:
@@ -86,10 +85,10 @@ class EventualReads:
     def _read_stream(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
         stream = self._state.history.streams.get(operation.table_id)
         if stream is None or not stream.for_archive:
-            # The archive can wait for a replica that gets its entries in bulk, which is cheaper.
+            # Archive reads do not set the flag: they can wait for entries that arrive in bulk, which is cheaper.
             self._group.is_read = True
         if self._group.leader_node is None:
-            # Cut off, it would answer empty pages for ever while the other replicas have records.
+            # An isolated replica would return empty pages forever, while the other replicas have records.
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
         else:
             self._range_slices.read(self._state, session, operation)
@@ -106,7 +105,7 @@ class EventualReads:
             session.respond_to_read(self._state, operation, item)
 
     def batch_written(self, now: float) -> None:
-        """The end of a turn: what is applied can be read."""
+        """At the end of a turn, serve the waiting reads whose writes are applied or whose deadline has passed."""
         if not self._waiting:
             return
         waiting, self._waiting = self._waiting, []
@@ -123,16 +122,16 @@ class EventualReads:
             self._deadline = now + WAIT_S_MAX
 
     def refuse_waiting(self) -> None:
-        """This replica ends: routers ask another one."""
+        """Reject all waiting reads because the replica is being deleted. Routers retry on another replica."""
         waiting, self._waiting = self._waiting, []
         for read in waiting:
             read.session.refuse(read.operation.id, data_pb2.UNAVAILABLE)
 
 
 def _key_part(operation: data_pb2.Operation) -> bytes:
-    """What a change of what is read has in it: the key of an item, or the hash of the partition key of a query.
+    """Return the bytes to search for in unapplied writes: the item's key, or the hash of a query's partition key.
 
-    A scan begins at the boundary of a partition, or behind an item: it waits for nothing.
+    For a scan this is only the hash at which it starts, so a scan does not wait for the writes in its range.
     """
     if operation.kind == _RANGE_EVENTUAL:
         return operation.range.start[:PARTITION_HASH_BYTES]

@@ -1,7 +1,7 @@
-"""The session through which a node expires items of its own partitions.
+"""The internal session through which a node deletes expired items in its own partitions.
 
-Made by node.replica for node.background.expiry; stands where a router's session stands, so that an expiry takes the
-same way as every other write. Invariant: each operation is answered once.
+It takes the place of a router's session, so that a TTL deletion follows the same path as every other write. Invariant:
+each operation gets exactly one response.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from node.evaluate import Decision
 from node.sessions import RouterSession
 from wire import data_pb2
 
-# True: the item was expired and is deleted; False: it was not (any more); None: refused or unknown, so ask again.
+# Called with True if the item was deleted, False if it was absent or not expired, and None if a retry is needed.
 ExpiryDone = Callable[[bool | None], None]
 
 
 class ExpirySession(RouterSession):
-    """Answers go to whoever asked, at once."""
+    """A session that passes each response straight to a callback."""
 
     def __init__(self) -> None:
         super().__init__(lambda _: None)
@@ -27,7 +27,7 @@ class ExpirySession(RouterSession):
     def operation(
         self, partition: int, table_id: int, key: bytes, expiry: data_pb2.Expiry, done: ExpiryDone
     ) -> data_pb2.Operation:
-        """The operation whose answer `done` is to get."""
+        """Build an EXPIRE operation, and register `done` to receive its result."""
         self._last_id += 1
         self._waiting[self._last_id] = done
         return data_pb2.Operation(
@@ -40,11 +40,10 @@ class ExpirySession(RouterSession):
         )
 
     def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:  # noqa: ARG002
-        """The table is gone, and the item with it."""
+        """Report False if the table no longer exists. Any other status means that a retry is needed."""
         self._waiting.pop(operation_id)(False if status == data_pb2.TABLE_GONE else None)
 
     def refuse(self, operation_id: int, status: data_pb2.ResultStatus, leader: str | None = None) -> None:  # noqa: ARG002
-        """Nothing happened, or it is not known."""
         self._waiting.pop(operation_id)(None)
 
     def respond_to_write(self, operation_id: int, decision: Decision) -> None:

@@ -1,1 +1,1 @@
-"""Background daemons, one a module."""
+"""The background tasks of a node, and the pure logic that drives them."""

@@ -1,6 +1,6 @@
-"""Reclaims the space of deleted data, because RocksDB compacts only while more is written.
+"""Reclaims the space of deleted data, because RocksDB compacts automatically only while writes continue.
 
-Started by node.process. Invariant: it runs in a thread, for at most a tenth of the time unless space is short.
+Invariant: compactions run in a thread, and for at most a tenth of the time unless disk space is short.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from replication.ports import Family
 
 INTERVAL_S = 5.0
 FREED_BYTES_MIN = 1024 * 1024
-# A store that takes so much between two looks compacts by itself. To ask for it flushes all families as well, which
-# a table with recovery would pay for with every run that is shipped.
+# A store that writes this much per interval compacts automatically, so a manual compaction must free more to pay off.
+# It also flushes all column families, which a table with point-in-time recovery would pay for with every shipped run.
 BUSY_BYTES = 1024 * 1024
 BUSY_FREED_BYTES_MIN = 64 * 1024 * 1024
-# Of one outbox. A scan takes about three milliseconds to step over so many.
+# Dropped versions in one outbox that justify a compaction. A scan takes about 3 ms to skip this many.
 DROPPED_VERSIONS_MIN = 16_384
 
 
 def is_worth_compacting(*, largest_bytes: int, live_bytes: int, written_bytes: int) -> bool:
-    """Of a history: its size at most since the last compaction, its size now, and what the store took since a look."""
+    """Whether the stream history has shrunk enough since its peak size to justify a compaction."""
     return largest_bytes > 2 * live_bytes + (BUSY_FREED_BYTES_MIN if written_bytes >= BUSY_BYTES else FREED_BYTES_MIN)
 
 
@@ -38,16 +38,16 @@ class Reclaimer:
         self._compactor = compactor
         self._space = space
         self._due: set[Family] = set()
-        # As of the start of the last round.
+        # The values at the start of the last round of compactions.
         self._deletions: object = None
         self._written_bytes = 0
 
     async def run_once(self, deletions: Callable[[], object]) -> None:
-        """The value of `deletions` changes whenever a table, an index or a replica is deleted."""
+        """Compact if space is short. The result of `deletions` changes when a table, index or replica is deleted."""
         if not self._space.shortage():
             return
         store, deleted = self._store, deletions()
-        # Overwritten rows are worth another round once they may make up a good part of the store.
+        # Start another round once overwritten rows may make up a large part of the store.
         is_rewritten = store.written_bytes - self._written_bytes > table_bytes(store) // 2 + FREED_BYTES_MIN
         if is_rewritten or deleted != self._deletions:
             self._due, self._deletions, self._written_bytes = set(Family), deleted, store.written_bytes
@@ -59,7 +59,7 @@ class Reclaimer:
 async def keep_compacting(
     store: RocksStore, compactor: Compactor, host: NodeHost, monotonic: Callable[[], float]
 ) -> None:
-    """Until cancelled, compact versions, and the history when it has shrunk by half or its files are twice its size."""
+    """Periodically compact dropped item versions, and the stream history once more than half of it is garbage."""
     largest = files_after = 0
     reclaimer = Reclaimer(store, compactor, host.space)
     while True:
@@ -70,7 +70,7 @@ async def keep_compacting(
         began_at = monotonic()
         await compact_versions(compactor, [replica.state.history for replica in host.replicas.values()])
         live, files = host.replicas.history_bytes(), table_bytes(store, Family.HISTORY)
-        # Files that a compaction could not shrink, such as those of a snapshot being staged, are no reason for another.
+        # Ignore files that the last compaction could not shrink, such as those of a snapshot being staged.
         largest = max(largest, live, 0 if files == files_after else files)
         is_due = files and is_worth_compacting(largest_bytes=largest, live_bytes=live, written_bytes=written_bytes)
         if is_due and await compactor.try_compact(Family.HISTORY, rewrites_all=False):
@@ -79,10 +79,10 @@ async def keep_compacting(
 
 
 async def compact_versions(compactor: Compactor, histories: Iterable[History]) -> None:
-    """Where a horizon has dropped many of them.
+    """Compact the version rows of each global table outbox that has dropped many of them.
 
-    A scan steps over deleted rows without a pause, and past its own end. Each page of a copy would stop the event loop
-    for all of them, as would each scan that reaches the end of the table before them.
+    A RocksDB scan skips tombstones without yielding, even beyond the end of its range. Otherwise they would block the
+    event loop for every page of a table copy, and for every scan that reaches the end of the preceding table.
     """
     for outbox in [outbox for history in histories for outbox in history.outboxes.values()]:
         count = outbox.forgotten_count

@@ -1,12 +1,11 @@
-"""Time to live: finds expired items in the partitions that this node leads, and has them deleted.
+"""Time to live (TTL): finds and deletes expired items in the partitions that this node leads.
 
-Started by node.process; `sweep` is also called by node.service when an operator asks for it. Items are found by
-reading rows as they lie, in slices of a millisecond with pauses between, and deleted by the leader as any write is,
-which judges the newest item again: one that was given more time meanwhile stays.
+A sweep scans the stored rows in slices of a millisecond, with pauses in between. Each deletion is an ordinary write
+that the leader evaluates against the latest item, so an item whose TTL was extended in the meantime survives.
 
-Invariants: an expired item is visible until it was swept; a sweep never holds the loop longer than a slice, and never
-has more than EXPIRES_IN_FLIGHT_MAX deletions under way. No slice is looked at of a table that the newest catalog of
-this node no longer has time to live for, or by another attribute: what was disabled stops within a slice.
+Invariants: an expired item stays visible until it is swept. A sweep blocks the event loop for one slice at a time, and
+has at most EXPIRES_IN_FLIGHT_MAX deletions in flight. It stops within one slice after this node's catalog shows that
+TTL was disabled or uses another attribute.
 """
 
 from __future__ import annotations
@@ -34,16 +33,16 @@ from wire import catalog_pb2, data_pb2
 log = get_logger()
 
 EXPIRES_IN_FLIGHT_MAX = 128
-# How long a slice may hold the loop, and after how many rows the clock is looked at (about 2 microseconds a row).
+# How long one slice may block the event loop. Scanning a row takes about 2 microseconds.
 SLICE_S = 0.001
 _ROWS_PER_CLOCK_CHECK = 32
-# A sweep that is due leaves nine tenths of the loop to clients; one that somebody waits for takes half of it.
+# A periodic sweep leaves 90% of the event loop to clients. A sweep that an operator requested leaves half.
 PAUSE_S = 0.009
 FORCED_PAUSE_S = 0.001
 
 
 class ExpiringTable(NamedTuple):
-    """A table with time to live."""
+    """A table with TTL enabled."""
 
     table_id: int
     attribute: str
@@ -51,14 +50,14 @@ class ExpiringTable(NamedTuple):
 
 
 class Slice(NamedTuple):
-    """What one slice found: keys of expired items below the table id, and where the next one begins (None: nowhere)."""
+    """The item keys that one slice found expired, and where the next slice starts (None at the end of the table)."""
 
     expired: list[bytes]
     cursor: bytes | None
 
 
 def expiring_tables(catalog: catalog_pb2.Catalog) -> list[ExpiringTable]:
-    """The ACTIVE tables whose time to live is enabled, except those whose KMS key is unusable."""
+    """Return the ACTIVE tables that have TTL enabled, except those whose KMS key is unusable."""
     found = []
     for table in catalog.tables:
         if table.state != catalog_pb2.TABLE_ACTIVE or b'"TimeToLive"' not in table.settings_json:
@@ -78,7 +77,7 @@ def sweep_slice(
     monotonic: Callable[[], float],
     ends_at: float,
 ) -> Slice:
-    """Look at rows from `cursor` (a logical key) on until `ends_at` (of `monotonic`) or until enough are expired."""
+    """Scan rows from the logical key `cursor` until the monotonic time `ends_at`, or until enough have expired."""
     expired: list[bytes] = []
     start, end = keyspace.table_range(table.table_id)
     head = keyspace.PREFIX_BYTES + len(start)
@@ -90,13 +89,13 @@ def sweep_slice(
         elif not is_decoded and number % _ROWS_PER_CLOCK_CHECK:
             continue
         if len(expired) >= EXPIRES_IN_FLIGHT_MAX or monotonic() >= ends_at:
-            # The least key above this one.
+            # Resume at the smallest key after this one.
             return Slice(expired, key[keyspace.PREFIX_BYTES :] + b"\0")
     return Slice(expired, None)
 
 
 class ExpirySweeper:
-    """One node's sweeps, never two at once."""
+    """Runs a node's TTL sweeps, one at a time."""
 
     def __init__(self, host: NodeHost, clock: Clock, interval_s: float) -> None:
         self._host = host
@@ -104,22 +103,21 @@ class ExpirySweeper:
         self._steady_clock = SteadyClock(clock)
         self._interval_s = interval_s
         self._one_at_a_time = asyncio.Lock()
-        # When the next pause is due: a slice of time is shared by tables and partitions that hold little.
+        # When the next pause is due. Small tables and partitions share one time slice.
         self._slice_ends_at = 0.0
         self._catalog_version = 0
         self._tables: list[ExpiringTable] = []
 
     async def run(self) -> None:
-        """Sweep at every interval until cancelled."""
         while True:
             await asyncio.sleep(self._interval_s)
             await self.sweep(PAUSE_S, now_s=self._steady_clock.wall_ms() // 1000)
 
     async def sweep(self, pause_s: float, now_s: int | None = None, only: Sequence[int] = ()) -> data_pb2.SweepReply:
-        """Scan the partitions that this node leads (of those in `only`, if given) and delete their expired items.
+        """Delete the expired items of the partitions that this node leads, or of those among them that are in `only`.
 
-        `now_s` decides what is expired; without it, this node's wall clock does.
-        A sweep that is under way is waited for first: it has passed rows that may have expired since.
+        `now_s` is the time to expire against, by default this node's wall clock. The call first waits for a running
+        sweep, whose result it cannot reuse because rows may have expired after that sweep passed them.
         """
         async with self._one_at_a_time:
             began_at = self._clock.monotonic()
@@ -130,7 +128,8 @@ class ExpirySweeper:
             led = self._leaderships(wanted)
             for table in self._expiring_tables():
                 for group_id in led:
-                    if partition := self._host.replicas.get(group_id):  # it may have left this node meanwhile
+                    # the replica may have left this node in the meantime
+                    if partition := self._host.replicas.get(group_id):
                         deleted += await self._sweep_rows(group_id, partition, table, pause_s, now_s)
             took_s = self._clock.monotonic() - began_at
             self._host.metrics.swept(took_s, self._clock.wall_ms() / 1000)
@@ -149,7 +148,7 @@ class ExpirySweeper:
         return {group_id: each.leadership for group_id, each in replicas if group_id in wanted and each.leadership}
 
     def _expiring_tables(self) -> list[ExpiringTable]:
-        """As the newest catalog here says; cheap while it stays the same."""
+        """Return the tables with TTL enabled, cached per catalog version."""
         catalog = self._host.catalog
         version = catalog.version if catalog is not None else 0
         if version != self._catalog_version:
@@ -188,7 +187,7 @@ class ExpirySweeper:
             results.append(result)
             partition.expire(table.table_id, key, expiry, _setter(result))
         self._host.wake(group_id)
-        # What was refused or is unknown (None) is found again by the next sweep.
+        # If a deletion was rejected or its outcome is unknown (None), the next sweep finds the item again.
         deleted = sum(result is True for result in await asyncio.gather(*results))
         self._host.metrics.ttl_deleted.inc(deleted)
         return deleted
@@ -196,7 +195,7 @@ class ExpirySweeper:
 
 def _setter(result: asyncio.Future[bool | None]) -> Callable[[bool | None], None]:
     def resolve(deleted: bool | None) -> None:
-        # Whoever asked for the sweep may be gone.
+        # The sweep may have been cancelled.
         if not result.done():
             result.set_result(deleted)
 

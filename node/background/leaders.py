@@ -1,9 +1,8 @@
-"""Leadership where the placement wants it, and the catalog's first entry.
+"""Transfers leadership to each partition's preferred leader, and writes the catalog's first entry. Runs on every node.
 
-Runs on every node, started by node.process. A leadership goes to the node that the partition prefers once that one has
-been connected and caught up for a while. Invariant: a transfer pauses writes for a moment, so it is rare and never
-repeated in a hurry; it moves nothing while a preferred leader is unwell. A new group that no router uses yet has no
-writes to pause, so its first leader hands over at once.
+Invariant: a transfer briefly pauses writes, so it starts only after the target has been connected and caught up for
+SETTLED_S, and is retried at most every RETRY_S. A new group on a node without routers has no writes to pause, so its
+first leader skips the SETTLED_S wait.
 """
 
 from __future__ import annotations
@@ -21,17 +20,15 @@ from wire import catalog_pb2, log_pb2
 log = get_logger()
 
 CHECK_INTERVAL_S = 0.25
-# While every partition led here is led by the node that it prefers.
+# Used while no transfer is pending.
 QUIET_INTERVAL_S = 0.5
-# A leader keeps what it leads at least this long, and a preferred leader must have been connected this long.
+# How long the preferred leader must have been connected and caught up before a transfer.
 SETTLED_S = 2.0
-# After a transfer that did not happen.
+# The delay before a failed transfer is retried.
 RETRY_S = 5.0
 
 
 class LeaderDaemon:
-    """One node's part in keeping leaders where the catalog prefers them."""
-
     def __init__(
         self,
         host: NodeHost,
@@ -48,7 +45,6 @@ class LeaderDaemon:
         self.draining = False
 
     async def run(self) -> None:
-        """Check until cancelled."""
         quiescence_seen = 0
         while True:
             is_settled = self._host.catalog_version > 0 and not self._settled_since
@@ -61,7 +57,7 @@ class LeaderDaemon:
                 self.transfer()
 
     def _bootstrap_catalog(self) -> None:
-        """The first leader of an empty catalog writes the cluster's description into it."""
+        """Propose the initial catalog if this node leads the catalog's group and the catalog is still empty."""
         if self._host.catalog_version or CATALOG_PARTITION not in self._host.replicas:
             return
         partition = self._host.replicas[CATALOG_PARTITION]
@@ -74,7 +70,7 @@ class LeaderDaemon:
     def transfer(self) -> None:
         """Start the transfers to preferred leaders that are due."""
         now = self._clock.monotonic()
-        # Before there is a catalog the settings say who is preferred.
+        # Until the catalog exists, the preferred leaders come from the settings.
         catalog = self._host.catalog or self._bootstrap
         for partition in catalog.partitions:
             group_id = partition.id

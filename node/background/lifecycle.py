@@ -1,8 +1,8 @@
-"""What tables and indexes that come and go need next: log entries in a partition, commands in the catalog. Pure.
+"""Decides the next steps in creating and deleting tables and indexes. Pure.
 
-Called by node.background.tables on every node: for each data partition it leads (`entries_for`, `add_progress`), and on
-the catalog's leader (`commands_for`). Invariant: everything is derived anew from the catalog and from what partitions
-have applied, so that a new leader goes on where the old one stopped; saying anything twice does no harm.
+Partition leaders use `entries_for` and `add_progress`, and the catalog's leader uses `commands_for`. Invariant: every
+step is idempotent and derived from the catalog and the applied state, so a new leader continues where the old one
+stopped.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from topology.catalog.encryption import is_encrypting
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, log_pb2
 
-# A node or router that did not report for this long is not waited for: it corrects itself before it serves again, for a
-# router that does not know a table asks the catalog's leader before it denies one.
+# The catalog's leader stops waiting for a node or router that has not reported for this long. That is safe because a
+# router checks with the catalog's leader before it tells a client that a table does not exist.
 REPORT_TIMEOUT_S = 1.5
 _BEING_BUILT = frozenset((catalog_pb2.INDEX_CREATING, catalog_pb2.INDEX_BACKFILLING))
 
 
 class AppliedState(Protocol):
-    """What a partition has applied (node.machine.state)."""
+    """The applied state of a partition, implemented by node.machine.state."""
 
     @property
     def dropped_tables(self) -> Set[int]:
-        """Tables and indexes whose rows are gone for good."""
+        """The ids of the tables and indexes whose rows are permanently deleted."""
         ...
 
     def has_index(self, index_id: int) -> bool:
@@ -34,14 +34,14 @@ class AppliedState(Protocol):
         ...
 
     def is_backfilled(self, index_id: int) -> bool:
-        """Whether every item is in the index and nothing of its backfill is under way."""
+        """Whether the backfill has finished, so that every item is in the index."""
         ...
 
 
 def unsettled_tables(catalog: catalog_pb2.Catalog) -> list[catalog_pb2.Table]:
-    """Tables that come, go or are being encrypted, or have an index that comes or goes.
+    """Return the tables that are being created, deleted, encrypted or archived, or have an index that is not ACTIVE.
 
-    Asked once for each catalog: there may be thousands.
+    Callers cache the result per catalog version, because there may be thousands of tables.
     """
     return [
         table
@@ -60,7 +60,7 @@ def is_routine(table: catalog_pb2.Table) -> bool:
 
 
 def without_tables(catalog: catalog_pb2.Catalog) -> catalog_pb2.Catalog:
-    """What stays the same while tables are created, emptied and deleted."""
+    """Return a copy of the catalog without the fields that change when tables are created, reset or deleted."""
     rest = catalog_pb2.Catalog()
     rest.CopyFrom(catalog)
     for name in ("version", "tables", "next_table_id", "resets", "last_reset_id", "retired_ids", "cleanups"):
@@ -73,19 +73,19 @@ def _is_dropping_for_archival(table: catalog_pb2.Table) -> bool:
 
 
 def entries_for(unsettled: Iterable[catalog_pb2.Table], applied: AppliedState) -> Iterator[log_pb2.LogEntry]:
-    """What the leader of a data partition must propose to be where the catalog is, one thing an entry."""
+    """Yield the log entries that bring a data partition up to date with the catalog, one change per entry."""
     for table in unsettled:
         for table_id in ids_to_drop(table):
             if table_id not in applied.dropped_tables:
                 yield log_pb2.LogEntry(drop_tables=[log_pb2.DropTable(table_id=table_id)])
         for index in _being_built(table):
-            # A leader with an old catalog must not bring an index back that was dropped since.
+            # A leader with a stale catalog must not recreate an index that has since been dropped.
             if not applied.has_index(index.index_id) and index.index_id not in applied.dropped_tables:
                 yield log_pb2.LogEntry(begin_indexes=[_begin(table, index)])
 
 
 def drops_of_retired(catalog: catalog_pb2.Catalog, applied: AppliedState) -> Iterator[log_pb2.LogEntry]:
-    """The entry that drops the rows of all retired ids in a partition, unless they are gone."""
+    """Yield one entry that drops the rows of all retired ids that the partition has not dropped yet."""
     if ids := [one for one in catalog.retired_ids if one not in applied.dropped_tables]:
         yield log_pb2.LogEntry(drop_tables=[log_pb2.DropTable(table_id=one) for one in ids])
 
@@ -104,18 +104,18 @@ def _begin(table: catalog_pb2.Table, index: catalog_pb2.Index) -> log_pb2.BeginI
         index=index,
         partition_key=table.partition_key,
         sort_key=table.sort_key if table.HasField("sort_key") else None,
-        # Into a table that is being made no client has written yet.
+        # No client has written to a table that is still being created, so only loaded rows need a backfill.
         backfill=table.state == catalog_pb2.TABLE_ACTIVE or table.was_loaded,
     )
     if index.replaces:
-        # Partitions need the name that it is going to have, for error messages.
+        # Partitions need the index's final name for error messages.
         begin.index.name = next((one.name for one in table.indexes if one.index_id == index.replaces), "")
     return begin
 
 
 def ids_to_drop(table: catalog_pb2.Table) -> Iterator[int]:
-    """The ids whose rows must go: of a DELETING or archived table and all its indexes, else of DELETING indexes."""
-    # Its last backup may still have to read them.
+    """Yield the ids of a deleted or archived table and all its indexes, or else those of its DELETING indexes."""
+    # While the table has recordings, its final backup may still need the rows.
     is_deleting = table.state == catalog_pb2.TABLE_DELETING and not table.recordings
     is_deleting = is_deleting or _is_dropping_for_archival(table)
     if is_deleting:
@@ -128,7 +128,7 @@ def ids_to_drop(table: catalog_pb2.Table) -> Iterator[int]:
 def _being_built(table: catalog_pb2.Table) -> Iterator[catalog_pb2.Index]:
     if table.state in (catalog_pb2.TABLE_CREATING, catalog_pb2.TABLE_ACTIVE):
         for index in table.indexes:
-            # Global ones are built behind a load: it is faster without them, and a backfill tells when they are whole.
+            # Global indexes are built after a bulk load: the load runs faster, and the backfill signals completion.
             if index.state in _BEING_BUILT and not (table.load_job_json and index.kind == catalog_pb2.INDEX_GLOBAL):
                 yield index
 
@@ -136,7 +136,7 @@ def _being_built(table: catalog_pb2.Table) -> Iterator[catalog_pb2.Index]:
 def add_progress(
     report: data_pb2.NodeReport, unsettled: Iterable[catalog_pb2.Table], partition: int, applied: AppliedState
 ) -> None:
-    """Say in `report` how far a partition is with what the catalog's leader waits for."""
+    """Add a partition's dropped ids and index build progress to `report`."""
     for table in unsettled:
         for table_id in ids_to_drop(table):
             if table_id in applied.dropped_tables:
@@ -149,9 +149,10 @@ def add_progress(
 
 
 def has_changes(report: data_pb2.NodeReport, last: data_pb2.NodeReport) -> bool:
-    """Whether a report is worth sending. Routers tell the leader their catalog versions themselves.
+    """Whether `report` differs from `last` enough to be sent.
 
-    A router that is ahead shows that this node lacks a catalog, which the response to a report brings.
+    Routers' catalog versions are ignored, because routers send them to the catalog's leader directly. The exception is
+    a router that is ahead of this node: the response to a report brings the newer catalog.
     """
     is_behind = any(router.catalog_version > report.catalog_version for router in report.routers)
     return (is_behind and report != last) or _without_router_versions(report) != _without_router_versions(last)
@@ -173,20 +174,22 @@ class _Report:
 
 @dataclass(slots=True)
 class ReportBook:
-    """What the catalog's leader heard."""
+    """The node reports that the catalog's leader has received."""
 
     reports: dict[str, _Report] = field(default_factory=dict)
-    # Facts of logs, which never become untrue: (table or index id, partition).
+    # Pairs of (table or index id, partition). They describe committed entries, so they never become false.
     dropped: set[tuple[int, int]] = field(default_factory=set)
     begun: set[tuple[int, int]] = field(default_factory=set)
     backfilled: set[tuple[int, int]] = field(default_factory=set)
-    # The catalog version in which this leader first saw a table or index being built.
+    # By table or index id, the catalog version in which this leader first saw it being built.
     seen_at_version: dict[int, int] = field(default_factory=dict)
-    # Partition -> the newest that its leaders said of its replicas (node.background.moves).
+    # By partition, the latest replica set that its leaders have reported (node.background.moves).
     settled: dict[int, data_pb2.SettledReplicas] = field(default_factory=dict)
 
     def take(self, report: data_pb2.NodeReport, now: float) -> bool:
-        """Note one report; whether it says only that its node lives and serves what it served before."""
+        """Record a report. Return True if it only repeats the node's previous one, so that there is nothing to act
+        on.
+        """
         before = self.reports.get(report.node_id)
         has_facts = report.dropped or report.indexes or report.settled
         if before is not None and before.body == report and not has_facts and now - before.at <= REPORT_TIMEOUT_S:
@@ -205,21 +208,24 @@ class ReportBook:
         return False
 
     def drop_unknown_replicas(self, catalog: catalog_pb2.Catalog) -> None:
-        """The catalog would refuse them again and again, and they would hide reports with a lower generation."""
+        """Discard reported replica sets that include a node that is not in the catalog.
+
+        The catalog would reject them forever, and they would hide reports with a lower generation.
+        """
         if self.settled:
             nodes = {node.id for node in catalog.nodes}
             self.settled = {one: body for one, body in self.settled.items() if nodes.issuperset(body.replicas)}
 
     def alive(self, now: float) -> list[data_pb2.NodeReport]:
-        """What the nodes said last that reported a moment ago."""
+        """Return the latest report of each node that has reported within REPORT_TIMEOUT_S."""
         return [report.body for report in self.reports.values() if now - report.at <= REPORT_TIMEOUT_S]
 
     def served_version(self, now: float, *, by_nodes: bool = True) -> int:
-        """The lowest catalog version that any live router, and by default node, serves from; 0 if no node is alive."""
+        """Return the lowest catalog version among live routers and, if `by_nodes`, nodes. 0 if no node is alive."""
         alive = self.alive(now)
         if not alive:
             return 0
-        # A router reports through every node: the newest word counts.
+        # Every node reports the same router, so use the highest version.
         routers: dict[str, int] = {}
         for report in alive:
             for router in report.routers:
@@ -228,7 +234,7 @@ class ReportBook:
         return min([min(nodes) if by_nodes else max(nodes), *routers.values()])
 
     def retain_only(self, ids: set[int]) -> None:
-        """Keep only what was heard of these tables and indexes: the book does not grow for ever."""
+        """Discard the progress of all tables and indexes except `ids`, to keep memory bounded."""
         for facts in (self.dropped, self.begun, self.backfilled):
             facts.intersection_update([fact for fact in facts if fact[0] in ids])
         self.seen_at_version = {known: version for known, version in self.seen_at_version.items() if known in ids}
@@ -237,7 +243,7 @@ class ReportBook:
 def commands_for(
     catalog: catalog_pb2.Catalog, unsettled: Iterable[catalog_pb2.Table], book: ReportBook, now: float
 ) -> list[catalog_pb2.CatalogCommand]:
-    """What the catalog's leader proposes next, by what it heard; in the order of the tables."""
+    """Return the commands that the catalog's leader should propose next, in table order."""
     readiness = _Readiness(catalog, book, now)
     waited_for = set(catalog.retired_ids)
     commands: list[catalog_pb2.CatalogCommand] = []
@@ -254,7 +260,7 @@ def commands_for(
 
 
 class _Readiness:
-    """One look of the catalog's leader at everything it waits for."""
+    """Decides from the current reports which tables and indexes can advance to their next state."""
 
     def __init__(self, catalog: catalog_pb2.Catalog, book: ReportBook, now: float) -> None:
         self._version = catalog.version
@@ -264,12 +270,12 @@ class _Readiness:
         self._served_by_routers = book.served_version(now, by_nodes=False)
 
     def next_steps(self, table: catalog_pb2.Table) -> Iterator[catalog_pb2.CatalogCommand]:
-        """The commands that the table is ready for."""
+        """Yield the catalog commands for which the table or its indexes are ready."""
         table_id = table.table_id
         if table.state == catalog_pb2.TABLE_CREATING and table.load_job_json:
             local = list(_being_built(table))
             if all(self._everywhere(self._book.begun, index.index_id) for index in local):
-                # The loader waits for this state.
+                # The bulk loader waits for the BACKFILLING state.
                 for index in local:
                     if index.state == catalog_pb2.INDEX_CREATING:
                         yield _set_index_state(table_id, index.index_id, catalog_pb2.INDEX_BACKFILLING)
@@ -299,7 +305,7 @@ class _Readiness:
             return
         if index.state not in _BEING_BUILT:
             return
-        # Asked for from the first look on, so that the version to wait for is the one in which the index appeared.
+        # Call this in every state, because the first call records the catalog version to wait for.
         is_served = self._is_served(index_id)
         is_creating = index.state == catalog_pb2.INDEX_CREATING
         if is_creating and self._everywhere(self._book.begun, index_id):
@@ -315,7 +321,7 @@ class _Readiness:
         return all((table_id, partition) in facts for partition in self._partitions)
 
     def _is_served(self, table_id: int, *, by_nodes: bool = True) -> bool:
-        """Whether everything alive serves the catalog in which this leader first saw the table or index."""
+        """Whether all live processes have the catalog version in which this leader first saw the table or index."""
         served_version = self._served_by_all if by_nodes else self._served_by_routers
         return served_version >= self._book.seen_at_version.setdefault(table_id, self._version)
 

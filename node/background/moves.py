@@ -1,8 +1,7 @@
-"""What a partition needs next to have its replicas where the catalog wants them. Pure.
+"""Decides the next membership change that moves a partition's replicas to the nodes in the catalog. Pure.
 
-Called by node.background.replicas in every partition that a node leads, and by node.background.tables for what is said
-to the catalog. Invariant: everything is derived anew from the group's membership and the catalog, so that whoever leads
-next goes on where the last one stopped, and what an abandoned move left behind is cleared away by the same steps.
+Invariant: every step is derived from the group's current membership and the catalog. A new leader therefore continues
+where the old one stopped, and the same steps clean up after an abandoned move.
 """
 
 from __future__ import annotations
@@ -17,14 +16,14 @@ from wire import catalog_pb2, data_pb2
 
 @dataclass(frozen=True, slots=True)
 class TransferLeadership:
-    """The leader is to go itself: one of these, best first, leads from then on."""
+    """The leader itself must leave the group, so it first transfers leadership. The best target comes first."""
 
     targets: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Nothing can be done until this learner has caught up."""
+    """The move cannot continue until this learner has caught up."""
 
     learner: str
 
@@ -40,14 +39,14 @@ def next_step(
     lost: Container[str] = (),
     is_rebuilding: Callable[[str], bool] = lambda _: False,
 ) -> Step | None:
-    """The next step of the leader of a partition; None: its members are those that the catalog wants.
+    """Return the leader's next step, or None if the members already match the catalog.
 
-    Never more than one voter too many: a fourth one makes a majority of three, and each further one costs more. Of
-    those that are to go one that does not follow goes first, for it makes a majority harder to get.
+    There is never more than one extra voter, because a fourth already raises the quorum to three. Among the departing
+    voters, a lagging one is removed first, because it makes a quorum harder to reach.
 
-    A `lost` voter goes just before its successor is promoted: among four voters, the successor would be indispensable.
-    It goes earlier if the successor `is_rebuilding`, which needs the confirmation of every voter
-    (replication.log.marks).
+    A `lost` voter is removed just before its successor is promoted. Otherwise every quorum of the four voters would
+    need the successor. It is removed earlier if the successor `is_rebuilding`, because a rebuild needs the confirmation
+    of every voter (replication.log.marks).
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners
@@ -86,10 +85,10 @@ def _next_leaders(
 def settled(
     membership: Membership, partition: catalog_pb2.Partition, *, is_committed: bool
 ) -> data_pb2.SettledReplicas | None:
-    """What is to be said to the catalog: members that are those it wants, at an index that it does not know yet.
+    """Return the replica set to report to the catalog, if it is committed, matches the target and is not recorded yet.
 
-    Not what they are half way: readers are sent to replicas that stay, and a node's replica is deleted for good when
-    the catalog does not name it any more.
+    Intermediate memberships are never reported: routers should read only from replicas that stay, and a replica that
+    the catalog no longer lists may be deleted permanently.
     """
     if not is_committed or membership.learners or membership.index <= partition.generation:
         return None
@@ -99,8 +98,10 @@ def settled(
 
 
 def missing_from_catalog(known: Membership, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:
-    """The members that an earlier catalog recorded, if this one has lost that in a recovery (docs/decisions/0012)."""
-    # A catalog that forgets more splits than it skips ids reuses a child's id, and `known` would then not apply.
+    """Return the replica set `known` if the catalog has lost it in a recovery from quorum loss
+    (docs/decisions/0012).
+    """
+    # A catalog that loses more splits than it skips ids reuses a child's id, so `known` may be another partition's.
     if partition.parent or known.index <= partition.generation:
         return None
     return data_pb2.SettledReplicas(partition=partition.id, replicas=known.voters, generation=known.index)
@@ -109,7 +110,7 @@ def missing_from_catalog(known: Membership, partition: catalog_pb2.Partition) ->
 def replica_commands(
     catalog: catalog_pb2.Catalog, reported: dict[int, data_pb2.SettledReplicas]
 ) -> list[catalog_pb2.CatalogCommand]:
-    """What the catalog's leader proposes for what leaders said of their partitions, in their order."""
+    """Return the commands that record the reported replica sets that are newer than the catalog's."""
     commands = []
     for partition in catalog.partitions:
         settled_replicas = reported.get(partition.id)
@@ -122,20 +123,20 @@ def replica_commands(
 
 
 def preferred_leader(partition: catalog_pb2.Partition, membership: Membership) -> str:
-    """Who shall lead in the long run; empty while the replicas move and it is to go, or does not vote."""
+    """Return the preferred leader, or an empty string if that node is leaving the group or is not a voter."""
     preferred = partition.preferred_leader
     return preferred if preferred in wanted_replicas(partition) and preferred in membership.voters else ""
 
 
 def movable(catalog: catalog_pb2.Catalog | None) -> list[catalog_pb2.Partition]:
-    """The catalog's records of all partitions whose replicas may move."""
+    """Return the partitions for which the catalog lists replicas. Only those can be moved."""
     if catalog is None:
         return []
     return [one for one in catalog.partitions if one.replicas]
 
 
 def partition_of(catalog: catalog_pb2.Catalog | None, group_id: int) -> catalog_pb2.Partition | None:
-    """The catalog's record of a partition whose replicas may move; None without one."""
+    """Return the catalog's record of a partition, or None if there is none or it lists no replicas."""
     if catalog is None:
         return None
     partition = find(catalog, group_id)

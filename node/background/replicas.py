@@ -1,11 +1,9 @@
-"""Replicas where the catalog wants them: drives the members of each partition that this node leads, a step at a time.
+"""Moves the replicas of the partitions that this node leads to the nodes in the catalog, one step at a time.
 
-Runs on every node, started by node.process. What the next step is says node.background.moves; this proposes it, and
-node.background.tables tells the catalog when the last one is done.
+node.background.moves chooses each step, and node.background.tables reports the finished move to the catalog.
 
-Invariants: nothing is remembered that a crash could take away. A step is taken only by a catalog that the catalog's
-leader confirmed since this leadership began: a leader with an older one would bring back what its predecessor has
-moved.
+Invariants: a move depends on no state that a crash could lose. A leader takes a step only if the catalog's leader has
+confirmed this node's catalog since the leadership began. With a stale catalog it would undo its predecessor's move.
 """
 
 from __future__ import annotations
@@ -29,23 +27,20 @@ from wire import catalog_pb2
 log = get_logger()
 
 CHECK_INTERVAL_S = 0.1
-# While every partition led here is where the catalog wants it.
+# Used while none of the partitions that this node leads is being moved.
 QUIET_INTERVAL_S = 0.5
-# How often a replica that the catalog names no more asks whether it may go.
+# How often a replica that the catalog no longer lists asks its group whether it is still a member.
 QUERY_INTERVAL_S = 1.0
-# Writes pause while a leadership is transferred: one that did not happen is not tried again in a hurry.
+# A leadership transfer pauses writes, so a failed one is not retried immediately.
 TRANSFER_RETRY_S = 2.0
 
 
 class ReplicaDaemon:
-    """One node's part in moving replicas."""
-
     def __init__(
         self, host: NodeHost, clock: Clock, confirmed_at: Callable[[], float], settled: Callable[[], None]
     ) -> None:
-        """`confirmed_at`: when the catalog of this node was last known to be the newest, in monotonic seconds.
-
-        `settled` is called when a change of members is committed: there may be something to tell the catalog.
+        """`confirmed_at` returns the monotonic time at which this node's catalog was last known to be current.
+        `settled` is called when a membership change commits, because there may be something to report to the catalog.
         """
         self._host = host
         self._clock = clock
@@ -56,7 +51,6 @@ class ReplicaDaemon:
         self._quiescence_seen = 0
 
     async def run(self) -> None:
-        """Drive until cancelled."""
         while True:
             await asyncio.sleep(self._interval_s)
             before, self._quiescence_seen = self._quiescence_seen, self._host.quiescence.number
@@ -65,7 +59,7 @@ class ReplicaDaemon:
                 self.drive()
 
     def drive(self) -> None:
-        """Take the step that is next in each partition led here, where one can be taken now."""
+        """Take the next possible step in each partition that this node leads."""
         led = self._host.led_groups()
         catalog, now = self._host.catalog, self._clock.monotonic()
         is_settled = True
@@ -78,14 +72,14 @@ class ReplicaDaemon:
             self._query_unplaced(catalog)
 
     def _query_unplaced(self, catalog: catalog_pb2.Catalog | None) -> None:
-        """Replicas that the catalog names no more hear of nothing by themselves."""
+        """Query the membership of unplaced replicas. Leaders send only to members, so a removed one is not notified."""
         for group_id in self._host.replicas.unplaced:
             partition = partition_of(catalog, group_id)
             if partition is not None:
                 self._host.group(group_id).query_membership(partition.replicas)
 
     def _advance(self, replica: Replica, partition: catalog_pb2.Partition, now: float) -> bool:
-        """Take the next step, if that can be done now; whether there is none."""
+        """Take the partition's next step if possible. Return True if its members already match the catalog."""
         group, leadership = replica.group, replica.leadership
         if leadership is None:
             return False
@@ -125,7 +119,7 @@ class ReplicaDaemon:
         return None
 
     def _change(self, group: RaftReplica, change: MembershipChange) -> str | None:
-        """Propose a change; why it was refused."""
+        """Propose a membership change. Return the reason if it is rejected, otherwise None."""
 
         def ended(outcome: ProposalOutcome, _: object) -> None:
             if outcome is ProposalOutcome.COMMITTED:
@@ -139,7 +133,7 @@ class ReplicaDaemon:
                 )
                 self._settled()
 
-        # It counts whom it has heard lately.
+        # The group checks which members responded recently, so first give it the heartbeats received while quiescent.
         self._host.quiescence.end()
         refusal = group.change_membership(change, ended)
         if refusal is not None:

@@ -1,7 +1,7 @@
-"""Delivers a node's reports to the catalog's leader, and takes the newer catalogs that come back.
+"""Sends a node's reports to the catalog's leader, and adopts any newer catalog in a response.
 
-Used by node.background.tables. Invariant: every known node is tried sooner or later, because the catalog's replicas may
-all have moved while this node was away. Any node replies with its catalog if that is newer.
+Invariant: every known node is tried eventually, because all of the catalog's replicas may have moved while this node
+was down. Any node responds with its catalog if that is newer.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from wire.levels import REPORT_STREAMS_LEVEL
 
 _CALL_TIMEOUT_S: Final = 0.5
 
-# One request and its response.
+# A unary RPC.
 Call = Callable[..., Awaitable[Any]]
 
 
@@ -42,7 +42,7 @@ class ReportSender:
         self._searches = 0
 
     async def send(self, report: data_pb2.NodeReport) -> bool:
-        """Returns whether the catalog's leader took the report, so that this node now has the newest catalog."""
+        """Return whether the catalog's leader accepted the report, in which case this node's catalog is current."""
         addresses = self._host.directory.unlisted | self._host.directory.peers
         for address in [address for address in self._channels if address not in addresses.values()]:
             self._streams.pop(address, None)
@@ -56,7 +56,7 @@ class ReportSender:
         return False
 
     def _candidates(self, known: list[str]) -> list[str]:
-        """The likely leaders, followed by one other node, which is a different one after each failed search."""
+        """Return the likely leaders, followed by one other node that changes after each failed search."""
         host = self._host
         group = host.replicas.groups.get(CATALOG_PARTITION)
         record = find(host.catalog, CATALOG_PARTITION) if host.catalog is not None else None

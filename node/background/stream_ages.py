@@ -1,8 +1,9 @@
-"""Which records of a stream are certainly past their retention, whatever wall clocks do. Pure.
+"""Determines which stream records have outlived their retention, even if wall clocks are wrong. Pure.
 
-The timestamp of a record and the leader's wall clock can both be wrong. So a record is trimmed only when this process
-has seen it for the whole retention, by its monotonic clock. Records that were there before it first looked have only
-their timestamps: they go by the steady clock, after a grace period in which a wrong clock can be corrected.
+Both a record's timestamp and the leader's wall clock can be wrong. A record is therefore trimmed only after this
+process has known it for the whole retention period, by its monotonic clock. Records from before the first sample have
+only their timestamps. Those are compared with the steady clock, after a grace period in which a wrong clock can be
+corrected.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ GRACE_S: Final = 300.0
 
 
 class StreamAges:
-    """What one node has seen of one stream in one partition. It keeps about TRIM_SLACK samples."""
+    """Tracks the age of one stream's records in one partition, with about TRIM_SLACK samples."""
 
     def __init__(self, position: int, now_s: float) -> None:
         self._first_s, self._first_position = now_s, position

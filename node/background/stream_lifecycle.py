@@ -1,7 +1,7 @@
-"""What streams need next: commands in a partition's log, and in the catalog. Pure but for the store that it reads.
+"""Decides the next commands for streams, in a partition's log and in the catalog. Reads the store but never writes.
 
-Called by node.background.streams. Invariant: everything is derived anew from the catalog, the time and what a partition
-has applied, so that a new leader goes on where the old one stopped; saying anything twice does no harm.
+Invariant: every command is idempotent and derived from the catalog, the time and the applied state, so a new leader
+continues where the old one stopped.
 """
 
 from __future__ import annotations
@@ -14,18 +14,18 @@ from topology.catalog.stream_changes import RECORDING
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, log_pb2
 
-# Records may outlive their retention by this part of it, 15 minutes of 24 hours: then one trim deletes many.
+# Records may outlive their retention by 1/96 of it (15 minutes in 24 hours), so that each trim deletes many.
 TRIM_SLACK = 96
-# Of one stream in one partition. With so many a shard stays open until old ones are trimmed.
+# Per stream and partition. At this limit, the open shard does not roll over until old shards are trimmed.
 SHARDS_MAX = 1000
-# A history that is trimmed for room is brought to this part of its limit.
+# A history that exceeds its size limit is trimmed to this fraction of the limit.
 TRIMMED_TO = 0.9
-# The outboxes of global tables may take this part of that limit on top of it.
+# The outboxes of global tables may use this fraction of the history's size limit in addition to the limit.
 OUTBOX_SHARE = 0.25
 
 
 def matches_catalog(stream: catalog_pb2.Stream, applied: StreamRecords | None) -> bool:
-    """Whether a partition has opened or closed the stream, as the catalog wants it."""
+    """Whether a partition has opened or closed the stream as the catalog requires."""
     return applied is not None and (stream.state in RECORDING or not applied.is_open)
 
 
@@ -38,9 +38,9 @@ def next_command(
     shard_ms: int,
     aged_position: int,
 ) -> log_pb2.StreamCommand | None:
-    """What the leader of a partition is to propose for one stream of the catalog.
+    """Return the command that a partition's leader should propose for a stream, or None.
 
-    No trim goes beyond `aged_position` (node.background.stream_ages).
+    A trim never goes beyond `aged_position` (node.background.stream_ages).
     """
     stream_id = stream.stream_id
     if applied is None or not matches_catalog(stream, applied):
@@ -49,7 +49,7 @@ def next_command(
         first = data_pb2.StreamShards(table_id=stream.table_id, view=stream.view, rollovers=stream.rollovers)
         return log_pb2.StreamCommand(stream_id=stream_id, open=first)
     if applied.for_archive:
-        return None  # its worker says what may go
+        return None  # the archive worker decides what may be trimmed
     shards = applied.stored.shards
     if applied.is_open and len(shards) < SHARDS_MAX and not stream.view.member_id:
         start = shards[-1].start
@@ -62,7 +62,7 @@ def next_command(
 
 
 def trims_for_space(history: History, bytes_max: int) -> Iterator[log_pb2.StreamCommand]:
-    """What brings a history that is too large below its limit: the oldest records of the largest streams go."""
+    """Yield trims that bring an oversized history below its limit, starting with the largest streams."""
     excess = history.size_bytes - history.outbox_bytes - int(bytes_max * TRIMMED_TO)
     for stream in sorted(history.streams.values(), key=lambda stream: -stream.size_bytes):
         if excess <= 0:
@@ -73,18 +73,18 @@ def trims_for_space(history: History, bytes_max: int) -> Iterator[log_pb2.Stream
 
 
 def trim_of_outboxes(history: History, bytes_max: int) -> log_pb2.StreamCommand | None:
-    """Outboxes never make writes wait: the largest loses old rows, and whoever has not got them gets a copy."""
+    """Trim the largest outbox if they exceed their limit. Writes never wait; a lagging region gets a full copy."""
     if history.outbox_bytes <= bytes_max * OUTBOX_SHARE:
         return None
     largest = max(history.outboxes.values(), key=lambda outbox: outbox.size_bytes)
-    # Half: a region that keeps up must not need a copy because another one is away.
+    # Trim only half, so that a region that keeps up does not need a copy because another region is down.
     return log_pb2.StreamCommand(stream_id=largest.stream_id, trim=largest.position_freeing(largest.size_bytes // 2))
 
 
 def settled_streams(
     catalog: catalog_pb2.Catalog, unsettled: Iterable[catalog_pb2.Stream], reports: Iterable[data_pb2.NodeReport]
 ) -> list[catalog_pb2.Stream]:
-    """Those that all partitions have opened or closed, by what their leaders say."""
+    """Return the unsettled streams that every partition's leader reports as opened or closed."""
     done = {(one.stream_id, one.state, one.partition) for report in reports for one in report.streams}
     partitions = [partition.id for partition in catalog.partitions if partition.id != CATALOG_PARTITION]
     return [

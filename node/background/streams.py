@@ -1,7 +1,7 @@
-"""Keeps the streams of the partitions that a node leads where the catalog and the time want them.
+"""Opens, rolls over, closes and trims the streams of the partitions that this node leads.
 
-Driven by node.background.tables; what is next is decided by node.background.stream_lifecycle. Invariant: one look
-judges the streams that come or go, and a few of the others, which take turns.
+node.background.stream_lifecycle chooses the commands. Each pass evaluates all streams that are being enabled or
+disabled, and up to STREAMS_PER_PASS of the others in round-robin order.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from topology.settings.cluster import DAY_MS, StreamSettings
 from wire import catalog_pb2, data_pb2, log_pb2
 
 STREAMS_PER_PASS = 64
-# Times in commands are rounded down to this, so that looks that follow each other propose the same, and so once.
+# Times in commands are rounded down to this, so that consecutive passes produce equal commands, which are deduplicated.
 _TIME_STEP_MS = 250
 
 
@@ -35,9 +35,9 @@ class StreamUpkeep:
     def __init__(self, settings: StreamSettings, clock: Clock) -> None:
         self._settings = settings
         self._clock = clock
-        # After the longest retention, no record depends on it any more.
+        # A clock jump is distrusted for the longest retention period. After that, no record from before it remains.
         self._steady_clock = SteadyClock(clock, confirm_jump_s=DAY_MS / 1000)
-        # By partition and stream. For the catalog's partition: since when a stream is disabled.
+        # By (partition, stream id). Entries for the catalog's partition measure how long a stream has been disabled.
         self._ages: dict[tuple[int, int], StreamAges] = {}
         self._catalog = catalog_pb2.Catalog()
         self._ids: set[int] = set()
@@ -48,11 +48,11 @@ class StreamUpkeep:
 
     @property
     def has_streams(self) -> bool:
-        """Whether time alone may bring work."""
+        """Whether any stream exists, in which case work can become due through time alone."""
         return bool(self._ids)
 
     def begin_pass(self, catalog: catalog_pb2.Catalog) -> None:
-        """What the other methods go by."""
+        """Capture the catalog and the time for this pass, and advance to the next batch of streams."""
         if catalog.version != self._catalog.version:
             self._catalog = catalog
             self._ids = {stream.stream_id for stream in catalog.streams}
@@ -98,15 +98,15 @@ class StreamUpkeep:
         return is_aged and stream.disabled_at_ms < self._now_ms - self._retention_ms
 
     def entries_for(self, partition: int, history: History, bytes_max: int) -> Iterator[log_pb2.LogEntry]:
-        """What the leader of a partition is to propose; also tells the history whether it is full."""
+        """Yield the stream entries that a partition's leader should propose. Also updates `history.is_full`."""
         commands = [self._next_command(partition, history, stream) for stream in self._unsettled + self._current_batch]
         for stream_id in sorted(history.streams.keys() - self._ids):
-            # A higher one is of a catalog that has not come here yet.
+            # A higher id comes from a catalog version that this node has not received yet.
             if stream_id < self._catalog.next_table_id:
                 commands.append(log_pb2.StreamCommand(stream_id=stream_id, drop=True))
         commands.append(trim_of_outboxes(history, bytes_max))
         is_over = history.size_bytes - history.outbox_bytes >= bytes_max
-        # What waits for the archive is never given up: that would tear a hole into recovery.
+        # Records that are not archived yet are never trimmed, as that would leave a gap in point-in-time recovery.
         unshipped_bytes = sum(stream.size_bytes for stream in history.streams.values() if stream.for_archive)
         history.is_full = is_over and (self._settings.when_full == "throttle" or unshipped_bytes >= bytes_max)
         if is_over and not history.is_full:
@@ -116,13 +116,13 @@ class StreamUpkeep:
                 yield log_pb2.LogEntry(version=STREAM_ENTRY_VERSION, stream_commands=[command])
 
     def add_progress(self, report: data_pb2.NodeReport, partition: int, history: History) -> None:
-        """Say in `report` what a partition has done of what the catalog's leader waits for."""
+        """Add to `report` the unsettled streams that the partition has opened or closed."""
         for stream in self._unsettled:
             if matches_catalog(stream, history.streams.get(stream.stream_id)):
                 report.streams.add(stream_id=stream.stream_id, partition=partition, state=stream.state)
 
     def commands(self, reports: Iterable[data_pb2.NodeReport]) -> Iterator[catalog_pb2.CatalogCommand]:
-        """What the catalog's leader is to propose."""
+        """Yield the commands with which the catalog's leader advances settled and expired streams."""
         expired = [stream for stream in self._current_batch if self._is_expired(stream)]
         for stream in settled_streams(self._catalog, self._unsettled, reports) + expired:
             advance = catalog_pb2.AdvanceStream(stream_id=stream.stream_id, left=stream.state, now_ms=self._now_ms)

@@ -1,12 +1,11 @@
-"""Tables and indexes coming and going, and replicas that have moved: turns CREATING into ACTIVE and DELETING into gone.
+"""Drives the creation and deletion of tables and indexes, and reports this node's state to the catalog's leader.
 
-Runs on every node, started by node.process. In the partitions that a node leads it proposes what brings them where the
-catalog is: an index to maintain from now on, rows to drop. It reports to the catalog's leader which catalog version it
-and its routers serve from, how far those partitions are, and where their replicas have settled. The catalog's leader
-proposes the next state of a table or index when all partitions are ready for it, and the replicas that it heard of.
-What is next is decided by node.background.lifecycle, node.background.moves and node.background.streams.
+In the partitions that it leads, a node proposes the entries that the catalog calls for, such as starting an index or
+dropping rows. It reports their progress, their settled replica sets, and the catalog versions of itself and its
+routers. The catalog's leader advances a table or index once all partitions are ready, and records the replica sets. The
+decisions are made in node.background.lifecycle, node.background.moves and node.background.streams.
 
-Invariant: reports are soft state, repeated until they have had their effect; only log entries decide.
+Invariant: reports are soft state, repeated until they take effect. Only log entries change durable state.
 """
 
 from __future__ import annotations
@@ -54,16 +53,18 @@ from wire.levels import DISK_SPACE_LEVEL, LEVEL, REPORT_STREAMS_LEVEL
 log = get_logger()
 
 REPORT_INTERVAL_S = 0.5
-# While a backfill is under way in a partition led here: nobody tells this daemon when it ends.
+# Used while a partition that this node leads is backfilling, because the end of a backfill does not wake this daemon.
 BACKFILL_INTERVAL_S = 0.05
-# Nobody waits for the rows of retired ids to go, so those of many resets are dropped together.
+# No request waits for the rows of retired ids to be dropped, so the drops of many resets are batched.
 RETIRED_INTERVAL_S = 0.5
 # The disk is measured at most this often.
 DISK_INTERVAL_S = 0.2
 
 
 class TableDaemon:
-    """One node's part in creating and deleting tables."""
+    """The loop that proposes lifecycle entries, sends this node's reports and, on the catalog's leader, acts on
+    them.
+    """
 
     def __init__(
         self,
@@ -74,7 +75,7 @@ class TableDaemon:
         shape_call: Callable[[str, Call], Call] = lambda _, call: call,
         disk: Disk = NO_DISK,
     ) -> None:
-        """`shape_call` may put something around a call to the node it is given (fault injection)."""
+        """`shape_call` wraps each call to another node, for fault injection."""
         self._host = host
         self._clock = clock
         self._sender = ReportSender(host, open_channel, shape_call)
@@ -91,23 +92,25 @@ class TableDaemon:
         self._retired_dropped_at = -math.inf
         self._reported = data_pb2.NodeReport()
         self._reported_at = -REPORT_INTERVAL_S
-        # When the catalog here was last known to be the newest: as of the sending of a report that its leader took.
+        # When this node's catalog was last known to be current: the send time of the last accepted report.
         self.confirmed_at = -math.inf
-        # The last catalog version whose change was more than routine, and that catalog without its tables.
+        # The last catalog version with a non-routine change, and that catalog without its tables.
         self._notable = (0, catalog_pb2.Catalog())
         self._disk = (-math.inf, data_pb2.DiskReport())
         host.manager.on_catalog_changed = self._catalog_changed
         encryption.on_progress = host.manager.births.on_birth = self.changed
 
     def changed(self) -> None:
-        """Something that reports speak of changed: do not wait for the interval."""
+        """Run the next pass immediately, because the report may have changed."""
         self._wake.set()
 
     def _catalog_changed(self) -> None:
-        """Tables come and go all the time in tests, so only the leaders wake up for that."""
+        """Wake up after a catalog change. Tests create and delete tables constantly, so only leaders wake up for
+        that.
+        """
         catalog = self._host.catalog or catalog_pb2.Catalog()
         rest = without_tables(catalog)
-        # An older leader of the catalog waits for every node.
+        # A catalog leader from an older release waits for every node's report.
         if (
             rest != self._notable[1]
             or not all(map(is_routine, self._unsettled))
@@ -119,8 +122,8 @@ class TableDaemon:
             self.changed()
 
     def router_advanced(self, before: int, version: int) -> None:
-        """A router serves from a newer catalog than `before`. Wake up only if somebody may be waiting for that."""
-        # The leader of the catalog tells its followers of each commit at once. Other nodes have to ask.
+        """Note that a router's catalog version rose from `before`, and wake up if something may be waiting for that."""
+        # The catalog's replicas are notified of each commit at once. Other nodes get a new catalog by reporting.
         must_ask = version > self._host.catalog_version and CATALOG_PARTITION not in self._host.replicas
         is_awaited = before < self._notable[0] or any(
             one.state == catalog_pb2.TABLE_CREATING for one in self._unsettled
@@ -129,7 +132,7 @@ class TableDaemon:
             self.changed()
 
     async def run(self) -> None:
-        """Report and decide until cancelled."""
+        """Propose entries and send reports until cancelled."""
         try:
             interval_s = REPORT_INTERVAL_S
             quiescence_seen = 0
@@ -142,7 +145,7 @@ class TableDaemon:
                 was_woken = self._wake.is_set()
                 self._wake.clear()
                 before, quiescence_seen = quiescence_seen, self._host.quiescence.number
-                # Else everything is as it was when it was reported last.
+                # A quiescent node with no pending work can skip the pass and resend its last report.
                 is_waiting = bool(self._unsettled) or self._streams.has_streams or self.membership.is_changing
                 is_waiting = is_waiting or self._is_root_key_requested or self._has_split_plans
                 is_waiting = is_waiting or bool(self._retired_ids) or self._disk_report() != self._reported.disk
@@ -190,7 +193,7 @@ class TableDaemon:
         return [(group_id, partitions[group_id].state) for group_id in led if group_id != CATALOG_PARTITION]
 
     def _propose_entries(self) -> None:
-        """In every partition led here, propose what it lacks."""
+        """Propose the entries that the catalog calls for in each partition that this node leads."""
         catalog = self._host.catalog
         if catalog is None:
             return
@@ -204,7 +207,7 @@ class TableDaemon:
                 for entry in drops_of_retired(catalog, state):
                     self._propose_once(group_id, entry)
         for group_id, state in self._led_partitions():
-            # These go first, because the definition of an index has attribute names.
+            # Encryption entries go first, because an index definition contains attribute names.
             for entry in steps.entries_for(self._unsettled, state.encryption.tables):
                 self._propose_once(group_id, entry)
             for entry in entries_for(self._unsettled, state):
@@ -213,13 +216,13 @@ class TableDaemon:
                 self._propose_once(group_id, entry)
 
     def _propose_once(self, group_id: int, entry: log_pb2.LogEntry) -> None:
-        """Propose, and not again before the entry had time to commit. Repeating it would do no harm."""
+        """Propose `entry` unless an equal one was proposed recently. A duplicate would be harmless but wasteful."""
         key = group_id.to_bytes(4, "big") + entry.SerializeToString()
         now = self._clock.monotonic()
         if now - self._proposed.get(key, -REPORT_TIMEOUT_S) < REPORT_TIMEOUT_S:
             return
         self._proposed[key] = now
-        # What it did is reported at once: CreateTable waits for it.
+        # Report the result immediately, because CreateTable waits for it.
         self._host.replicas[group_id].propose_own(entry, lambda _: self.changed())
         self._host.wake(group_id)
 
@@ -234,7 +237,7 @@ class TableDaemon:
         for group_id, replica in host.replicas.items():
             if replica.state.lineage.splits:
                 report.splits.extend(unrecorded(host.catalog, group_id, replica.state.lineage))
-        # Until the catalog has its child, a parent's progress would be taken for that of both.
+        # Until the catalog lists the child of a split, the parent's progress would be mistaken for that of both.
         silent = {split.parent for split in report.splits}
         for group_id, state in self._led_partitions():
             if group_id in silent:
@@ -259,7 +262,7 @@ class TableDaemon:
             return None
         if group.is_ready_leader:
             return settled(group.membership, partition, is_committed=group.is_membership_committed)
-        # The other voters may be waiting for a node that has left. They can learn that only from the catalog.
+        # The other voters may be waiting for a node that has left. Only the catalog can correct their membership.
         if group.leader_id is None and (group.rebuild is not None or group.membership is group.known_membership):
             return missing_from_catalog(group.known_membership, partition)
         return None
@@ -274,11 +277,11 @@ class TableDaemon:
         return self._disk[1]
 
     def _is_worth_sending(self, report: data_pb2.NodeReport, *, was_woken: bool) -> bool:
-        """A call to the catalog's leader is expensive, and creating or deleting a table wakes this node many times."""
+        """Whether to send `report` now. The call is expensive, and creating a table wakes this node many times."""
         silent_s = self._clock.monotonic() - self._reported_at
         if not was_woken:
             return silent_s >= REPORT_INTERVAL_S or report != self._reported
-        # A wake-up starts the interval anew, so the periodic report is sent early instead of late.
+        # A wake-up restarts the interval, so send the periodic report early rather than late.
         is_due = silent_s >= REPORT_INTERVAL_S / 2 or self.confirmed_at < self._reported_at
         return is_due or self._leads_catalog() or has_changes(report, self._reported)
 
@@ -289,9 +292,9 @@ class TableDaemon:
 
     # ------------------------------------------------------------------ on the catalog's leader
     def take_report(self, report: data_pb2.NodeReport) -> data_pb2.NodeReportReply:
-        """Note what a node says; answer with the catalog when it has an older one."""
+        """Record a node's report if this node leads the catalog. The reply includes the catalog if it is newer."""
         if report.cluster_id not in ("", self._host.settings.cluster_id):
-            # This node listens where a former node of that cluster did.
+            # The sender is in another cluster, one of whose nodes used to have this address.
             return data_pb2.NodeReportReply()
         reply = data_pb2.NodeReportReply(accepted=self._leads_catalog())
         catalog = self._host.catalog
@@ -307,15 +310,15 @@ class TableDaemon:
 
     @property
     def notable_version(self) -> int:
-        """The version of the last change that every node and router confirms at once."""
+        """The catalog version of the last non-routine change, which every node and router acknowledges at once."""
         return self._notable[0]
 
     def served_version(self) -> int:
-        """On the catalog's leader: the lowest catalog version that anything alive serves from; 0 elsewhere."""
+        """Return the lowest catalog version of any live node or router. Valid only on the catalog's leader."""
         return self._book.served_version(self._clock.monotonic())
 
     def processes_behind(self, without: Collection[str]) -> list[str]:
-        """On the catalog's leader: who keeps the cluster from this program's level, and why."""
+        """On the catalog's leader, describe each process that keeps the cluster from rising to this release's level."""
         catalog = self._host.catalog
         alive = self._book.alive(self._clock.monotonic())
         return (

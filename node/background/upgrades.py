@@ -1,7 +1,7 @@
-"""When the cluster's level may rise: as soon as every node and router reads the next one, and somebody says so. Pure.
+"""Decides when the cluster level may rise, which requires every node and router to support the new level. Pure.
 
-Called by node.background.tables on the catalog's leader. Invariant: a level once written is never taken back, so a
-process that nobody has heard of counts as one that cannot read it.
+Invariant: the level is never lowered, so a node that is not reporting counts as not supporting the new level, unless it
+is lost or the operator excludes it.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from dataclasses import dataclass
 from wire import catalog_pb2, data_pb2
 from wire.levels import LEVEL
 
-# Until then the programs from before may be started again, if the new ones disappoint.
+# The level rises automatically after this long. Until then, the operator can still roll back to the old release.
 FINISH_AFTER_S = 24 * 3600.0
 
 
 def processes_behind(
     catalog: catalog_pb2.Catalog, reports: Iterable[data_pb2.NodeReport], level: int, without: Collection[str] = ()
 ) -> Iterator[str]:
-    """Who keeps the cluster from `level`, and why, in words. `reports`: of the nodes that are alive."""
+    """Yield a description of each process that keeps the cluster below `level`. `reports` are from the live nodes."""
     reported = {report.node_id: report for report in reports}
     for node in catalog.nodes:
         if node.id not in reported:
@@ -34,12 +34,12 @@ def processes_behind(
 
 @dataclass(slots=True)
 class UpgradeWatch:
-    """Since when this catalog leader has seen every process read a higher level."""
+    """Tracks how long this catalog leader has seen every process support a higher level."""
 
     complete_since: float | None = None
 
     def is_due(self, catalog: catalog_pb2.Catalog, reports: Iterable[data_pb2.NodeReport], now: float) -> bool:
-        """Whether the level is to rise by itself."""
+        """Whether the level should now be raised automatically."""
         if catalog.level >= LEVEL or next(processes_behind(catalog, reports, LEVEL), ""):
             self.complete_since = None
             return False

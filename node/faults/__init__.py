@@ -1,1 +1,1 @@
-"""node.faults: see OVERVIEW.md."""
+"""Fault injection for a node's links, disk, clocks and process. See OVERVIEW.md."""

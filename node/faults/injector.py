@@ -1,7 +1,6 @@
-"""Puts fault rules in force and ends them when their time is over.
+"""Activates fault rules and removes them when they expire. Used only if `fault_injection.enabled` is set.
 
-Made by node.process where `fault_injection.enabled` is true, told by node.faults.service. Invariant: after a rule's
-end, by call or by time, nothing of it is left: links, disk and clocks are told together.
+Invariant: links, disk and clocks are updated together, so no effect remains after a rule is cleared or expires.
 """
 
 from __future__ import annotations
@@ -22,12 +21,12 @@ from wire import faults_pb2 as pb
 
 log = get_logger()
 
-# After the answer to the call that asked for it has left.
+# Delays a disruptive action until the response to the call that requested it has been sent.
 ACT_AFTER_S = 0.05
 
 
 class FaultInjector:
-    """The faults of one node process; made on its event loop."""
+    """The active faults of one node process. Must be created on the node's event loop."""
 
     def __init__(
         self,
@@ -40,7 +39,7 @@ class FaultInjector:
         kill: Callable[[], None] = kill_process,
     ) -> None:
         self._node_id = node_id
-        # Rules end, and frames are late, by the machine's clock, whatever the node is made to believe.
+        # Rule expiry and frame delays use the real clock, not the skewed one that the node sees.
         self._real_clock: Clock = SystemClock()
         self._loop = asyncio.get_running_loop()
         self._stall = stall
@@ -54,14 +53,14 @@ class FaultInjector:
         self.links = FaultyLinks(self._plan, self._real_clock, randomness)
 
     def set(self, rules: Iterable[pb.FaultRule], *, keep: bool) -> None:
-        """Put rules in force. Raises InvalidRule; then nothing has changed."""
+        """Activate `rules`, replacing the others unless `keep` is set. Raises InvalidRule without changing anything."""
         new = self._plan.set(rules, keep=keep, now=self._real_clock.monotonic())
         log.warning("faults_set", faults=self.texts(), new=[rule.id for rule in new])
         self._changed(new)
         self._schedule_actions([rule.machine for rule in new if rule.HasField("machine")])
 
     def _schedule_actions(self, faults: list[pb.MachineFault]) -> None:
-        """What a rule does once. Together no longer than one rule may: who stands still hears of no end."""
+        """Schedule kills, pauses and stalls. Their totals are capped, because they cannot be ended early."""
         stall_ms = min(sum(fault.stall_ms for fault in faults), STALL_MS_MAX)
         pause_ms = min(sum(fault.pause_ms for fault in faults), PAUSE_MS_MAX)
         if any(fault.kill for fault in faults):
@@ -72,13 +71,13 @@ class FaultInjector:
             self._loop.call_later(ACT_AFTER_S, self._stall, stall_ms / 1000)
 
     def clear(self, ids: Iterable[str] = ()) -> None:
-        """Heal the rules of these ids, or all."""
+        """Remove the rules with the given ids, or all rules if there are no ids."""
         self._plan.clear(ids)
         log.warning("faults_cleared", left=self.texts())
         self._changed([])
 
     def close(self) -> None:
-        """Heal everything: a node that drains must reach the others."""
+        """Remove all rules, because a draining node must be able to reach its peers."""
         if self._plan.active():
             self.clear()
 
@@ -87,7 +86,7 @@ class FaultInjector:
         self.clock.skew(offset_ms=machine.clock_offset_ms, rate=machine.clock_rate)
         self.store.change(machine)
         if machine.file_bytes_max:
-            # The limit can end the process at once, so the response has to leave first.
+            # The limit can end the process at once, so the response has to be sent first.
             self._loop.call_later(ACT_AFTER_S, lambda: self._file_size.set(self._plan.machine_effects().file_bytes_max))
         else:
             self._file_size.set(0)
@@ -107,15 +106,15 @@ class FaultInjector:
         self._changed([])
 
     def texts(self) -> list[str]:
-        """Every rule in force in words, for status and logs."""
+        """Return the id and description of each active rule, for the status and logs."""
         return [f"{active.rule.id}: {describe(active.rule)}" for active in self._plan.active()]
 
     def effects(self) -> list[str]:
-        """What each rule in force does, in words, without the rule's id."""
+        """Return the description of each active rule, without its id."""
         return [describe(active.rule) for active in self._plan.active()]
 
     def describe(self) -> pb.FaultsReply:
-        """Every rule in force with the time it has left."""
+        """Return the active rules with their remaining time."""
         reply = pb.FaultsReply(node_id=self._node_id)
         now = self._real_clock.monotonic()
         for active in self._plan.active():

@@ -1,8 +1,9 @@
-"""Every stream of a node passes through here where fault injection is on: opened, shaped, told of new rules.
+"""Applies link faults to a node's peer streams, router streams and reports.
 
-Wired by node.process around the handlers and calls of replication.transport.grpc, node.service and
-node.background.tables, which do not know of it. Invariant: the only way in and out for a frame is the pipe of its end,
-so a cut leaves no side door; the management calls (status, faults) stay open, as a console of a machine does.
+node.process wraps the handlers and calls with these functions, so the wrapped code does not depend on them.
+
+Invariant: every frame passes through a shaped pipe, so no traffic bypasses a cut. Management calls such as status and
+faults are not shaped, like a machine's out-of-band console.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ NameOf = Callable[[Any], str]
 
 
 class FaultyLinks:
-    """All open pipes of this node."""
+    """Creates a shaped pipe for each direction of each stream, and keeps the open pipes in line with the fault plan."""
 
     def __init__(self, plan: FaultPlan, clock: Clock, randomness: random.Random) -> None:
         self._plan = plan
@@ -39,7 +40,7 @@ class FaultyLinks:
         self._pipes: dict[ShapedPipe[Any], LinkEnd] = {}
 
     def rules_changed(self, new: list[faults_pb2.FaultRule]) -> None:
-        """Give every pipe its effects; `new` rules that reset break what is open now."""
+        """Update the effects of every open pipe, and break the pipes that match a reset rule in `new`."""
         resets = [rule.link for rule in new if rule.HasField("link") and rule.link.reset]
         for pipe, end in self._pipes.items():
             pipe.change(self._plan.link_effects(end))
@@ -66,7 +67,7 @@ class FaultyLinks:
 
     # ------------------------------------------------------------------ streams between nodes
     def dial_peer(self, peer: str) -> Callable[[grpc.aio.Channel], ShapedCall]:
-        """In place of wire.services.peer_pipe: the stream to `peer`."""
+        """Return a replacement for wire.services.peer_pipe that shapes the outgoing stream to `peer`."""
 
         def dial(channel: grpc.aio.Channel) -> ShapedCall:
             pipe = self._open(LinkEnd(False, peer, Direction.OUT))
@@ -75,7 +76,7 @@ class FaultyLinks:
         return dial
 
     def accept_peers(self, handler: services.StreamHandler) -> services.StreamHandler:
-        """Around PeerService.pipe. The two directions of a link are two streams: here is what comes in."""
+        """Wrap PeerService.pipe to shape an incoming peer stream. The opposite direction is a separate stream."""
 
         async def pipe(frames: AsyncIterator[replication_pb2.PeerFrame], context: Any) -> AsyncIterator[Any]:
             first = await anext(aiter(frames), None)
@@ -92,9 +93,9 @@ class FaultyLinks:
 
         return pipe
 
-    # ------------------------------------------------------------------ routers' streams
+    # ------------------------------------------------------------------ router streams
     def accept_routers(self, handler: services.StreamHandler) -> services.StreamHandler:
-        """Around NodeService.pipe: both directions of one stream."""
+        """Wrap NodeService.pipe to shape both directions of a router's stream."""
 
         async def pipe(frames: AsyncIterator[data_pb2.RouterFrame], context: Any) -> AsyncIterator[Any]:
             first = await anext(aiter(frames), None)
@@ -116,7 +117,7 @@ class FaultyLinks:
 
         return pipe
 
-    # ------------------------------------------------------------------ single calls between nodes
+    # ------------------------------------------------------------------ unary calls between nodes
     async def _pass_once(self, end: LinkEnd) -> None:
         if self._plan.link_effects(end) != NO_EFFECTS:
             with self._opened(end) as pipe:
@@ -124,7 +125,7 @@ class FaultyLinks:
                 await pipe.get()
 
     def dial_report(self, peer: str, call: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
-        """Around one request to `peer` and its answer."""
+        """Wrap a unary call to `peer`, shaping both the request and the response."""
 
         async def shaped(request: Any, **options: float) -> Any:
             try:
@@ -139,7 +140,7 @@ class FaultyLinks:
         return shaped
 
     def accept_reports(self, handler: services.UnaryHandler, name_of: NameOf) -> services.UnaryHandler:
-        """Around a handler of such requests; `name_of` tells who asks."""
+        """Wrap a unary handler, shaping both directions. `name_of` returns the id of the node that sent a request."""
 
         async def shaped(request: Any, context: grpc.aio.ServicerContext[Any, Any]) -> Any:
             try:
@@ -154,7 +155,7 @@ class FaultyLinks:
 
 
 async def _drain(pipe: ShapedPipe[Any], name: str) -> AsyncIterator[Any]:
-    """What comes out of the pipe; a broken stream ends, as for any other reason."""
+    """Yield the frames that leave `pipe`. If a fault breaks the pipe, the stream simply ends."""
     try:
         while (frame := await pipe.get()) is not None:
             yield frame

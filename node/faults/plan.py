@@ -1,7 +1,7 @@
-"""Which fault rules are in force, and what they do together. Pure: time is an argument.
+"""Validates fault rules, tracks the active ones and computes their combined effects. Pure.
 
-Kept by node.faults.injector. Invariants: every rule ends by itself, so that a chaos run that was killed leaves nothing
-broken; a rule that is refused changes nothing, and the refusal says what to write instead.
+Invariants: every rule expires, so a chaos run that is killed leaves no lasting fault. An invalid rule changes nothing,
+and the error explains how to fix it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ RULES_MAX = 256
 ID_CHARACTERS_MAX = 64
 TTL_MS_MAX = 600_000
 LATENCY_MS_MAX = 30_000
-# Longer than node.sync_watch.SYNC_STUCK_S: a disk that hangs is a fault to be tried too.
+# Longer than node.sync_watch.SYNC_STUCK_S, so that a hung disk can be tested too.
 SYNC_DELAY_MS_MAX = 60_000
 STALL_MS_MAX = 60_000
 PAUSE_MS_MAX = 60_000
@@ -29,12 +29,12 @@ ANY = "*"
 
 
 class InvalidRule(ValueError):
-    """A rule that cannot be; the text says which and what to change."""
+    """A fault rule is invalid. The message explains how to fix it."""
 
 
 @dataclass(frozen=True, slots=True)
 class LinkEnd:
-    """The other end of streams of this node, seen in one direction."""
+    """One direction of the link between this node and a peer or router."""
 
     is_router: bool
     name: str
@@ -43,7 +43,7 @@ class LinkEnd:
 
 @dataclass(frozen=True, slots=True)
 class MachineEffects:
-    """What all rules in force do to the machine."""
+    """The combined effect of all active rules on the disk and clocks."""
 
     sync_delay_s: float = 0.0
     sync_fails: bool = False
@@ -59,22 +59,20 @@ NO_MACHINE_EFFECTS = MachineEffects()
 
 @dataclass(frozen=True, slots=True)
 class ActiveRule:
-    """A rule and when it ends."""
-
     rule: pb.FaultRule
     ends_at: float
 
 
 class FaultPlan:
-    """The rules of one node."""
+    """The active fault rules of one node."""
 
     def __init__(self) -> None:
         self._active: dict[str, ActiveRule] = {}
 
     def set(self, rules: Iterable[pb.FaultRule], *, keep: bool, now: float) -> list[pb.FaultRule]:
-        """Put `rules` in force, instead of all others or (`keep`) beside them; those whose id is new.
+        """Activate `rules`, replacing the others unless `keep` is set, and return the rules whose id is new.
 
-        Raises InvalidRule; then nothing has changed.
+        Raises InvalidRule without changing anything.
         """
         wanted = list(rules)
         for rule in wanted:
@@ -90,26 +88,26 @@ class FaultPlan:
         return new
 
     def clear(self, ids: Iterable[str] = ()) -> None:
-        """Heal the rules of these ids, or all."""
+        """Remove the rules with the given ids, or all rules if there are no ids."""
         cleared = set(ids) or set(self._active)
         self._active = {name: active for name, active in self._active.items() if name not in cleared}
 
     def expire(self, now: float) -> list[str]:
-        """Drop the rules whose time is over; their ids."""
+        """Remove the expired rules and return their ids."""
         over = [name for name, active in self._active.items() if active.ends_at <= now]
         self.clear(over) if over else None
         return over
 
     def next_end(self) -> float:
-        """When the next rule ends; infinity without rules."""
+        """Return the time at which the next rule expires, or infinity if there are no rules."""
         return min((active.ends_at for active in self._active.values()), default=math.inf)
 
     def active(self) -> list[ActiveRule]:
-        """Every rule in force, in the order in which they were set."""
+        """Return the active rules in the order in which they were set."""
         return list(self._active.values())
 
     def link_effects(self, end: LinkEnd) -> LinkEffects:
-        """What the rules do to the streams of one link in one direction."""
+        """Return the combined effect of the active rules on one direction of one link."""
         effects = NO_EFFECTS
         for fault in self._links():
             if matches(fault, end):
@@ -128,7 +126,6 @@ class FaultPlan:
         return (active.rule.link for active in self._active.values() if active.rule.HasField("link"))
 
     def machine_effects(self) -> MachineEffects:
-        """What the rules do to this machine."""
         faults = [active.rule.machine for active in self._active.values() if active.rule.HasField("machine")]
         if not faults:
             return NO_MACHINE_EFFECTS
@@ -144,13 +141,13 @@ class FaultPlan:
 
 
 def matches(fault: pb.LinkFault, end: LinkEnd) -> bool:
-    """Is this end one of those the fault speaks of?"""
+    """Whether `fault` applies to this link and direction."""
     wanted = fault.router if end.is_router else fault.peer
     return wanted in (ANY, end.name) and fault.direction in (pb.FAULT_DIRECTION_BOTH, end.direction)
 
 
 def check_rule(rule: pb.FaultRule) -> None:
-    """Raises InvalidRule with what to change."""
+    """Raise InvalidRule if the rule is incomplete, out of range or without effect."""
     if not 1 <= len(rule.id) <= ID_CHARACTERS_MAX:
         raise InvalidRule(f"a rule needs an id of 1 to {ID_CHARACTERS_MAX} characters")
     _within(rule.id, "ttl_ms", rule.ttl_ms, 1, TTL_MS_MAX)
@@ -169,7 +166,7 @@ def _check_link(name: str, fault: pb.LinkFault) -> None:
         raise InvalidRule(f"rule {name!r}: unknown direction {fault.direction}")
     _within(name, "latency_ms", fault.latency_ms, 0, LATENCY_MS_MAX)
     _within(name, "jitter_ms", fault.jitter_ms, 0, LATENCY_MS_MAX)
-    # Written so that NaN is refused too.
+    # This form of the comparison also rejects NaN.
     if not 0 <= fault.loss_percent <= 100:
         raise InvalidRule(f"rule {name!r}: loss_percent must be from 0 to 100, not {fault.loss_percent:g}")
     shaped = (fault.latency_ms, fault.jitter_ms, fault.loss_percent, fault.bytes_per_s)
@@ -198,7 +195,7 @@ def _within(rule: str, field: str, value: int, least: int, most: int) -> None:
 
 
 def describe(rule: pb.FaultRule) -> str:
-    """One rule in words: `cut off from n2`, `every sync takes 100 ms longer`."""
+    """Describe a rule for users, for example `to node n2: silence` or `every sync takes 100 ms longer`."""
     return _describe_machine(rule.machine) if rule.HasField("machine") else _describe_link(rule.link)
 
 

@@ -1,7 +1,6 @@
-"""The process does to itself what `kill -9`, `kill -STOP` and `prlimit` do from outside.
+"""Lets a node process do to itself what `kill -9`, `kill -STOP` and `prlimit` do from outside.
 
-Called by node.faults.injector, a moment after the answer to the call that asked for it. Invariant: a stopped process
-goes on by itself: who wakes it is started before it stops, and stops it.
+Invariant: a paused process always resumes, because the helper process that sends SIGSTOP also sends SIGCONT.
 """
 
 from __future__ import annotations
@@ -17,8 +16,8 @@ from runtime.logs import get_logger
 
 log = get_logger()
 
-# Runs in a process of its own. Should the node be killed meanwhile, its id may be another's: then it is no parent, and
-# nobody is left to be woken.
+# The script of the helper process. It checks that the node is still its parent before each signal, because the node may
+# have been killed and its pid reused.
 _PAUSE = """
 import os, signal, sys, time
 node = int(sys.argv[1])
@@ -39,7 +38,7 @@ class FileSizeLimit:
         self._original: tuple[int, int] | None = None
 
     def set(self, size_bytes: int) -> None:
-        """Lower the limit, or with 0 restore the one that the process had before."""
+        """Lower the limit to `size_bytes`, or restore the original limit if it is 0."""
         if size_bytes:
             soft, hard = self._original = self._original or resource.getrlimit(resource.RLIMIT_FSIZE)
             lowered = size_bytes if soft == resource.RLIM_INFINITY else min(size_bytes, soft)
@@ -50,16 +49,16 @@ class FileSizeLimit:
 
 
 def kill_process() -> None:
-    """End as by `kill -9`: nothing is flushed, closed or said."""
+    """Exit as with `kill -9`, without flushing, closing or sending anything."""
     os.kill(os.getpid(), signal.SIGKILL)
 
 
 def pause_process(seconds: float) -> None:
-    """Stop every thread of this process for so long. Returns at once; the stop follows when its waker runs."""
+    """Suspend the whole process for `seconds`. Returns immediately; the pause begins once the helper process runs."""
     arguments = [sys.executable, "-I", "-S", "-c", _PAUSE, str(os.getpid()), str(seconds)]
 
     def pause() -> None:
-        # A session of its own: a Ctrl-C in the terminal must not end the waker of a stopped process.
+        # Use a new session, so that Ctrl-C in the terminal cannot kill the helper while the node is suspended.
         ended = subprocess.run(arguments, start_new_session=True, stdin=subprocess.DEVNULL, check=False)
         if ended.returncode:
             log.error("pause_failed", status=ended.returncode)

@@ -1,7 +1,7 @@
-"""The gRPC face of fault injection, and who may use it.
+"""The gRPC service for fault injection.
 
-Registered by node.process only where `fault_injection.enabled` is true: elsewhere the service does not exist
-(UNIMPLEMENTED). Invariant: no call does or tells anything before its token was compared, in constant time.
+It is registered only if `fault_injection.enabled` is set; otherwise calls fail with UNIMPLEMENTED. Invariant: no call
+changes or reveals anything before its token has been checked, in constant time.
 """
 
 from __future__ import annotations
@@ -22,14 +22,11 @@ log = get_logger()
 
 
 class FaultService:
-    """Handlers of the service Faults."""
-
     def __init__(self, injector: FaultInjector, token: str) -> None:
         self._injector = injector
         self._token = token.encode()
 
     def handlers(self) -> list[grpc.GenericRpcHandler]:
-        """What to register with the server."""
         return services.unary_handlers(
             {
                 services.FAULTS_SET: (pb.SetFaultsRequest.FromString, self.set_rules),
@@ -48,7 +45,7 @@ class FaultService:
     async def set_rules(
         self, request: pb.SetFaultsRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> pb.FaultsReply:
-        """Replace the plan, or add to it."""
+        """Replace the active rules, or add to them if `request.keep` is set."""
         await self._authenticate(context)
         try:
             self._injector.set(request.rules, keep=request.keep)
@@ -59,7 +56,7 @@ class FaultService:
     async def clear_rules(
         self, request: pb.ClearFaultsRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> pb.FaultsReply:
-        """Heal some rules or all."""
+        """Remove the rules with the given ids, or all rules if there are no ids."""
         await self._authenticate(context)
         self._injector.clear(request.ids)
         return self._injector.describe()
@@ -67,6 +64,5 @@ class FaultService:
     async def describe(
         self, _request: pb.DescribeFaultsRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> pb.FaultsReply:
-        """What is in force."""
         await self._authenticate(context)
         return self._injector.describe()

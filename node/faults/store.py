@@ -1,7 +1,7 @@
-"""A store that fails or dawdles when a fault rule says so.
+"""A store wrapper whose writes and syncs fail or slow down according to the fault rules.
 
-Put around the real store by node.process where fault injection is on. Invariant: what it refuses raises, as a disk
-would: the node must stop, never go on. Reads cost nothing more: they are the inner store's own.
+Invariant: an injected failure raises an OSError like a real disk, so the node must stop. Reads go directly to the
+wrapped store and have no overhead.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from runtime.clock import Clock
 
 
 class InjectedError(OSError):
-    """A disk error on purpose."""
+    """A disk error caused by a fault rule."""
 
 
 class FaultyStore:
-    """replication.ports.Store around another one."""
+    """Implements replication.ports.Store by wrapping another store."""
 
     def __init__(self, store: Store, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        # Read by the sync thread: replaced as a whole, never changed.
+        # The sync thread reads this, so it is replaced as a whole and never mutated.
         self._effects = NO_MACHINE_EFFECTS
         self._changed = threading.Condition()
         self.get = store.get
@@ -38,24 +38,24 @@ class FaultyStore:
         self.close = store.close
 
     def change(self, effects: MachineEffects) -> None:
-        """Other rules hold from now on; a sync that is being delayed looks again."""
+        """Apply new effects. A sync that is being delayed recomputes its remaining delay."""
         with self._changed:
             self._effects = effects
             self._changed.notify_all()
 
     @property
     def is_full(self) -> bool:
-        """Does a rule say that the disk is full?"""
+        """Whether a rule simulates a full disk."""
         return self._effects.disk_full
 
     def write_batch(self) -> bool:
-        """As the inner store's. Raises InjectedError (ENOSPC) while the disk is full."""
+        """Write the batch, or raise InjectedError (ENOSPC) if a rule simulates a full disk."""
         if self._effects.disk_full:
             raise InjectedError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)} (injected by a fault rule)")
         return self._store.write_batch()
 
     def sync(self) -> None:
-        """As the inner store's, later or not at all. Raises InjectedError."""
+        """Sync after any injected delay, or raise InjectedError (EIO) if a rule makes syncs fail."""
         started_at = self._clock.monotonic()
         with self._changed:
             while (left_s := started_at + self._effects.sync_delay_s - self._clock.monotonic()) > 0:
