@@ -1,0 +1,1 @@
+"""Which nodes hold which partitions, and how moves and splits change that."""

@@ -1,0 +1,1 @@
+"""The schema of cluster.yaml, its defaults and its validation."""

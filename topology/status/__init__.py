@@ -1,0 +1,1 @@
+"""Derives the state of a cluster from what its processes report."""
