@@ -1,7 +1,6 @@
 """The router's limits that are not configurable in cluster.yaml.
 
-Invariant: everything in the router that can grow is bounded here or in cluster.yaml, with a defined result at the
-limit.
+Invariant: everything in the router that can grow has a limit here or in cluster.yaml, and a defined behaviour at it.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ class RouterCollector(Collector):
         self._gauges = gauges
 
     def collect(self) -> Iterable[CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily]:
-        """Called by prometheus_client for each scrape."""
+        """Yield the router's metric families for one scrape."""
         yield from self._requests()
         yield from self._streams()
         yield from self._transactions()

@@ -116,10 +116,7 @@ class Authorizer:
         self.warnings = PolicyWarnings()
 
     def authorize(self, name: str, call: Call, request: Json) -> None:
-        """Raise DynamoError unless the caller may send this validated request. Hot path.
-
-        Raises NeedsCatalog if the decision first requires a strong catalog read.
-        """
+        """Raise DynamoError if the request is denied, or NeedsCatalog if it needs a fresh catalog. Hot path."""
         caller, version = call.caller, self._copy.tables.version
         if name in SINGLE_TABLE_OPERATIONS and caller.recording is None:
             key = (name, call.region, request["TableName"], request.get("IndexName"))
@@ -133,10 +130,7 @@ class Authorizer:
             _parse_new_policy(request["ResourcePolicy"])
 
     def _authorize_single(self, name: str, call: Call, request: Json, key: object, version: int) -> None:
-        """Authorize a single-table request, and cache the decision under `key` if it holds for all such requests.
-
-        If the policies depend only on the partition key, cache the decision for that partition key instead.
-        """
+        """Authorize, and cache the decision under `key`, or per partition key if the policies depend only on that."""
         caller, table = call.caller, self._copy.tables.active.get((call.region, request["TableName"]))
         partition_key = _partition_key_in(table, name, request)
         if partition_key and caller.decisions.get((key, partition_key)) == version:
@@ -149,10 +143,7 @@ class Authorizer:
                 _cache_decision(caller, (key, partition_key), version)
 
     def _authorize(self, name: str, call: Call, request: Json) -> bool:
-        """Raise if the request is denied. Returns whether the decision holds for all requests like it.
-
-        That means all requests of this operation on the same resources.
-        """
+        """Raise if denied. Returns whether the decision holds for all requests of this operation and resources."""
         caller, tables = call.caller, self._copy.tables
         if caller.is_checked and name in CHANGING_OPERATIONS and not call.catalog_confirmed:
             raise NeedsCatalog

@@ -12,17 +12,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from dynamo.throttling import Limit
-from router.capacity.buckets import (
-    NO_RANGE,
-    WHOLE,
-    Buckets,
-    Draw,
-    Grant,
-    Terms,
-    draw,
-    needed_units,
-    without_burst,
-)
+from router.capacity.buckets import NO_RANGE, WHOLE, Buckets, Draw, Grant, Terms, draw, needed_units, without_burst
 from runtime.clock import Clock
 
 TICK_MS: Final = 200

@@ -68,7 +68,7 @@ class CapacityCollector(Collector):
         self._throttled = Counter({key: events for key, events in self._throttled.items() if key[0][0] in kept})
 
     def collect(self) -> Iterator[CounterMetricFamily | GaugeMetricFamily]:
-        """Called by prometheus_client for each scrape."""
+        """Yield the capacity metric families for one scrape."""
         tables, described = self._tables(), self._described
         if described is None or described[0] is not tables:
             described = self._described = tables, _Description(tables, self._named_max)

@@ -71,10 +71,7 @@ class Ticket:
         return True
 
     def claim(self, decided: Callable[[], None]) -> None:
-        """Request admission. `decided` is called once, possibly before this returns.
-
-        A ticket that is not admitted is released before the callback runs.
-        """
+        """Request admission, then call `decided` once, possibly synchronously. A rejected ticket is released first."""
         self._undecided = 1
         claims = [(index, NO_RANGE, _INDEX_UNITS) for index in self._indexes]
         if self._account is not None:

@@ -110,11 +110,7 @@ class MeteredTransactions:
         # The partition of the smallest key stores the token. An always-false check reveals whether it was used.
         first = min(actions, key=lambda action: action.key)
         check = data_pb2.Operation(
-            partition=first.partition,
-            kind=data_pb2.CHECK,
-            table_id=first.table_id,
-            key=first.key,
-            expressions=_FALSE,
+            partition=first.partition, kind=data_pb2.CHECK, table_id=first.table_id, key=first.key, expressions=_FALSE
         )
         self._write([check], token, token_checked)
 

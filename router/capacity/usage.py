@@ -79,10 +79,7 @@ class Summary:
 
 
 class Usage:
-    """The counters for either the reads or the writes of a table or global index.
-
-    Local indexes count as part of their table.
-    """
+    """The read or the write counters of a table or global index. Local indexes count as part of their table."""
 
     __slots__ = (
         "events",

@@ -123,9 +123,7 @@ class Batching:
         self._began_at = None
 
     def hold_expired(self, now_s: float) -> None:
-        """Handle the expiry of the hold timer: mark the streams that have had no results for SILENCE_S_MAX as
-        silent.
-        """
+        """When the hold timer expires, mark the streams without results for SILENCE_S_MAX as silent."""
         for stream in self._streams:
             if stream.in_flight and not stream.is_silent and now_s - stream.last_activity_s > SILENCE_S_MAX:
                 stream.is_silent = True

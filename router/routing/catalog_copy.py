@@ -26,9 +26,7 @@ class _Watch:
 
 
 class CatalogCopy:
-    """The latest known catalog. `tables` and `partition_map` are replaced on change, so reread them for each
-    request.
-    """
+    """The latest known catalog. `tables` and `partition_map` get replaced, so reread them for each request."""
 
     def __init__(self, stream_delay_ms: int = 0) -> None:
         """`stream_delay_ms` is the value in cluster.yaml, which the catalog can override."""

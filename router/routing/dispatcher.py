@@ -125,8 +125,7 @@ class Dispatcher:
     def cluster_time(self) -> int:
         """The newest hybrid time reported by a connected node, or 0 if there is none.
 
-        Clients timestamp their writes with it. The oldest would not do: a node that leads nothing can be silent for
-        hours.
+        Clients timestamp their writes with it. The oldest can be hours behind, as a node that leads nothing is silent.
         """
         return max(self.state.node_times.values(), default=0)
 
