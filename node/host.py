@@ -127,7 +127,9 @@ class NodeHost:
     # ------------------------------------------------------------------ arrivals
     @stops_process
     def operations_arrived(self, session: RouterSession, operations: list[data_pb2.Operation]) -> None:
-        """Queue a router's operations. Those of an outdated stream are dropped, since nothing waits for them."""
+        """Queue a router's operations. Those from an outdated stream are dropped, since the router has abandoned
+        them.
+        """
         if session.is_outdated:
             return
         replicas, writing, reading = self.replicas, self._turns.writing, self._turns.strong_reads.waiting
@@ -193,7 +195,7 @@ class NodeHost:
             log.info("replica_opened", partition=group_id, leader=sender, term=message.term)
             group = self.manager.open(group_id, ())
         if kind is Kind.SNAPSHOT_CHUNK:
-            # The leader starts again after a pause. The catalog and a single chunk are too small to matter.
+            # The leader retries a dropped chunk later. The catalog and single-chunk snapshots are too small to matter.
             is_exempt = group_id == CATALOG_PARTITION or (message.flag and not message.sequence)
             is_peer_down = not self.directory.peers.keys() <= self.manager.connected_peers.keys()
             if not (is_exempt or self.space.admit_snapshot(is_peer_down=is_peer_down)):
@@ -229,19 +231,19 @@ class NodeHost:
 
     @stops_process
     def peer_connected(self, peer: str) -> None:
-        """The stream to `peer` is up."""
+        """Notify the groups that the stream to `peer` is up."""
         self.manager.connected_peers[peer] = None
         self._notify_groups(lambda group: group.peer_connected(peer))
 
     @stops_process
     def peer_disconnected(self, peer: str) -> None:
-        """The stream to `peer` is down."""
+        """Notify the groups that the stream to `peer` is down."""
         self.manager.connected_peers.pop(peer, None)
         self._notify_groups(lambda group: group.peer_disconnected(peer))
 
     @stops_process
     def peer_lost(self, peer: str) -> None:
-        """`peer` closed its stream to this node."""
+        """Notify the groups that the incoming stream from `peer` has ended."""
         self._notify_groups(lambda group: group.peer_lost(peer))
 
     def _notify_groups(self, notify: Callable[[RaftReplica], None]) -> None:
@@ -259,7 +261,7 @@ class NodeHost:
         self._turns.kick()
 
     def session_closed(self, session: RouterSession) -> None:
-        """Forget a router that has disconnected. Its operations continue, but their responses are discarded."""
+        """Remove a router that has disconnected. Its operations continue, but their responses are discarded."""
         self._routers.closed(session)
 
     @stops_process
@@ -300,7 +302,7 @@ class NodeHost:
         return self.manager.level
 
     def expect_encryption(self) -> None:
-        """A router knows that the cluster encrypts. From now on, this node proposes no entry in plaintext."""
+        """Stop proposing plaintext entries, because a router has reported that the cluster uses encryption."""
         self._cluster.is_encrypting = True
 
     def take_remote_catalog(self, catalog: catalog_pb2.Catalog) -> None:
@@ -327,7 +329,7 @@ class NodeHost:
         self._turns.wake(group_id)
 
     def hurry(self) -> None:
-        """Tell followers of commits and trim the outboxes now, instead of with the next heartbeat or batch."""
+        """Notify followers of commits and trim the outboxes now, instead of with the next heartbeat or batch."""
         for replica in self.replicas.values():
             if replica.leadership is not None:
                 replica.leadership.indexing.trim_soon()
@@ -351,7 +353,6 @@ class NodeHost:
             replica.refuse_held()
 
     def led_groups(self) -> list[int]:
-        """The groups that this node leads."""
         return [group_id for group_id, group in self._groups.items() if group.is_leader]
 
     def group(self, group_id: int) -> RaftReplica:

@@ -21,7 +21,7 @@ from topology.placement.splits import data_partitions
 from topology.status.node_progress import node_states
 from wire import catalog_pb2, data_pb2
 
-# A loop that is busy for longer must not keep the thread of a scrape.
+# A busy event loop must not block the scrape's thread for longer than this.
 READ_TIMEOUT_S = 2.0
 Families = list[CounterMetricFamily | GaugeMetricFamily]
 _PARTITION_GAUGES = {
@@ -43,7 +43,7 @@ _PARTITION_GAUGES = {
 
 
 def read_host(host: NodeHost, links: PeerLinks, faults: Iterable[str] = ()) -> Families:
-    """Every gauge as it is now. `faults`: those in force, in words."""
+    """Return the current value of every gauge. `faults` holds the descriptions of the active fault rules."""
     metrics = host.metrics
     by_partition = {
         name: GaugeMetricFamily(name, text, labels=("partition",)) for name, text in _PARTITION_GAUGES.items()
@@ -76,7 +76,7 @@ def read_host(host: NodeHost, links: PeerLinks, faults: Iterable[str] = ()) -> F
         for family, value in zip(by_partition.values(), values, strict=True):
             family.add_metric((label,), value)
         for follower in sorted(set(status.membership.members) - {host.settings.node_id}):
-            # Only a leader knows how far others are.
+            # Only a leader has match indexes, so other replicas report a lag of 0.
             acknowledged = status.match_index.get(follower, status.last_index)
             follower_lag.add_metric((label, follower), status.last_index - acknowledged)
     peers = sum(link.is_up for link in links.links.values())
@@ -108,13 +108,13 @@ def read_host(host: NodeHost, links: PeerLinks, faults: Iterable[str] = ()) -> F
 
 
 def _leads_catalog(host: NodeHost) -> bool:
-    """Only the catalog's leader reports the layout, because another node's copy may be out of date."""
+    """Whether this node leads the catalog. Only the leader reports the layout, because other copies may be stale."""
     replica = host.replicas.get(CATALOG_PARTITION)
     return replica is not None and replica.group.is_ready_leader
 
 
 def read_layout(catalog: catalog_pb2.Catalog) -> Families:
-    """The state of each node, the number of partitions, and the splits and moves."""
+    """Return the metrics for node states, the number of partitions, splits and moves."""
     states = GaugeMetricFamily(
         "trizone_cluster_node_state",
         "1 for the current state of each node (catalog leader only)",
@@ -138,7 +138,7 @@ _VOTES = {data_pb2.VOTE_YES: "yes", data_pb2.VOTE_NO: "no", data_pb2.VOTE_APPLIE
 
 
 def _transactions(host: NodeHost) -> Families:
-    """Of the partitions led here: one that takes part in a transaction counts it, so two count it twice."""
+    """Return the transaction metrics of the partitions led here. A transaction counts once per participant."""
     known, held = host.transactions, open_votes(host)
     votes = CounterMetricFamily(
         "trizone_node_transaction_votes",
@@ -179,7 +179,7 @@ def _transactions(host: NodeHost) -> Families:
 
 
 def _faults_in_force(faults: Iterable[str]) -> GaugeMetricFamily:
-    # The words are the label, so that a chart can say what was broken. They are few, and last for minutes only.
+    # The description is the label, so that a chart can show it. Few faults are active, and only for minutes.
     family = GaugeMetricFamily("trizone_node_faults", "Active injected faults, by effect", labels=("fault",))
     for fault, number in Counter(faults).items():
         family.add_metric((fault,), number)
@@ -187,7 +187,7 @@ def _faults_in_force(faults: Iterable[str]) -> GaugeMetricFamily:
 
 
 class HostCollector(Collector):
-    """The gauges of a node, read on its loop at each scrape."""
+    """A Prometheus collector that reads a node's gauges on its event loop."""
 
     def __init__(
         self, read: Callable[[], Families], call_soon_threadsafe: Callable[[Callable[[], None]], object]
@@ -196,7 +196,7 @@ class HostCollector(Collector):
         self._call_soon_threadsafe = call_soon_threadsafe
 
     def collect(self) -> Iterable[CounterMetricFamily | GaugeMetricFamily]:
-        """Called by prometheus_client in the thread of a scrape. Nothing when the loop does not answer in time."""
+        """Collect the gauges from the scrape's thread. Returns none if the event loop does not respond in time."""
         found: concurrent.futures.Future[Families] = concurrent.futures.Future()
 
         def read() -> None:

@@ -1,8 +1,7 @@
-"""Whose data a folder holds: checked before a replica says a word.
+"""Checks that a data directory belongs to this node and cluster, before any replica sends a message.
 
-Called by node.process on the opened store. Invariant: a folder belongs to one node of one cluster, and the members with
-which a group begins never change behind its back: two sets of them for one group could both elect a leader. Who came
-and went later is in the group's own log.
+Invariant: a directory belongs to one node of one cluster, and a group's initial members never change. With two
+different initial memberships, one group could elect two leaders. Later changes are recorded in the group's log.
 """
 
 from __future__ import annotations
@@ -20,25 +19,25 @@ from wire.levels import LEVEL, STORAGE_FORMATS, storage_format
 
 _KEY = b"identity"
 _ALL_GROUPS = range(PARTITIONS_MAX + 1)
-# What lies in the folder: 2 is records (docs/decisions/0010), 3 the request ids of applied writes beside the outbox
-# (docs/decisions/0018), 4 journal records with checksums (docs/decisions/0017), 5 who belongs to a group, in its log
-# and beside it (docs/decisions/0013), 6 the cluster's level in the catalog and its log (docs/decisions/0027): a program
-# for less would misread them. A folder from before has no number.
+# The storage format, which keeps an older release from misreading a directory. A directory without a number is format
+# 1. Format 2 added sized records (docs/decisions/0010), 3 the request ids of applied writes (docs/decisions/0018), 4
+# journal checksums (docs/decisions/0017), 5 group membership in and next to the log (docs/decisions/0013), and 6 the
+# cluster level in the catalog (docs/decisions/0027).
 STORAGE_FORMAT = storage_format(LEVEL)
-# Nothing to convert: the memory of request ids is empty and fills, records without a checksum are read as they are, a
-# group without a record of its members has those of the placement, a catalog without a level is at level 0, and where
-# nothing was kept of transactions or streams there were none.
+# These formats need no conversion. Request ids start out empty, records without a checksum are read unchecked, a group
+# without a membership record uses the initial placement, a catalog without a level is at level 0, and missing
+# transaction or stream records mean that there were none.
 READABLE_FORMATS = (2, 3, 4, *STORAGE_FORMATS.values())
-# What every program of a cluster that is being upgraded reads. A folder gets a newer format with the cluster's level.
+# The format that every release in a rolling upgrade can read. It rises later, together with the cluster level.
 _FIRST_FORMAT = storage_format(0)
 
 
 class DataMismatch(Exception):
-    """The folder belongs to another node or cluster, or the settings place its replicas elsewhere."""
+    """The data directory belongs to another node or cluster, or does not match the settings."""
 
 
 def identity_in(store: StoreReader) -> dict[str, Any] | None:
-    """Whose data a store holds: `node`, `cluster`, `groups`, `format`; None for a store that nobody claimed yet."""
+    """Return the store's `node`, `cluster`, `groups` and `format`, or None if no node has claimed it yet."""
     record = store.get(Family.META, _KEY)
     return None if record is None else {"format": 1} | orjson.loads(record)
 
@@ -52,13 +51,16 @@ def claim(
     rebuild_nonce: int | None = None,
     cut_nonce: int | None = None,
 ) -> None:
-    """Mark an empty store as this node's, or check that it is. `partitions`: the first members of each group.
+    """Mark an empty store as this node's, or check that it is. `partitions` holds each group's initial members.
 
-    With `rebuild_nonce` (64 random bits) the node lost what it had: the empty store is marked so that none of its
-    replicas votes before it is rebuilt, in the same write as the claim. Nobody knows which replicas had moved here, so
-    every group that can exist is marked: the mark of one that is not here costs nothing, and one that comes later is
-    rebuilt then. A store that is marked already is taken as it is. With `cut_nonce` the store forgot the end of what it
-    had: it is marked in the same way, and keeps the rest. Raises DataMismatch with what differs and what to do.
+    A `rebuild_nonce` (64 random bits) means that the node has lost all its data. The write that claims the empty store
+    then also marks its replicas, so that none votes before it is rebuilt. Every possible group is marked, because it is
+    unknown which replicas had moved here. The mark of an absent group costs nothing, and applies if the group arrives
+    later. A store that is already marked is accepted as it is.
+
+    A `cut_nonce` means that the store has lost its latest writes. It is marked in the same way, but keeps its data.
+
+    Raises DataMismatch with a message that explains the difference and the remedy.
     """
     hosted = {str(group_id): list(members) for group_id, members in sorted(partitions.items()) if node_id in members}
     wanted = {"node": node_id, "cluster": cluster_id, "groups": hosted, "format": _FIRST_FORMAT}
@@ -67,7 +69,7 @@ def claim(
         if rebuild_nonce is not None:
             mark_rebuilding(store, _ALL_GROUPS, rebuild_nonce)
         elif cut_nonce is not None:
-            # Nothing of it ever reached the disk, not even whose it is.
+            # Every write was lost, including the identity record.
             mark_lost_tail(store, _ALL_GROUPS, {int(group_id) for group_id in hosted}, cut_nonce)
         store.put(Family.META, _KEY, orjson.dumps(wanted))
         store.write_batch()
@@ -92,7 +94,7 @@ def claim(
     placed = {group_id for group_id, members in partitions.items() if node_id in members}
     held = (placed - retired_groups(store)) | stored_groups(store)
     if cut_nonce is not None:
-        # A group that is not here counts too: its replica may have arrived during the time that is missing.
+        # Mark absent groups too, because a replica may have arrived in the writes that were lost.
         mark_lost_tail(store, _ALL_GROUPS, _ALL_GROUPS, cut_nonce)
         store.write_batch()
         store.sync()
@@ -108,7 +110,7 @@ def claim(
 
 
 def raise_format(store: Store, level: int) -> None:
-    """Collect the format of a cluster at `level`: it is on disk no later than the first record that needs it."""
+    """Add the storage format for `level` to the batch, so that it is on disk no later than any record that needs it."""
     stored = identity_in(store)
     if stored is not None and stored["format"] < storage_format(level):
         store.put(Family.META, _KEY, orjson.dumps(stored | {"format": storage_format(level)}))

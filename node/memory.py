@@ -11,21 +11,21 @@ from dataclasses import dataclass, replace
 from replication.group import ReplicationSettings
 from topology.settings.cluster import MIB, ClusterSettings
 
-# Interpreter, libraries, threads and what a node of a few partitions holds while nobody asks anything.
+# The memory of an idle node with a few partitions, including the interpreter, libraries and threads.
 BASE_BYTES = 112 * MIB
-# Parts of the rest. What they leave is for the allocator, which gives little back.
+# Fractions of the memory above BASE_BYTES. The remainder is for the allocator, which rarely returns memory.
 _CACHE_SHARE = 0.12
 _MEMTABLES_SHARE = 0.30
 _LOGS_SHARE = 0.18
 _WINDOWS_SHARE = 0.10
 _REQUESTS_SHARE = 0.15
-# Full memtables wait for their flush while the next ones fill; log and items are written at the same speed.
+# Full memtables wait to be flushed while the next ones fill, and the log and the items fill theirs at the same rate.
 _MEMTABLES = 6
-# A log grows beyond its usual length while a follower catches up (replication.raft.truncation).
+# A log can grow to this multiple of its usual size while a follower catches up (replication.raft.truncation).
 _LOG_GROWTH_FACTOR = 4
-# An entry on its way to a follower is in the frame, in its encoded form and in gRPC's buffers.
+# An entry in flight to a follower exists in the frame, in its encoded form and in gRPC's buffers.
 _COPIES_IN_FLIGHT = 3
-# A write is in the router's frame, in the entry, in the log and in the batch; an answer much the same.
+# A write is copied from the router's frame to the entry, the log and the batch. Responses are copied about as often.
 _COPIES_OF_REQUESTS = 3
 _LOG_BYTES_MIN = MIB
 _WINDOW_BYTES_MIN = MIB // 4
@@ -33,24 +33,26 @@ _WINDOW_BYTES_MIN = MIB // 4
 
 @dataclass(frozen=True, slots=True)
 class MemoryPlan:
-    """Sizes of what a node holds."""
+    """The memory limits of a node's parts."""
 
     memtable_bytes: int
     block_cache_bytes: int
-    # For each group, as long as the node has no more groups than the cluster was founded with.
+    # Per group, as long as the node has no more groups than the cluster was founded with.
     log_bytes_kept: int
     append_window_bytes: int
-    # The same for all groups together.
+    # The limits for the logs and append windows of all groups together.
     logs_bytes: int
     windows_bytes: int
-    # Writes under way and answers that wait for routers, each counted once.
+    # Writes in flight and responses queued for routers, each counted once.
     requests_bytes: int
-    # Pages of Query and Scan that are being read.
+    # The number of Query and Scan pages that may be read concurrently.
     pages_max: int
 
 
 def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> MemoryPlan:
-    """Divide what a node may use; `window_bytes` is what may be on its way to one follower of one group at most."""
+    """Divide `memory_bytes` among a node's parts. `window_bytes` caps the bytes in flight to one follower of a
+    group.
+    """
     free = max(memory_bytes - BASE_BYTES, memory_bytes // 4)
     groups = settings.partitions.count + 1
     storage, replication = settings.storage, settings.replication
@@ -70,7 +72,7 @@ def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> Mem
 
 
 def shared_by(groups: int, settings: ReplicationSettings, logs_bytes: int, windows_bytes: int) -> ReplicationSettings:
-    """The settings of each group on a node that has this many. Splits can make them more than the plan expected."""
+    """Return the per-group settings for a node with `groups` groups. Splits can create more than the plan expected."""
     return replace(
         settings,
         log_bytes_kept=_fitting(settings.log_bytes_kept, logs_bytes / groups, _LOG_BYTES_MIN),
@@ -78,7 +80,7 @@ def shared_by(groups: int, settings: ReplicationSettings, logs_bytes: int, windo
     )
 
 
-# Pages that are read at once: each holds up to a megabyte of items.
+# The most Query and Scan pages that are read concurrently. Each holds up to a megabyte of items.
 PAGES_MAX = 128
 
 

@@ -1,7 +1,6 @@
-"""What a node counts: Prometheus metrics, pre-bound so that the hot path only adds.
+"""A node's Prometheus counters and histograms. Values that can be read during a scrape are in node.host_metrics.
 
-Created by node.process, fed by node.host and node.service. Invariant: no label look-up for each operation; what can be
-read from the objects when scraped is read there (node.host_metrics).
+Invariant: labels on the hot path are bound in advance, so no operation pays for a label lookup.
 """
 
 from __future__ import annotations
@@ -17,15 +16,13 @@ _SIZES: Final = (1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024)
 
 
 class NodeMetrics:
-    """Counters of one node process."""
-
     def __init__(self, registry: CollectorRegistry) -> None:
         operations = Counter("trizone_node_operations", "Operations received, by kind", ["kind"], registry=registry)
-        # Kind 0 counts what a newer router may send.
+        # Kind 0 counts the unknown kinds that a newer router may send.
         self._operations = {
             value: operations.labels(kind=name.lower()) for name, value in data_pb2.OperationKind.items()
         }
-        # Plain numbers: a turn is too short for a lock and a histogram.
+        # Plain numbers, because a lock and a histogram would be too expensive for every turn.
         self.turns = 0
         self.turn_seconds = 0.0
         self.sync_seconds = Histogram(
@@ -71,11 +68,11 @@ class NodeMetrics:
         )
 
     def swept(self, took_s: float, ended_at_s: float) -> None:
-        """A sweep for expired items has ended."""
+        """Record the end of a TTL sweep."""
         self._ttl_sweep_seconds.set(took_s)
         self._ttl_last_sweep.set(ended_at_s)
 
     def count_operations(self, counts: dict[int, int]) -> None:
-        """Add one frame's operations by kind."""
+        """Count the operations of one frame. `counts` is keyed by operation kind."""
         for kind, count in counts.items():
             self._operations.get(kind, self._operations[0]).inc(count)

@@ -1,7 +1,7 @@
-"""The session of leaders of other partitions that have operations for this one.
+"""The internal session for operations that the leaders of other partitions send to this partition.
 
-Made by node.replica; stands where a router's session stands, so that such an operation takes the way of all others.
-Invariant: each is answered once, to the leader that asked; who asks again later does not mind a lost answer.
+It takes the place of a router's session, so that these operations follow the same path as all others. Invariant: each
+operation gets one response, addressed to its sender. The response may be lost, because senders retry.
 """
 
 from __future__ import annotations
@@ -18,29 +18,27 @@ Send = Callable[[str, int, PartitionMessage], None]
 
 
 class PartnerSession(RouterSession):
-    """Answers go back as messages, at once."""
+    """A session that immediately sends each response to the requesting partition as a RESULT message."""
 
     def __init__(self, group_id: int, send: Send) -> None:
         super().__init__(lambda _: None)
         self._group_id = group_id
         self._send = send
         self._ids = count(1)
-        # Operation id here -> who asked: the node, its partition, the term there and the number of the operation in it.
+        # By local operation id, the sender's node, partition, term and sequence number.
         self._waiting: dict[int, tuple[str, int, int, int]] = {}
 
     def take(self, sender: str, message: PartitionMessage) -> data_pb2.Operation:
-        """The operation in an OPERATION, with an id of this session."""
+        """Decode the operation in an OPERATION message, and give it an id in this session."""
         operation = data_pb2.Operation.FromString(message.body)
         operation.id = next(self._ids)
         self._waiting[operation.id] = sender, message.partition, message.term, message.sequence
         return operation
 
     def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
-        """Without further members."""
         self._reply(operation_id, data_pb2.Result(status=status, item=item))
 
     def refuse(self, operation_id: int, status: data_pb2.ResultStatus, leader: str | None = None) -> None:
-        """Nothing happened, or it is not known."""
         self._reply(operation_id, data_pb2.Result(status=status, leader=leader or ""))
 
     def respond_to_write(self, operation_id: int, decision: Decision) -> None:

@@ -1,7 +1,6 @@
-"""What the host asks of the process around it: streams to other nodes, an event loop, and what this node is.
+"""The interfaces and settings that a NodeHost needs from its environment, and the `stops_process` decorator.
 
-Implemented by node.process (gRPC, uvloop) and by the simulation (virtual time). Interfaces and values only, and what a
-failure in one of the host's ways in does.
+node.process implements the interfaces with gRPC and uvloop, and the simulation implements them in virtual time.
 """
 
 from __future__ import annotations
@@ -19,34 +18,34 @@ from topology.settings.partitions import PartitionSettings, SplitSettings
 
 
 class Links(Protocol):
-    """Messages out to other nodes."""
+    """The outgoing streams to other nodes."""
 
     def send(self, target: str, group_id: int, message: PeerMessage) -> None:
-        """Queue for the stream to `target`; dropped when the stream is down."""
+        """Queue a message for `target`. It is dropped if the stream is down."""
         ...
 
     def flush(self) -> None:
-        """Let what is queued leave now, if that can be; else it leaves behind the turn."""
+        """Send the queued messages now if possible. Otherwise they are sent after the current turn."""
         ...
 
 
 class Loop(Protocol):
-    """What the host needs of an event loop."""
+    """The event loop operations that the host uses."""
 
     def call_soon(self, callback: Callable[[], None]) -> object:
-        """Run after what is ready now."""
+        """Run `callback` after the callbacks that are already scheduled."""
         ...
 
     def call_spaced(self, callback: Callable[[], None]) -> object:
-        """Run after a short pause, for more to arrive."""
+        """Run `callback` after a short pause, so that more work can arrive first."""
         ...
 
     def sync_in_thread(self, sync: Callable[[], None], ended: Callable[[BaseException | None], None]) -> None:
-        """Run `sync` off the loop, then `ended` on it."""
+        """Run `sync` in a thread, then call `ended` on the event loop with the exception that it raised, or None."""
         ...
 
     def compute_in_thread(self, thread: str, work: Callable[[], object], ended: Callable[[object], None]) -> None:
-        """Run `work` in the thread of this name, then `ended` on the loop with what it returned or raised."""
+        """Run `work` in the named thread, then call `ended` on the event loop with its result or exception."""
         ...
 
 
@@ -55,7 +54,7 @@ Compute = Callable[[Callable[[], object], Callable[[object], None]], None]
 
 
 def outcome_of(work: Callable[[], object]) -> object:
-    """What `work` returns or raises."""
+    """Call `work` and return its result, or the exception that it raised."""
     try:
         return work()
     except Exception as error:
@@ -69,7 +68,7 @@ def compute_at_once(work: Callable[[], object], ended: Callable[[object], None])
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostSettings:
-    """Who this node is and what it holds."""
+    """A node's identity, initial placement and limits."""
 
     node_id: str
     az: str = ""
@@ -77,12 +76,12 @@ class HostSettings:
     cluster_id: str = ""
     # The addresses of the founding nodes, by id.
     founders: dict[str, str] = field(default_factory=dict)
-    # Partition id -> node ids of its first replicas; what is hosted later says node.placement.
+    # By partition id, the nodes of its initial replicas. node.placement decides what is hosted later.
     partitions: dict[int, tuple[str, ...]]
     replication: ReplicationSettings
     proposals_in_flight_max: int
     durable: bool
-    # What cluster.yaml says; a command may have said something else (topology.base.tunables).
+    # Defaults from cluster.yaml, which an operator can override at run time (topology.base.tunables).
     replica_delay_ms: int = 0
     index_wait_ms: int = 0
     streams: StreamSettings = field(default_factory=StreamSettings)
@@ -92,19 +91,19 @@ class HostSettings:
     partitions_max: int = PartitionSettings.model_fields["count_max"].default
     # As in ClusterSettings.
     leaders_az: str = ""
-    # Of requests under way and their answers (node.memory).
+    # The memory limit for requests in flight and their responses (node.memory).
     requests_bytes: int = 256 * 1024 * 1024
     # The logs and the append windows of all groups together (node.memory).
     logs_bytes: int = 1 << 40
     windows_bytes: int = 1 << 40
-    # Pages of Query and Scan that are read at once.
+    # The number of Query and Scan pages that may be read concurrently.
     pages_max: int = 128
-    # Operations and messages in one turn from which on a node counts as busy.
+    # A node counts as busy if at least this many operations and messages arrive for one turn.
     busy_arrivals: int = 4
 
 
 class ProcessOwner(Protocol):
-    """Ends the process."""
+    """An object that can stop the node's process."""
 
     stop_process: Callable[[BaseException], None]
 
@@ -116,7 +115,7 @@ Owner = TypeVar("Owner", bound=ProcessOwner)
 def stops_process(
     method: Callable[Concatenate[Owner, Arguments], None],
 ) -> Callable[Concatenate[Owner, Arguments], None]:
-    """A way into the host: a broken invariant or a failing store must stop the process, not only the calling task."""
+    """Decorate an entry point so that any exception stops the process instead of failing only the calling task."""
 
     @functools.wraps(method)
     def guarded(host: Owner, /, *arguments: Arguments.args, **keywords: Arguments.kwargs) -> None:

@@ -125,7 +125,7 @@ def _claim(start: StartOptions, store: RocksStore, partitions: dict[int, tuple[s
 
 
 class NodeProcess:
-    """The parts of one node process."""
+    """Builds and connects the parts of one node process."""
 
     def __init__(self, start: StartOptions, store: RocksStore, keys: StoreKeys, memory: MemoryPlan) -> None:
         settings, node = start.settings, start.node

@@ -1,7 +1,7 @@
-"""Whether anything is under way in the groups of a node, and how long it may sleep when nothing is.
+"""Tracks whether all groups of a node are idle (quiescent), and how long the node may then sleep.
 
-Owned by node.turns; node.timer reads the sleep time. Invariant: quiescence ends before anything reaches a group. `end`
-passes on to the groups the heartbeats that arrived in the meantime (replication.batching.heartbeats).
+Invariant: quiescence ends before any event reaches a group. `end` then delivers to the groups the heartbeats that
+arrived in the meantime (replication.batching.heartbeats).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from runtime.clock import Clock
 
 
 class Quiescence:
-    """One node's, with the heartbeats that go on meanwhile."""
+    """A node's quiescence state, and the shared heartbeats that continue while it is idle."""
 
     def __init__(
         self,
@@ -26,13 +26,13 @@ class Quiescence:
         send: Callable[[str, int, Message], None],
         take: Callable[[str, int, Message], None],
     ) -> None:
-        """`send` a message to a node; `take` one that came from a node for a group."""
+        """`send` sends a message to another node, and `take` delivers a received message to its group."""
         self._replicas = replicas
         self.heartbeats = Heartbeats(
             replicas.groups, settings, clock.monotonic, lambda group_id: replicas[group_id].has_work, send, take
         )
         self.is_on = False
-        # While it is on: until the host's timer is to be called again, unless `on_end` is called before.
+        # While quiescent, the delay until the host's next timer call, unless `on_end` is called first.
         self.seconds = 0.0
         self.on_end: Callable[[], None] = lambda: None
         self._next_event_at = 0.0
@@ -40,18 +40,20 @@ class Quiescence:
 
     @property
     def number(self) -> int:
-        """Of this quiescence, 0 when there is none: while it stays the same, nothing has reached any group."""
+        """The number of the current quiescent period, or 0. While it stays the same and nonzero, no group changes."""
         return self._begun if self.is_on else 0
 
     def try_continue(self, now: float) -> bool:
-        """Whether there is nothing to do but to say again that leaders live; that is done."""
+        """Stay quiescent if possible, repeating the last heartbeats when due. Return False if groups must be
+        checked.
+        """
         if not self.heartbeats.repeat_round(now):
             return False
         self.seconds = self.heartbeats.next_at - now
         return True
 
     def due(self, now: float) -> list[int]:
-        """The groups whose time has come, but for those that have only a heartbeat to send: these leave together."""
+        """Return the groups with a timer due. Heartbeats that are due are sent here, batched for all groups."""
         heartbeats = self.heartbeats
         if now > heartbeats.next_at:
             heartbeats.begin_round(now)
@@ -60,7 +62,7 @@ class Quiescence:
         return [group_id for group_id, at in events.items() if now > at]
 
     def begin(self, now: float) -> None:
-        """Nothing is under way, and `due` has just found nothing."""
+        """Enter or extend quiescence. Call it only if no work is pending and `due` has just returned no groups."""
         if not self.is_on:
             self.is_on = True
             self._begun += 1
@@ -68,7 +70,7 @@ class Quiescence:
         self.heartbeats.quiesce()
 
     def end(self) -> None:
-        """Something is about to reach a group."""
+        """Leave quiescence. Call it before any event reaches a group."""
         if self.is_on:
             self.is_on = False
             self.heartbeats.wake()

@@ -1,1 +1,1 @@
-"""Nodes that join, leave and fail: who belongs to the cluster, and how a node becomes a member."""
+"""Cluster membership: how nodes join, leave and are declared lost."""

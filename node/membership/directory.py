@@ -1,7 +1,6 @@
-"""The other nodes of the cluster and their addresses, as far as this node knows them.
+"""This node's list of the other nodes in the cluster and their addresses.
 
-Owned by node.host. Invariant: the list is stored whenever it changes, because all founding nodes may be gone when this
-node starts again. Records:
+Invariant: the list is stored whenever it changes, because all founding nodes may be gone when this node restarts.
 
     META `peers`    a Catalog with only its version, nodes and former nodes
     META `seen`     the ids of the founding nodes that have ever connected, separated by spaces
@@ -18,7 +17,7 @@ from wire import catalog_pb2
 # The first letters must differ from those of the keys in replication.log.records.
 _KEY: Final = b"peers"
 _MET_KEY: Final = b"seen"
-# Addresses of nodes that connected but are not in this node's catalog.
+# How many addresses to keep for nodes that connected but are not in this node's catalog.
 UNLISTED_MAX: Final = 16
 
 
@@ -38,7 +37,7 @@ def _host_of(address: str) -> str:
 
 
 class NodeDirectory:
-    """`peers` and `other_clocks` are changed in place, so other parts can keep a reference to them."""
+    """The addresses of a node's peers. `peers` and `other_clocks` are updated in place, so references stay valid."""
 
     def __init__(self, node_id: str, address: str, founders: Mapping[str, str], store: Store) -> None:
         """`founders` holds the addresses in the settings, which take precedence over those in the catalog."""
@@ -55,7 +54,7 @@ class NodeDirectory:
         self.peers: dict[str, str] = {}
         # The peers on other hosts.
         self.other_clocks: set[str] = set()
-        # These have had a store, so they must not start with an empty one (node.membership.founding).
+        # These founders have had a store, so they must not start with an empty one (node.membership.founding).
         self.founders_met = set((store.get(Family.META, _MET_KEY) or b"").decode().split())
         self.on_changed: Callable[[], None] = lambda: None
         self._adopt(stored_nodes(store))
@@ -67,11 +66,13 @@ class NodeDirectory:
 
     @property
     def unlisted(self) -> dict[str, str]:
-        """Nodes that this one does not know but that connected to it. They must have a newer catalog."""
+        """The addresses of nodes that connected but are not in this node's catalog. They must have a newer catalog."""
         return {node_id: address for node_id, address in self._announced.items() if node_id not in self._listed}
 
     def take(self, catalog: catalog_pb2.Catalog) -> bool:
-        """Use the nodes of `catalog` if it is newer. Returns whether they changed, and were added to the batch."""
+        """Adopt the nodes of `catalog` if it is newer. Return whether they changed and were added to the write
+        batch.
+        """
         if catalog.version <= self._version or not catalog.nodes:
             return False
         if self._addresses_in(catalog) == self._listed and self._former == frozenset(catalog.former_nodes):
@@ -81,7 +82,7 @@ class NodeDirectory:
         return True
 
     def note_address(self, node_id: str, address: str) -> None:
-        """Note the address that a node announced. It may have restarted elsewhere, or be new."""
+        """Record the address that a node announced. The node may be new, or may have restarted at another address."""
         if node_id in self._founders and node_id not in self.founders_met:
             self.founders_met.add(node_id)
             self._store.put(Family.META, _MET_KEY, " ".join(sorted(self.founders_met)).encode())

@@ -1,7 +1,6 @@
-"""A node's routine part in membership: what it reports about itself and, on the catalog's leader, the next steps.
+"""Adds membership data to a node's reports and, on the catalog's leader, proposes node changes and moves.
 
-Driven by node.background.tables. Invariant: the leader proposes one plan at a time, so every plan starts from a catalog
-that includes the previous one.
+Invariant: the leader proposes one plan at a time, so every plan starts from a catalog that includes the previous one.
 """
 
 from __future__ import annotations
@@ -57,7 +56,7 @@ class MembershipDuties:
         return self._disk.sizes(shares)
 
     def add_to(self, report: data_pb2.NodeReport) -> None:
-        """Add to this node's report what the planner needs to know."""
+        """Add the planner's inputs to this node's report."""
         host, catalog = self._host, self._host.catalog
         own = nodes.find(catalog, host.settings.node_id) if catalog is not None else None
         if catalog is None or own is None:

@@ -40,7 +40,7 @@ _SHARED_SECTIONS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Enrollment:
-    """A node's place in its cluster. `layout` is empty if no other node responded to a restarting member."""
+    """A joined node's directory, record and cluster layout. `layout` is empty if no node responded at a restart."""
 
     home: NodeDataDirectory
     record: NodeRecord
@@ -61,7 +61,10 @@ def fetched_settings(home: NodeDataDirectory) -> ClusterSettings:
 
 
 async def enroll(options: argparse.Namespace, cluster_id: str, certificates_path: str = "") -> Enrollment:
-    """`cluster_id` is the one that --config refers to, if any. Raises JoinFailed or OSError."""
+    """Join the cluster, or check an existing membership. Raises JoinFailed or OSError.
+
+    `cluster_id` is the cluster that --config refers to, if any.
+    """
     home = NodeDataDirectory(options.data)
     record = home.read()
     certificates = certificates_in(certificates_path, NODE, options.id or (record.id if record else ""))
@@ -72,7 +75,7 @@ async def enroll(options: argparse.Namespace, cluster_id: str, certificates_path
     if record is not None and (record.stage == "removed" or _has_removed(status, record)):
         if options.id == record.id or not options.join:
             raise JoinFailed(f"node {record.id} was removed from the cluster; to join as a new node, omit --id")
-        # The record may still say `member`, which must not be left with an empty store.
+        # Write `removed` first, so that a crash cannot leave a `member` record with an empty store.
         home.write(dataclasses.replace(record, stage="removed"))
         home.clear_store()
         record = None
@@ -104,7 +107,7 @@ async def enroll(options: argparse.Namespace, cluster_id: str, certificates_path
 
 
 def _with_own_certificates(settings_json: str, directory: str) -> str:
-    """The path in the fetched settings is that of another machine."""
+    """Replace the certificates path in fetched settings, which refers to another machine, with `directory`."""
     if not directory:
         return settings_json
     settings = json.loads(settings_json)
@@ -151,7 +154,9 @@ async def _join(record: NodeRecord, options: argparse.Namespace, open_channel: O
 
 
 def _updated(record: NodeRecord | None, options: argparse.Namespace, cluster_id: str) -> NodeRecord:
-    """The record with the options that were given. The identity of a member cannot change."""
+    """Return the record updated with the command line options. Raises JoinFailed if a member's identity would
+    change.
+    """
     if record is None:
         record = NodeRecord(
             cluster_id=cluster_id,
@@ -169,7 +174,7 @@ def _updated(record: NodeRecord | None, options: argparse.Namespace, cluster_id:
         if options.config is not None and cluster_id != record.cluster_id:
             raise JoinFailed(f"{options.data} belongs to cluster {record.cluster_id}, not to {cluster_id}")
     else:
-        # It has no data yet, so it may still join any cluster, and the id that it asked for may have been refused.
+        # The node has no data yet, so it may still join any cluster. The id that it requested may have been rejected.
         record = dataclasses.replace(record, cluster_id=cluster_id, id="")
     names = ("id", "az", "host", "port", "metrics_port", "listen_host")
     record = dataclasses.replace(record, **{name: value for name in names if (value := getattr(options, name))})
@@ -179,7 +184,7 @@ def _updated(record: NodeRecord | None, options: argparse.Namespace, cluster_id:
 
 
 def _is_local(host: str) -> bool:
-    """False for an IP address that this machine no longer has, as after the restart of a container."""
+    """Return False if `host` is an IP address that this machine no longer has, such as after a container restart."""
     try:
         family, kind, _, _, address = socket.getaddrinfo(host, 0, flags=socket.AI_NUMERICHOST)[0]
     except OSError:

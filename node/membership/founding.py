@@ -2,9 +2,9 @@
 
 Such a node could vote twice in a term. Two of them would found a second cluster, whose log entries have the same terms
 and indexes as those on the third node. Each founder therefore gives its first data directory a random id, and nodes
-exchange all ids that they know before any other message. Nodes that disagree about an id never talk to each other.
+exchange all known ids before any other message. Nodes that disagree about an id refuse each other's streams.
 
-Record: META `directories`, a JSON object of those ids by node.
+The ids are stored in META `directories`, as a JSON object keyed by node.
 """
 
 from __future__ import annotations
@@ -83,9 +83,9 @@ class FirstDirectories:
         self.ids = stored_directories(store)
 
     def compare(self, peer: str, ids: Mapping[str, int]) -> str:
-        """Adopt the ids of a node that connects, or return why it is refused. Stops this node if it was emptied.
+        """Adopt a connecting peer's directory ids, or return why it is refused. Stops this node if its own id differs.
 
-        New ids join the batch ahead of the peer's messages, so they are on disk no later than its log entries.
+        New ids are added to the batch before the peer's messages, so they are on disk no later than its log entries.
         """
         if differing := _differing(self.ids, ids):
             if self._node_id in differing:
@@ -113,7 +113,7 @@ async def _founder_statuses(
 
 
 async def check_first_start(settings: ClusterSettings, node_id: str, cluster_id: str) -> None:
-    """For an empty data directory. Raises DataMismatch if another founder remembers this node."""
+    """Check a start on an empty directory. Raises DataMismatch if another founder has seen this node before."""
     for status in await _founder_statuses(settings, node_id, cluster_id, CALL_TIMEOUT_S):
         if node_id in status.founders_met or node_id in status.first_directories:
             raise DataMismatch(

@@ -1,12 +1,12 @@
 """The data directory of a node that joined a running cluster.
 
-    node.json           who the node is, and the options that it was last started with
+    node.json           the node's identity, and the options that it was last started with
     cluster.yaml        the cluster's settings as last fetched, unless the node is started with --config
-    certificates-path   where its certificates are, if the cluster uses TLS
+    certificates-path   the path of its certificates, if the cluster uses TLS
     store/              its replicas
 
-Invariant: node.json has the disk id before the node asks to join, and says `member` before the node takes part in any
-group. A member whose store is empty has therefore lost its data, and must not vote.
+Invariant: node.json has the disk id before the node asks to join, and has the stage `member` before the node takes part
+in any group. A member whose store is empty has therefore lost its data, and must not vote.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from topology.settings.certificates import REMEMBERED_FILE, remembered_directory
 
 STORE: Final = "store"
 _RECORD: Final = "node.json"
-# What a new volume may contain, and what an interrupted first start leaves.
+# Files that a new volume may contain, or that an interrupted first start may leave behind.
 _HARMLESS: Final = re.compile(rf"lost\+found|{re.escape(_RECORD)}\.new(-[0-9a-f]+)?")
 
 Stage = Literal["joining", "member", "removed"]
@@ -49,9 +49,9 @@ class NodeRecord:
 
 
 def removal_mark(folder: Path) -> Path:
-    """The file that says that the founding node with this directory was removed.
+    """Return the path of the file that marks a founding node as removed from its cluster.
 
-    It is beside the directory, so that the node does not found the cluster again if its data is deleted.
+    It is next to the data directory, so that the node does not found the cluster again if its data is deleted.
     """
     return folder.with_name(f"{folder.name}.removed")
 
@@ -63,7 +63,9 @@ class NodeDataDirectory:
         self.settings = path / "cluster.yaml"
 
     def read(self) -> NodeRecord | None:
-        """None for a new directory. Raises JoinFailed if it has other contents."""
+        """Return the node's record, or None for a new directory. Raises JoinFailed if it is damaged or has other
+        files.
+        """
         try:
             return NodeRecord(**json.loads((self.path / _RECORD).read_bytes()))
         except (ValueError, TypeError) as error:
@@ -75,12 +77,12 @@ class NodeDataDirectory:
             return None
 
     def write(self, record: NodeRecord) -> None:
-        # Only for its owner, because it will hold items in the clear.
+        # Only the owner gets access, because the directory will hold unencrypted items.
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_atomically(self.path / _RECORD, json.dumps(dataclasses.asdict(record), indent=1) + "\n")
 
     def remember_certificates(self, directory: str) -> None:
-        """For the next start, and for commands that are given this directory. Empty: the cluster does not use TLS."""
+        """Save the certificates path for later starts and for commands. An empty path means that TLS is off."""
         if not directory:
             (self.path / REMEMBERED_FILE).unlink(missing_ok=True)
         elif directory != remembered_directory(self.path):

@@ -1,7 +1,6 @@
-"""The client side of joining: asks any node about its cluster, then asks the catalog's leader for admission.
+"""The client side of joining: fetches the cluster's status from any node, then asks the catalog's leader for admission.
 
-Used by node.membership.enrollment and by the simulation. Invariant: the request carries the disk id, so repeating it
-after a lost response or a crash adds no second node.
+Invariant: the request carries the disk id, so a retry after a lost response or a crash does not add a second node.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ async def _call(
     reply_type: Any,
     tls_errors: dict[str, str] | None = None,
 ) -> Any:
-    """The reply, or None if there is none. Raises JoinFailed if the cluster's level does not allow the call."""
+    """Return the reply, or None if the call fails. Raises JoinFailed if the cluster level does not allow the call."""
     channel = open_channel(address)
     try:
         method = channel.unary_unary(
@@ -73,7 +72,7 @@ async def describe(
 async def join(
     node: catalog_pb2.Node, cluster_id: str, seeds: Sequence[str], open_channel: OpenChannel = UnaryChannel
 ) -> catalog_pb2.Catalog:
-    """Ask until the catalog has the node, and return the cluster's layout. Raises JoinFailed if it is refused."""
+    """Retry until the catalog lists the node, and return the cluster's layout. Raises JoinFailed if it is rejected."""
     request = data_pb2.JoinRequest(node=node, cluster_id=cluster_id, level=LEVEL)
     layout = catalog_pb2.Catalog()
     while True:

@@ -26,7 +26,7 @@ _CHECK_S: Final = 0.2
 
 
 async def leave(host: NodeHost, tables: TableDaemon, clock: Clock, stop: asyncio.Event) -> None:
-    """Ask to be removed, and return when `stop` is set, by the removal or by a signal, or when it is hopeless."""
+    """Request this node's removal. Return when the removal or a signal sets `stop`, or when it cannot succeed."""
     log.info("node_leaves")
     began_at = moving_at = clock.monotonic()
     change = catalog_pb2.ChangeNode(node_id=host.settings.node_id, change=catalog_pb2.REMOVE_NODE)

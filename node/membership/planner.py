@@ -1,7 +1,7 @@
-"""Decides on the catalog's leader which nodes are lost or can be forgotten, and which replicas move. Pure.
+"""Decides, on the catalog's leader, which nodes are lost or can be dropped, and which replicas move. Pure.
 
-Called by node.membership.duties; the moves come from topology.placement.balance. Invariant: a node is declared lost
-only after this leader has been running, and has not heard from it, for the whole configured time.
+The moves come from topology.placement.balance. Invariant: a node is declared lost only after this leader has been
+running without a report from it for the whole configured time, or for LEAVING_TIMEOUT_S if the node is being removed.
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import MEMBERSHIP_LEVEL, STALLED_MOVES_LEVEL
 
-# A longer gap between two calls means that this process was paused, which says nothing about the other nodes.
+# A longer gap between two calls means that this process was paused, which must not count against other nodes.
 _STEP_MAX_S: Final = 2.0
 # A silent node that is being removed anyway is declared lost after this time.
 LEAVING_TIMEOUT_S: Final = 5.0
-# Nodes report sizes and free space only once they know of a change. New moves wait this long for each of them.
+# Nodes report sizes and free space only after they see a change in the catalog. New moves wait this long for them.
 SIZES_TIMEOUT_S: Final = 2.0
 # A copy is cancelled when the receiver has less free space than this, because a full disk would stop the node.
 RESERVE_BYTES: Final = 256 << 20
 
 
 class Planner:
-    """The state of one leadership of the catalog."""
+    """Plans node changes and moves during one term of the catalog's leader."""
 
     def __init__(self, replace_after_s: float, leaders_az: str, stall_s: float = STALL_S) -> None:
         self._stalls = StallWatch(stall_s)
@@ -41,7 +41,7 @@ class Planner:
     def commands(
         self, catalog: pb.Catalog, reports: Iterable[data_pb2.NodeReport], connected: Set[str], now: float
     ) -> list[pb.CatalogCommand]:
-        """What to propose next. `reports` are the recent ones, and `connected` the nodes that this one can reach."""
+        """Return the commands to propose next, given the recent reports and the nodes that this one is connected to."""
         step_s = 0.0 if self._planned_at is None else min(_STEP_MAX_S, now - self._planned_at)
         self._planned_at = now
         if catalog.level < MEMBERSHIP_LEVEL:
@@ -79,7 +79,7 @@ class Planner:
 
     def _losses(self, catalog: pb.Catalog) -> list[pb.ChangeNode]:
         present = [node for node in catalog.nodes if not node.lost]
-        # So many silent nodes suggest a network failure. Copying their data would only burden the rest.
+        # Many silent nodes suggest a network failure. Copying their data would only add load to the others.
         is_outage = nodes.is_outage([node for node in present if node.id in self._silent_s], len(present))
         timeout_s = math.inf if is_outage else self._replace_after_s
         return [
@@ -105,7 +105,7 @@ def _reported_changes(catalog: pb.Catalog, latest: Mapping[str, data_pb2.NodeRep
                 yield pb.ChangeNode(node_id=node.id, change=pb.SET_NODE_ADDRESS, address=report.address)
             if report.wants_to_leave and node.state != pb.NODE_LEAVING:
                 yield pb.ChangeNode(node_id=node.id, change=pb.REMOVE_NODE)
-        # After a cancelled move a node can still be a voter of a partition that does not name it.
+        # After a cancelled move, a node can still be a voter of a partition that does not list it.
         is_empty = node.lost if report is None else report.holds_nothing
         if node.state == pb.NODE_LEAVING and is_empty:
             yield pb.ChangeNode(node_id=node.id, change=pb.FORGET_NODE)
@@ -114,7 +114,10 @@ def _reported_changes(catalog: pb.Catalog, latest: Mapping[str, data_pb2.NodeRep
 def _disk_changes(
     catalog: pb.Catalog, latest: Mapping[str, data_pb2.NodeReport], sizes: Mapping[int, int]
 ) -> Iterator[pb.ChangeNode]:
-    """A copy needs more room to start than to continue, so that a cancelled one does not start again at once."""
+    """Yield the changes that mark nodes as full or not full.
+
+    A copy needs more free space to start than to continue, so that a cancelled one does not restart immediately.
+    """
     receivers = balance.receivers(catalog)
     to_start = 2 * RESERVE_BYTES + max(sizes.values(), default=0)
     for node in catalog.nodes:
@@ -128,7 +131,7 @@ def _disk_changes(
 
 
 def refusal(catalog: pb.Catalog, command: pb.CatalogCommand) -> str:
-    """Why the catalog would refuse a command for nodes. Empty if it would not."""
+    """Return why the catalog would reject a node command, or an empty string if it would accept it."""
     try:
         nodes.apply(nodes.layout_of(catalog), command)
     except nodes.Refused as error:

@@ -1,6 +1,6 @@
 """The calls that change the cluster's nodes: Control.Join and Admin.SetNode. Only the catalog's leader accepts them.
 
-Registered by node.service. Invariant: repeating a call is harmless, whatever became of the first attempt.
+Invariant: retrying a call is harmless, regardless of the outcome of the first attempt.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class MembershipService:
         cluster_id: str,
         commit: Callable[[catalog_pb2.CatalogCommand, Context], Awaitable[None]],
     ) -> None:
-        """`commit` has the catalog's group commit a command, or aborts the call."""
+        """`commit` commits a command to the catalog, or aborts the call."""
         self._host = host
         self._cluster_id = cluster_id
         self._commit = commit
@@ -56,6 +56,6 @@ class MembershipService:
         if not (reason := refusal(catalog, command)):
             await self._commit(command, context)
             catalog = self._host.catalog or catalog
-            # A concurrent command may have come first. If this one took effect, it is still acceptable now.
+            # A concurrent command may have been applied first. If ours took effect, it is still valid now.
             reason = refusal(catalog, command)
         return data_pb2.NodeReply(accepted=not reason, reason=reason, layout=nodes.layout_of(catalog))

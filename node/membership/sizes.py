@@ -21,7 +21,7 @@ _PREFIX: Final = keyspace.PREFIX_BYTES
 
 
 class Share(NamedTuple):
-    """Where a partition's rows are: their prefix, and its range of hashes as numbers."""
+    """The location of a partition's rows: their key prefix, and the partition's hash range as integers."""
 
     rows_prefix: bytes
     first: int
@@ -43,12 +43,12 @@ class Span(NamedTuple):
 
 @dataclass(slots=True)
 class Size:
-    # These two include stream records. The bytes are those in table files, after compression.
+    # Both include stream records. `stored_bytes` is the compressed size in SST files.
     keys: int = 0
     stored_bytes: int = 0
     # The items and index entries in table files.
     spans: list[Span] = field(default_factory=list)
-    # Its part of the memtables, which also hold overwritten versions.
+    # The partition's share of the memtables, which also hold overwritten versions.
     memtable_bytes: int = 0
 
     @property
@@ -58,7 +58,7 @@ class Size:
 
 
 class Disk(NamedTuple):
-    """What a node can find out about its disk. The defaults describe an empty one without a limit."""
+    """Functions that measure a node's disk. The defaults describe an empty disk of unlimited size."""
 
     # The sizes of the given groups, which must be all data groups of the node.
     sizes: Callable[[Mapping[int, Share]], dict[int, Size]] = lambda _: {}
@@ -119,7 +119,7 @@ def _parts(file: TableFile, shares: Mapping[int, Share]) -> Iterator[tuple[int, 
 
 
 def estimate(store: FileStore, shares: Mapping[int, Share]) -> dict[int, Size]:
-    """The outbox is left out: most of its rows are deleted within seconds, but would still be counted."""
+    """Estimate each group's size. The outbox is excluded, because its short-lived rows would count after deletion."""
     sizes, described = {group_id: Size() for group_id in shares}, store.table_files()
     for file in files_of(store, Family.DATA, described):
         for group_id, first, end, fraction in _parts(file, shares):

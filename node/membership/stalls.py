@@ -1,7 +1,6 @@
-"""Notices moves that make no progress: what a partition's leader reports, and what the catalog's leader concludes.
+"""Detects replica moves that make no progress, from the reports of the partitions' leaders.
 
-Called by node.membership.duties and node.membership.planner. Invariant: a move counts as stalled only after this leader
-of the catalog has watched it for `stall_timeout_s` seconds.
+Invariant: a move is marked as stalled only after the current catalog leader has seen no progress for `stall_timeout_s`.
 """
 
 from __future__ import annotations
@@ -17,11 +16,11 @@ from wire import data_pb2
 
 # Much longer than an election, or than the wait before a snapshot is sent again.
 STALL_S: Final = 30.0
-# A copy may start over this often, for example under a new leader. After that it must get further than it has been.
+# A copy may restart this often, for example under a new leader. After that, only passing its best position counts.
 RESTARTS_MAX: Final = 5
-# A repair that has stalled on every possible node goes through them again after this time.
+# A repair that has stalled on every possible node tries them all again after this time.
 RETRY_S: Final = 300.0
-# A snapshot chunk ends with the row that fills it.
+# A snapshot chunk can exceed its size limit by one row.
 _ROW_BYTES_MAX: Final = 1 << 20
 
 
@@ -32,7 +31,7 @@ def stall_timeout_s(settings: ReplicationSettings) -> float:
 
 
 def describe(group: RaftReplica, partition: pb.Partition) -> data_pb2.LedPartition:
-    """What the leader of a partition reports about it."""
+    """Return the move progress that a partition's leader reports."""
     led = data_pb2.LedPartition(partition=partition.id)
     if not partition.target_replicas:
         return led
@@ -48,7 +47,7 @@ def describe(group: RaftReplica, partition: pb.Partition) -> data_pb2.LedPartiti
 
 
 class _Position(NamedTuple):
-    """How far a move has come. A greater position is further."""
+    """The progress of a move. A greater position means more progress."""
 
     membership_index: int
     follows_log: bool
@@ -66,7 +65,7 @@ class _Position(NamedTuple):
 class _Move:
     target: tuple[str, ...]
     is_stalled: bool
-    # The nodes that this and the directly preceding moves of the partition went to.
+    # The target nodes of this move and of the partition's directly preceding moves.
     tried: set[str] = field(default_factory=set)
     best: _Position | None = None
     last: _Position | None = None
@@ -93,7 +92,7 @@ class _Move:
 
 
 class StallWatch:
-    """The moves in progress, as one leader of the catalog has seen them."""
+    """Tracks the progress of all moves during one term of the catalog's leader."""
 
     def __init__(self, timeout_s: float) -> None:
         self._timeout_s = timeout_s
@@ -102,7 +101,7 @@ class StallWatch:
     def marks(
         self, catalog: pb.Catalog, led: Mapping[int, data_pb2.LedPartition], step_s: float
     ) -> list[pb.CatalogCommand]:
-        """Take the leaders' latest reports, and return the commands that mark moves as stalled or as resumed."""
+        """Record the leaders' latest reports, and return the commands that mark moves as stalled or as resumed."""
         before, self._moves, commands = self._moves, {}, []
         for partition in (one for one in catalog.partitions if one.target_replicas):
             move, target = before.get(partition.id), tuple(partition.target_replicas)
