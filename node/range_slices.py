@@ -1,13 +1,12 @@
-"""Range reads share the event loop: each gets a slice, then others theirs.
+"""Schedules range reads in short slices, so that they share the event loop with other work.
 
-Filled by node.replica as range reads arrive (eventual) or as their barrier is passed (strong), run by node.host in
-loop callbacks of its own. A read that one slice answers is answered where it arrived, as long as this callback has not
-done its share; what is longer is read slice by slice, in rotation with its like and with reads that have not begun.
-Filters and items that are too expensive for one slice are evaluated in a thread, between two slices.
+An eventually consistent read is added on arrival, and a strongly consistent one after its read barrier. The first slice
+runs immediately if the current callback has budget left. Longer reads continue round-robin in later callbacks. Filters
+and items that are too expensive for one slice are evaluated in a thread, between two slices.
 
-Invariant: no callback does much more than CALLBACK_UNITS of work or takes much longer than CALLBACK_S; what is under
-way is bounded (OVERLOADED beyond: nothing happened, the router asks again), and what waits for its first slice has cost
-nothing yet; nothing is read for a router that went away, does not take its answers or has long given up waiting.
+Invariants: no callback does much more than CALLBACK_UNITS of work or takes much longer than CALLBACK_S. The number of
+reads is bounded; further ones are rejected as OVERLOADED, and the router retries. A read holds no items before its
+first slice. Nothing is read for a router that has disconnected, is not consuming its responses or has timed out.
 """
 
 from __future__ import annotations
@@ -31,23 +30,23 @@ from wire import data_pb2
 
 log = get_logger()
 
-# What one callback does before the loop goes on, in units of half a microsecond (node.ranges): half a millisecond.
+# The work budget of one callback, in units of about half a microsecond (node.ranges).
 CALLBACK_UNITS: Final = 1024
-# And the time it takes: units do not know what a filter costs.
+# The time budget of one callback, because work units do not include the cost of filters.
 CALLBACK_S: Final = 0.001
-# A read that has been here for so long is given up: no router waits longer (timeouts.operation_ms, 3 s by default), and
-# a client that asks again and again must not leave a trail of pages that are computed for nobody.
+# Older reads are abandoned, since the router has timed out (timeouts.operation_ms, 3 s by default). Otherwise a client
+# that keeps retrying would pile up pages that are never used.
 READ_S_MAX: Final = 3.0
-# Reads that have not begun: they hold no more than their operation.
+# The limit on reads that have not started. Each holds only its operation.
 READS_WAITING_MAX: Final = 1024
-# Reads that have begun and not ended, where there is memory for them: each holds up to a page of items.
+# The limit on reads that have started, if memory allows that many. Each holds up to a page of items.
 READS_OPEN_MAX: Final = 128
-# A page of a stream or a base is one slice: its rows are passed on as they lie.
+# A stream page or base page is read in a single slice, because its rows are not decoded.
 _UNITS_PER_STREAM_ROW: Final = 4
 
 
 class _Read:
-    """A range read and where its answer goes."""
+    """A range read in progress, with the session that gets its response."""
 
     __slots__ = ("arrived_s", "error", "operation", "reader", "rows", "session")
 
@@ -57,12 +56,12 @@ class _Read:
         self.operation = operation
         self.arrived_s = arrived_s
         self.reader: RangeReader | None = None
-        # What the thread raised.
+        # The exception that the evaluation in the thread raised.
         self.error: Exception | None = None
 
 
 class RangeSlices:
-    """All range reads of a node."""
+    """The scheduler for all range reads of a node."""
 
     def __init__(
         self,
@@ -71,16 +70,13 @@ class RangeSlices:
         compute: Compute,
         pages_max: int = READS_OPEN_MAX,
     ) -> None:
-        """`wants_callback` asks for a call of `run` soon; `monotonic` gives seconds.
-
-        `pages_max`: how many reads that have begun there is memory for.
-        """
+        """`wants_callback` schedules a call of `run`. `pages_max` is the number of started reads that fit in memory."""
         self._pages_max = pages_max
         self._wants_callback = wants_callback
         self._monotonic = monotonic
         self._compute = compute
         self._is_called_back = False
-        # What is left for this callback, or until the next one for reads that arrive.
+        # The remaining budget. Reads that arrive before the next callback use it too.
         self._units_left = CALLBACK_UNITS
         self._seconds_left = CALLBACK_S
         self._waiting: deque[_Read] = deque()
@@ -89,11 +85,11 @@ class RangeSlices:
 
     @property
     def in_flight(self) -> int:
-        """Reads that are not answered yet."""
+        """The number of reads that have no response yet."""
         return len(self._waiting) + len(self._open) + len(self._in_thread)
 
     def read(self, rows: Rows, session: RouterSession, operation: data_pb2.Operation) -> None:
-        """Take a range read; answered now if a slice is enough for it and nobody waits."""
+        """Accept a range read. Its first slice runs now if there is budget and capacity and no other read is queued."""
         read = _Read(rows, session, operation, self._monotonic())
         if self._has_budget() and self._may_begin() and not self._waiting:
             self._give_slice(read)
@@ -104,7 +100,7 @@ class RangeSlices:
         self._call_back()
 
     def run(self) -> None:
-        """One callback's share. Reads that have not begun go first, for most are short; half is kept for the others."""
+        """Spend one callback's budget. New reads go first, as most are short, but half is reserved for started ones."""
         self._is_called_back = False
         self._units_left, self._seconds_left = CALLBACK_UNITS, CALLBACK_S
         waiting, opened = self._waiting, self._open
@@ -113,12 +109,12 @@ class RangeSlices:
             self._give_slice(waiting.popleft(), reserved)
         while opened and self._has_budget():
             self._give_slice(opened.popleft())
-        # Also when all is answered: the share of reads that arrive is made whole again.
+        # Schedule a callback even if all reads are done, to refill the budget for new arrivals.
         if self._units_left < CALLBACK_UNITS or opened or (waiting and self._may_begin()):
             self._call_back()
 
     def drop(self, rows: Rows) -> None:
-        """The replica with these rows leaves: a page of it would end where they were deleted, and look complete."""
+        """Reject the reads of a replica that is being deleted. Their pages would be truncated but look complete."""
         for reads in (self._waiting, self._open, self._in_thread):
             dropped = [read for read in reads if read.rows is rows]
             for read in dropped:
@@ -128,11 +124,11 @@ class RangeSlices:
             self._call_back()
 
     def _may_begin(self) -> bool:
-        """Whether one more read may hold items; the others wait without having cost anything."""
+        """Whether there is memory for one more started read."""
         return len(self._open) + len(self._in_thread) < min(READS_OPEN_MAX, self._pages_max)
 
     def _has_budget(self, reserved: float = 0.0) -> bool:
-        """Whether more than `reserved` of a callback's share is left."""
+        """Whether more than the fraction `reserved` of this callback's budget is left."""
         return self._units_left > CALLBACK_UNITS * reserved and self._seconds_left > CALLBACK_S * reserved
 
     def _call_back(self) -> None:
@@ -141,7 +137,7 @@ class RangeSlices:
             self._wants_callback()
 
     def _give_slice(self, read: _Read, reserved: float = 0.0) -> None:
-        """Go on with a read until `reserved` of the share is left, and answer it or put it back among the open ones."""
+        """Run one slice of a read, leaving the fraction `reserved` of the budget, then respond or requeue it."""
         session, operation = read.session, read.operation
         if session.closed:
             return
@@ -164,7 +160,7 @@ class RangeSlices:
         except StoreError:
             raise
         except Exception as error:
-            # A fault of ours in one read must not end the process: its client would carry it to the next node.
+            # A bug in one read must not stop the process, because the client's retry would stop the next node too.
             log.error("range_not_read", table=operation.table_id, exc_info=error)
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
         self._seconds_left -= self._monotonic() - started_s

@@ -1,18 +1,17 @@
-"""One page of a Query or Scan in one partition, evaluated in slices. Pure but for the store it reads.
+"""Evaluates one page of a Query or Scan in one partition, in slices. Reads the store but never writes.
 
-Driven by node.range_slices. Every slice scans anew from where the one before ended: no iterator outlives a slice, so
-none pins memory or files, and a snapshot that is installed meanwhile is simply read on. Within a slice all is of one
-moment, and no slice sees an older moment than the one before.
+Each slice starts a new scan where the previous one ended. No iterator outlives a slice, so none pins memory or files,
+and a read simply continues after a snapshot is installed. Each slice sees one consistent state, which is never older
+than that of the previous slice.
 
-A slice is bounded by units of work, which is what bounds it in virtual time, and by the clock, because nobody can say
-beforehand what a filter costs: one entry is judged whole, the next is not begun when the time is up. Where one
-entry or the expressions themselves would take too long, slices only collect records, and `evaluate` filters them in a
-thread.
+A slice is limited by work units, which also apply in the simulation's virtual time, and by the clock, because the cost
+of a filter is unpredictable. The clock is checked between entries. If one entry or the expressions themselves would
+take too long, slices only gather records, and `evaluate` filters them in a thread.
 
-Invariant: entries are judged in key order, each is counted before it is filtered, and the one that fills the page is
-part of it. `last_key` is set exactly when the limit or the bytes ended the page, whether or not anything follows,
-unless no key of the range can: so it is at the service, which refuses to go on from such a key
-(dynamo.queries.start_keys).
+Invariant: entries are evaluated in key order, each is counted before it is filtered, and the entry that fills the page
+is part of it. `last_key` is set exactly when the item or byte limit ended the page, even if no entry follows. The
+exception is when the range has no possible key left: DynamoDB omits the key then too, and refuses to continue from such
+a key (dynamo.queries.start_keys).
 """
 
 from __future__ import annotations
@@ -36,32 +35,32 @@ from node.machine.lineage import Lineage
 from node.storage import keyspace
 from wire import data_pb2
 
-# A slice is paid in units of about half a microsecond: one for an entry passed on as it lies, these for the others.
+# A work unit is about half a microsecond, which is the cost of copying one entry without decoding it.
 _UNITS_PER_SLICE: Final = 16
 _UNITS_PER_POINTER: Final = 4
 _UNITS_PER_DECODE: Final = 3
 _DECODED_BYTES_PER_UNIT_LOG2: Final = 7
-# One read capacity unit, by which attributes that a local index lacks are charged.
+# One read capacity unit. Fetching attributes that a local index does not project is charged in these units.
 _FETCHED_UNIT_BYTES: Final = 4096
 _FILTER: Final = "FilterExpression"
-# A record begins with its item's size, an entry of a local index with its projected item's: both four bytes.
+# A record starts with its item's size, and a local index entry with the size of the projected item.
 _SIZE: Final = struct.Struct(">I")
 _NO_ENTRY: Final = (b"", b"")
 
 
 class Rows(Protocol):
-    """What a reader asks of a partition's state (node.machine.state)."""
+    """The part of a partition's state (node.machine.state) that range reads use."""
 
     dropped_tables: set[int]
     history: History
     lineage: Lineage
 
     def get(self, logical_key: bytes) -> bytes | None:
-        """The value at a logical key."""
+        """Return the value of a logical key, or None."""
         ...
 
     def scan(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        """Pairs with logical keys in [start, end), their keys with keyspace.PREFIX_BYTES in front."""
+        """Yield the rows with logical keys in [start, end). Yielded keys include keyspace.PREFIX_BYTES of prefix."""
         ...
 
 
@@ -71,7 +70,7 @@ class TableGone(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """What a range read answers; see data_pb2.Result."""
+    """The result of a range read. The fields are described in data_pb2.Result."""
 
     items: bytes
     count: int
@@ -82,15 +81,13 @@ class Page:
 
 
 class RangeReader:
-    """One range read under way: `step` until `is_done`, then `page`.
+    """Reads one page of a range. Call `step` until `is_done`, then `page`.
 
-    While `is_expensive`, `evaluate` belongs between two steps. It does not use the store, so any thread may call it.
-
-    Raises ValidationException for expressions that the router should have refused.
+    If `is_expensive` is set after a step, call `evaluate` before the next one. It does not use the store, so it can run
+    in any thread. Raises ValidationException for expressions that the router should have rejected.
     """
 
     def __init__(self, rows: Rows, operation: data_pb2.Operation, monotonic: Callable[[], float]) -> None:
-        """`monotonic` gives seconds, by which `step` is told when to end."""
         request = operation.range
         self._rows = rows
         self._monotonic = monotonic
@@ -105,7 +102,7 @@ class RangeReader:
         )
         self._backward = request.backward
         self._limit = request.limit
-        # Whatever a router asks for.
+        # Enforce the page size limit even if the router requests more.
         self._bytes_max = min(request.bytes_max or PAGE_BYTES_MAX, PAGE_BYTES_MAX)
         self._keeps_items = not request.count_only
         self._key_names = request.key_names
@@ -116,7 +113,7 @@ class RangeReader:
         self._bindings = Bindings(None, None)
         expressions = operation.expressions
         work, self._passes = expression_work(expressions) if expressions else (0, 1)
-        # Too much for the event loop: they are parsed and evaluated by `evaluate` alone.
+        # Expressions that are too expensive for the event loop are parsed and evaluated only in `evaluate`.
         self._defers_all = work > INLINE_WORK_MAX
         self._unparsed = expressions if self._defers_all else b""
         if expressions and not self._defers_all:
@@ -135,7 +132,7 @@ class RangeReader:
         self._bytes_read = 0
         self._fetched_units = 0
         self._last_value = b""
-        # The record whose key ends the page, until `evaluate` has taken that key from it.
+        # The record whose key ends the page. `evaluate` extracts the key and clears this.
         self._last_record = b""
         self._last_key = b""
         self.is_done = False
@@ -150,9 +147,9 @@ class RangeReader:
 
     # ------------------------------------------------------------------ evaluation
     def step(self, units: int, until_s: float = math.inf) -> int:
-        """Go on for about `units` of work or until the clock says `until_s`, at least by one entry; returns the units.
+        """Read at least one entry, and continue for about `units` of work or until `until_s`. Return the units used.
 
-        Raises TableGone, and ValidationException when an item does not fit the filter.
+        Raises TableGone, or ValidationException if the filter is invalid for an item.
         """
         dropped = self._rows.dropped_tables
         if dropped and (self._table_id in dropped or self._entries_id in dropped):
@@ -163,7 +160,7 @@ class RangeReader:
         return self._step_copying(entries, units)
 
     def _step_copying(self, entries: Iterator[tuple[bytes, bytes]], units: int) -> int:
-        """Records go into the answer as they lie."""
+        """Run a slice that copies records to the page without decoding them."""
         size_of, bytes_max, bytes_read, items = _SIZE.unpack_from, self._bytes_max, self._bytes_read, self._items
         keeps_items = self._keeps_items
         entries_max = max(1, min(units, self._limit - self._scanned) if self._limit else units)
@@ -185,7 +182,7 @@ class RangeReader:
         return _UNITS_PER_SLICE + evaluated
 
     def _step_evaluating(self, entries: Iterator[tuple[bytes, bytes]], units: int, until_s: float) -> int:
-        """Entries that are pointers, or have to be decoded."""
+        """Run a slice over entries that are local index pointers or have to be decoded."""
         size_of, entry, taken, monotonic = _SIZE.unpack_from, _NO_ENTRY, _UNITS_PER_SLICE, self._monotonic
         for entry in entries:
             value = entry[1]
@@ -205,7 +202,7 @@ class RangeReader:
         return taken
 
     def _evaluate_entry(self, value: bytes) -> int:
-        """Filter and keep one entry; returns the units it took."""
+        """Filter one entry and add it to the page, or defer it to `evaluate`. Return the work units used."""
         if not (self._decodes or self._keeps_items or self._fetches):
             self._count += 1
             return 1
@@ -235,7 +232,9 @@ class RangeReader:
         return self._deferred_bytes >= PAGE_BYTES_MAX
 
     def evaluate(self, until_s: float = math.inf) -> None:
-        """Do what the steps have put off. Raises TimeoutError when the clock passes `until_s`, else as `step` does."""
+        """Do the work that `step` deferred. Raises TimeoutError after `until_s`, and ValidationException like
+        `step`.
+        """
         deferred, self._deferred, self._deferred_bytes = self._deferred, [], 0
         for record in deferred:
             if self._monotonic() > until_s:
@@ -262,11 +261,11 @@ class RangeReader:
         return encode_item(shown) if self._projected else record_json(record)
 
     def _record_of(self, value: bytes) -> bytes:
-        """The record that an entry is, or points to."""
+        """Return the item record for an entry, following the pointer if it is a local index entry."""
         if not self._has_pointers:
             return value
         record = self._rows.get(keyspace.item_key(self._table_id, value[_SIZE.size :]))
-        # Entry and item are written in one batch: one without the other is a broken store.
+        # An index entry and its item are written in one batch, so a missing item means that the store is corrupt.
         if record is None:
             raise LookupError(f"index {self._entries_id} points to an item that is missing from table {self._table_id}")
         return record
@@ -275,7 +274,7 @@ class RangeReader:
         return self._bytes_read >= self._bytes_max or self._scanned == self._limit != 0
 
     def _slice_ended(self, last_entry: tuple[bytes, bytes]) -> None:
-        """Remember where to go on."""
+        """Save the position for the next slice, and finish the page if it has reached a limit."""
         if last_entry is not _NO_ENTRY:
             position = last_entry[0][keyspace.PREFIX_BYTES :]
             self._last_value = last_entry[1]
@@ -288,9 +287,9 @@ class RangeReader:
             if self._start < self._end:
                 self._last_record = self._record_of(self._last_value)
 
-    # ------------------------------------------------------------------ the answer
+    # ------------------------------------------------------------------ the result
     def page(self) -> Page:
-        """The answer. Only when `is_done`."""
+        """Return the finished page. Call it only when `is_done` is set."""
         self.evaluate()
         return Page(
             b",".join(self._items),

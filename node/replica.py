@@ -32,8 +32,6 @@ from wire.partition_messages import PartitionKind, PartitionMessage
 
 
 class Replica:
-    """What this node has of one partition."""
-
     def __init__(
         self,
         group: RaftReplica,
@@ -50,7 +48,7 @@ class Replica:
     ) -> None:
         self.group = group
         self.state = state
-        # None: it does not lead, or is not ready to.
+        # None unless this replica is the leader and ready to serve.
         self.leadership: Leadership | None = None
         self.transfer = Transfer(group)
         self._hybrid_clock = hybrid_clock
@@ -63,7 +61,7 @@ class Replica:
         self._expiry = ExpirySession()
         self._partners = PartnerSession(group.group_id, cluster.send)
         self._incoming_feeds = IncomingFeeds(group, state, cluster, self.propose_own)
-        # They leave also when the leadership is over: what they answer is committed.
+        # These responses outlive the leadership, because their writes are already committed.
         self._index_responses = HeldResponses()
         self.eventual_reads = EventualReads(group, state, self._incoming_feeds, range_slices)
         self._leader_parts = LeaderParts(
@@ -85,7 +83,7 @@ class Replica:
 
     # ------------------------------------------------------------------ arrivals
     def arrive(self, session: RouterSession, operation: data_pb2.Operation, kind: int) -> bool:
-        """Take one operation of `kind`. True: the partition wants a turn."""
+        """Queue, serve or reject one operation. Return True if the partition needs a turn."""
         if kind in EVENTUAL_READS:
             return self.eventual_reads.arrive(session, operation)
         if kind in STRONG_READS:
@@ -99,12 +97,12 @@ class Replica:
             session.refuse(operation.id, data_pb2.OVERLOADED)
             return False
         elif operation.issued_at:
-            # Another node may have told the sender this time: whatever holds the write is to be stamped later.
+            # This time may come from another node's clock. The write's entry must get a later timestamp.
             self._hybrid_clock.observe(operation.issued_at)
         return True
 
     def _take_read_round(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
-        """A round of a transaction that reads: most need neither a turn nor a place among the writes."""
+        """Accept one round of a read transaction, and return True if it needs a turn. Most bypass the write queue."""
         leadership = self.leadership
         if leadership is not None:
             if operation.kind == data_pb2.READ_TOGETHER:
@@ -125,22 +123,22 @@ class Replica:
             self.leadership.respond_to_watch(session, operation)
 
     def propose_own(self, entry: log_pb2.LogEntry, ended: EntryCallback | None = None) -> None:
-        """Let an entry of this node's own (table drops, catalog commands, feeds) go with the next turn.
+        """Queue an entry that the node itself creates, such as a table drop or a catalog command, for the next turn.
 
-        `ended` is told whether it was committed; False means that it was not or that this is not known.
+        `ended` is called with True if the entry was committed, and with False if it was not or the outcome is unknown.
         """
         self._own_entries.append((entry, ended))
 
     def expire(self, table_id: int, key: bytes, expiry: data_pb2.Expiry, done: ExpiryDone) -> None:
-        """Delete an item if it is expired by the time that it is judged. The partition wants a turn.
+        """Queue the deletion of an item if it is still expired when evaluated. The caller must schedule a turn.
 
-        `done` gets True when the item was deleted, False when it is not expired, None when refused or unknown.
+        `done` gets True if the item was deleted, False if it is absent or not expired, and None if a retry is needed.
         """
         operation = self._expiry.operation(self.group.group_id, table_id, key, expiry, done)
         self.arrive(self._expiry, operation, data_pb2.EXPIRE)
 
     def partition_message(self, sender: str, message: PartitionMessage, now: float) -> None:
-        """Take what a replica of another partition says to this one. The partition wants a turn."""
+        """Handle a message from a replica of another partition. The caller must schedule a turn."""
         if message.kind is PartitionKind.FEED:
             is_splitting = self.leadership is not None and self.leadership.split.is_proposed
             self._incoming_feeds.arrived(sender, message, is_splitting)
@@ -159,10 +157,10 @@ class Replica:
         else:
             self.leadership.indexing.handle_feed_response(sender, message, now)
 
-    # ------------------------------------------------------------------ what it waits for
+    # ------------------------------------------------------------------ pending work
     @property
     def has_arrivals(self) -> bool:
-        """Whether work waits for a turn."""
+        """Whether there is queued work that a turn could process now."""
         leadership, writes = self.leadership, self._writes
         if leadership is not None and leadership.split.is_proposed:
             return bool(self._reads)
@@ -170,19 +168,19 @@ class Replica:
             return True
         if leadership is None:
             return bool(writes)
-        # Full: a proposal ends within a turn, which asks again behind it.
+        # A full queue needs no turn: proposals complete only in a turn, which then checks this again.
         return writes.has_ready_writes or (leadership.indexing.wants_step() and not writes.is_full)
 
     @property
     def has_work(self) -> bool:
-        """Whether there is anything that a turn may further, now or later."""
+        """Whether the replica has unfinished work that a turn may advance, now or later."""
         state = self.state
         is_busy = self.has_arrivals or self.transfer.is_in_progress or state.lineage.waits_for_parent
         return is_busy or bool(state.outbox or state.unfinished_backfills or state.transactions.unfinished)
 
     @property
     def next_event_at(self) -> float:
-        """When time alone makes this want a turn."""
+        """The monotonic time at which the replica needs a turn even if nothing arrives."""
         if self.transfer.is_in_progress:
             return 0.0
         at = min(self.group.next_event_at(), self._index_responses.next_event_at, self.eventual_reads.next_event_at)
@@ -193,42 +191,44 @@ class Replica:
             at, leadership.indexing.next_event_at, leadership.recovery.next_event_at, leadership.split.next_event_at
         )
 
-    # ------------------------------------------------------------------ for people
+    # ------------------------------------------------------------------ status and metrics
     @property
     def in_flight(self) -> int:
-        """Operations that wait for a commit or a turn."""
+        """The number of operations that are waiting for a turn or a commit."""
         return self._writes.operations + len(self._reads)
 
     @property
     def proposals_total(self) -> int:
-        """Log entries proposed here since the process began."""
+        """The number of log entries that this replica has proposed since it was opened."""
         return self._writes.entries_total
 
     @property
     def index_backlog(self) -> int:
-        """Changes of global indexes that are not known to be applied by their partitions."""
+        """The number of global index changes that their target partitions are not known to have applied."""
         return self.state.outbox_count
 
     def index_lag_ms(self) -> int:
-        """Age of the oldest of them, 0 without any."""
+        """Return the age of the oldest global index change in the outbox, or 0 if it is empty."""
         oldest = min([waiting[0].written_ms for waiting in self.state.outbox.values()], default=None)
         return max(0, self._wall_ms() - oldest) if oldest is not None else 0
 
     def is_backfilled(self, index_id: int) -> bool:
-        """Whether every item of this partition is in the index; false for an index that has not begun here."""
+        """Whether every item of this partition is in the index. False if the index has not been started here."""
         return self.state.is_backfilled(index_id)
 
-    # ------------------------------------------------------------------ one turn, in this order
+    # ------------------------------------------------------------------ the steps of a turn, in order
     @property
     def is_steady(self) -> bool:
-        """Whether it leads or follows and nothing changes in that: a turn need not do more than is known to be due."""
+        """Whether the replica is a non-leader or a ready leader, with no transfer pending, so a partial turn
+        suffices.
+        """
         return not self.transfer.paused_until and (self.leadership is not None or not self.group.is_leader)
 
     def turn(self, now: float) -> None:
-        """Judge and propose everything that arrived, as far as the log has room."""
+        """Evaluate and propose the queued writes, up to the in-flight limit, and start the queued strong reads."""
         leadership, writes = self.leadership, self._writes
         if leadership is None:
-            # A leader that has not applied its own no-op yet is not refused work: it is about to be ready.
+            # A new leader keeps its queue until it has applied its no-op entry, because it is about to be ready.
             if self.has_arrivals and not self.group.is_leader:
                 self.refuse_held()
             return
@@ -255,12 +255,12 @@ class Replica:
             self._read_arrived()
 
     def write(self, now: float, *, is_busy: bool) -> None:
-        """A turn of a steady replica in which nothing but writes arrived."""
+        """Run the partial turn of a steady replica that has only new writes: propose them and send the appends."""
         self.turn(now)
         self.group.ship(is_busy=is_busy)
 
     def begin_reads(self, now: float) -> bool:
-        """Begin the strong reads that arrived, if nothing else did. False: they need a whole turn."""
+        """Start the queued strong reads without a full turn. Return False if they need a full turn instead."""
         if self.leadership is None or now < self.transfer.paused_until or self._writes:
             return False
         if self._reads:
@@ -272,7 +272,7 @@ class Replica:
         read_when_confirmed(self.group, self.state, self._range_slices, reads, self._respond_to_watch)
 
     def advance(self, now: float, *, is_busy: bool) -> bool:
-        """Commit, apply and ship. True: the partition wants another turn."""
+        """Tick the Raft group, apply committed entries and send appends. Return True if another turn is needed."""
         group, transfer = self.group, self.transfer
         group.tick()
         self.state.flush()
@@ -286,13 +286,15 @@ class Replica:
         return self.has_arrivals and (self.leadership is not None or not group.is_leader)
 
     def commit(self) -> bool:
-        """A turn of a steady replica that has only to commit and to apply. True: there is room for what waits."""
+        """Run the partial turn of a steady replica that only commits and applies. Return True if queued work can
+        run.
+        """
         self.group.advance()
         self.state.flush()
         return self.has_arrivals
 
     def batch_written(self, now: float) -> bool:
-        """The end of a turn: what it applied can be read. True: the partition wants another one."""
+        """Finish a turn after its batch is written and readable. Return True if another turn is needed."""
         self.state.batch_written()
         self.group.batch_written()
         self.eventual_reads.batch_written(now)
@@ -308,19 +310,21 @@ class Replica:
         return wants_turn
 
     def _respond_when_indexed(self, index: int, respond: Callable[[], None]) -> None:
-        """Call `respond` for the entry at `index`, just applied: now, or when its changes are in the indexes."""
+        """Call `respond` for the just-applied entry at `index`, either now or once the global indexes have its
+        changes.
+        """
         outbox = self.state.outbox
         if not (outbox and self._cluster.index_wait_s and self._index_responses.hold(index, outbox, respond)):
             respond()
 
-    # ------------------------------------------------------------------ ends
+    # ------------------------------------------------------------------ stepping down
     def _end_leadership(self) -> None:
         leadership, self.leadership = self.leadership, None
         if leadership is not None:
             leadership.close()
 
     def refuse_held(self) -> None:
-        """Say of everything that waits for a turn that nothing happened."""
+        """Reject all queued operations with NOT_LEADER, and fail the queued internal entries. None was proposed."""
         leader = self.group.leader_id
         writes = self._writes.clear()
         reads, self._reads = self._reads, []

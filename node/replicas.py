@@ -1,6 +1,6 @@
-"""The replicas of one node: opens and deletes them, as node.placement decides.
+"""Opens and deletes the replicas of one node, as node.placement decides.
 
-Owned by node.host. Invariant: the end of a replica and of all its data is one batch: a crash leaves both or neither.
+Invariant: a replica and all its data are deleted in one batch, so a crash leaves both or neither.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ log = get_logger()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeParts:
-    """What the replicas of a node share."""
+    """The dependencies that all replicas of a node share."""
 
     settings: HostSettings
     store: Store
@@ -68,46 +68,46 @@ class NodeParts:
 
 
 class Replicas(dict[int, Replica]):
-    """By group. Filled and emptied by `open` and `delete` alone."""
+    """A node's replicas by group id. Only `open` and `delete` may modify it."""
 
     def __init__(self, parts: NodeParts) -> None:
         super().__init__()
         self._parts = parts
         self._shared_prefixes = SharedPrefixes(parts.store)
         self._placement = Placement(parts.settings.node_id, parts.settings.partitions)
-        # The same by their Raft groups: replication knows nothing else of a replica.
+        # The Raft group of each replica, which is all that the replication package sees of it.
         self.groups: dict[int, RaftReplica] = {}
-        # Groups held here that the catalog does not name this node for; nearly always none.
+        # Groups that are hosted here although the catalog does not list this node for them. Usually empty.
         self.unplaced: list[int] = []
         self._known_memberships: dict[int, Membership] = {}
         placed = [nodes for group_id, nodes in parts.settings.partitions.items() if group_id != CATALOG_PARTITION]
         counts = Counter(node_id for nodes in placed for node_id in nodes)
-        # The number of data replicas that this node was founded with or, if it joined later, that any node was.
+        # The number of data replicas initially placed on this node or, if it joined later, the most on any node.
         self._planned_count = counts[parts.settings.node_id] or max(counts.values(), default=1)
         self.on_opened: Callable[[Replica], None] = lambda _: None
 
     def at_start(self) -> dict[int, tuple[str, ...]]:
-        """The groups to open when the process begins, with the voters that each begins with."""
+        """Return the groups to open at startup, each with its initial voters."""
         store = self._parts.store
         return self._placement.at_start(stored_groups(store), retired_groups(store))
 
     @property
     def history_bytes_max(self) -> int:
-        """The room of each replica for stream records.
+        """The size limit for each replica's stream records.
 
-        It does not depend on the number of replicas here: if it shrank when one arrives, writes would be rejected. It
-        shrinks only if the node is full, which takes more replicas than any founding node had.
+        It normally does not depend on the number of replicas here: if it shrank when one arrived, writes would be
+        rejected. It shrinks only if the node has more replicas than planned and has reached its overall limit.
         """
         node_bytes_max, held = self._parts.settings.streams.node_bytes_max, len(self) - (CATALOG_PARTITION in self)
         is_full = held > self._planned_count and self.history_bytes() >= node_bytes_max
         return node_bytes_max // (held if is_full else self._planned_count)
 
     def history_bytes(self) -> int:
-        """What all keep of streams."""
+        """Return the total size of the stream records of all replicas."""
         return sum(replica.state.history.size_bytes for replica in self.values())
 
     def may_open(self, group_id: int, kind: Kind) -> bool:
-        """Whether such a message to a group that is not here opens an empty replica."""
+        """Whether a message of this kind, for a group that has no replica here, should open an empty replica."""
         children = {
             one: {split.child: split.voters[:] for split in replica.state.lineage.record.children}
             for one, replica in self.items()
@@ -116,7 +116,7 @@ class Replicas(dict[int, Replica]):
         return self._placement.may_open(group_id, kind, children, is_marked=is_marked)
 
     def open(self, group_id: int, first_voters: tuple[str, ...]) -> Replica:
-        """Begin with a group, from what the store holds of it."""
+        """Open a group's replica from the store, or create an empty one."""
         parts, state = self._parts, self._state_of(group_id)
         settings = parts.settings
         state.sharing_batch = lambda: [replica.state for replica in self.values()]
@@ -169,7 +169,9 @@ class Replicas(dict[int, Replica]):
         return state
 
     def take_catalog(self, catalog: catalog_pb2.Catalog) -> bool:
-        """Note the members of each group, and which replicas are to be deleted. Returns whether the batch has grown."""
+        """Update the known memberships and the unplaced replicas. Return whether anything was added to the write
+        batch.
+        """
         self._placement.take(catalog)
         self.unplaced = self._placement.unplaced(self)
         has_stored = False
@@ -184,13 +186,15 @@ class Replicas(dict[int, Replica]):
         return has_stored
 
     def _known_membership(self, group_id: int) -> Membership:
-        """It is stored because a recovery needs it most when the only catalogs around are outdated too."""
+        """Return the newest membership seen in any catalog. It is stored, because a recovery may find only stale
+        ones.
+        """
         if group_id not in self._known_memberships:
             self._known_memberships[group_id] = read_known_membership(self._parts.store, group_id)
         return self._known_memberships[group_id]
 
     def deletable(self) -> list[int]:
-        """Those of the unplaced that may go by now."""
+        """Return the unplaced replicas that can now be deleted safely."""
         return [
             group_id
             for group_id in self.unplaced
@@ -205,7 +209,9 @@ class Replicas(dict[int, Replica]):
         ]
 
     def delete(self, group_id: int) -> Replica:
-        """Collect the end of a replica and of all its data."""
+        """Close a replica, reject its pending operations, and add the deletion of its log and data to the write
+        batch.
+        """
         group, replica = self.groups.pop(group_id), self.pop(group_id)
         self.unplaced = [other for other in self.unplaced if other != group_id]
         replica.refuse_held()

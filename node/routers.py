@@ -1,7 +1,6 @@
-"""The routers connected to a node: what they are told of catalog and leaders, and what replicas know of them.
+"""Sends catalog and leader updates to a node's routers, and marks the replicas that those routers read from.
 
-Owned by node.host. Invariant: a router hears of every change behind the one before: all leave in the frames of its
-stream.
+Invariant: a router receives updates in order, because they all travel in the frames of its stream.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ class Routers:
         self._settings = settings
         self._groups = groups
         self._catalog = catalog
-        # In the order in which they came: that of a set of objects differs from run to run.
+        # A dict used as an ordered set, because the iteration order of a set of objects differs between runs.
         self.sessions: dict[RouterSession, None] = {}
 
     def opened(self, session: RouterSession) -> None:
-        """A router connected: it gets the catalog and all leaders."""
+        """Register a new router stream, and send it the catalog and the leader of every group."""
         mark_outdated(self.sessions, session)
         self.sessions[session] = None
         self.update_replicas(self._groups.values())
@@ -38,32 +37,32 @@ class Routers:
             session.push_leader(group_id, group.leader_id, group.term)
 
     def closed(self, session: RouterSession) -> None:
-        """A router went away; what it waits for goes on and is answered to nobody."""
+        """Remove a router stream. Its operations continue, but their responses are discarded."""
         session.close()
         self.sessions.pop(session, None)
         self.update_replicas(self._groups.values())
 
     def publish_catalog(self, catalog: catalog_pb2.Catalog) -> None:
-        """There is a newer one: for routers, and for what replicas go by."""
+        """Send a new catalog to all routers, and apply its read settings to the replicas."""
         self.update_replicas(self._groups.values())
         for session in self.sessions:
             session.push_catalog(catalog)
 
     def publish_leader(self, group: RaftReplica) -> None:
-        """The leader of a group, or its term, is another one."""
+        """Send a group's new leader or term to all routers."""
         for session in self.sessions:
             session.push_leader(group.group_id, group.leader_id, group.term)
 
     def replica_deleted(self, replica: Replica) -> None:
-        """Nothing is read from it any more, nor is its word on who leads worth anything."""
+        """Reject the deferred reads of a deleted replica, and notify routers that its leader is now unknown here."""
         for session in self.sessions:
             session.drop_held(replica.state)
             session.push_leader(replica.group.group_id, None, replica.group.term)
 
     def update_replicas(self, groups: Iterable[RaftReplica]) -> None:
-        """Whether they have readers, and how old these want to see things.
+        """Set whether each group has readers on this node, and the configured artificial replica delay.
 
-        Routers read from the replicas in their own AZ; from others only when they must, which those replicas notice.
+        Routers normally read from their own AZ. A replica that gets a read from another AZ sets the flag itself.
         """
         settings = self._settings
         is_read = any(session.az == settings.az for session in self.sessions)

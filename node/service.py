@@ -1,7 +1,6 @@
-"""The gRPC face of a node: routers' streams, status, reports, and what operators ask for.
+"""The gRPC services of a node: router streams, status, node reports and operator commands.
 
-Started by node.process; everything is handed to node.host on the event loop. Invariant: one message in carries many
-operations, one message out many answers; nothing is awaited for a single operation.
+Invariant: frames carry batches of operations and responses, and no coroutine waits for a single operation.
 """
 
 from __future__ import annotations
@@ -41,12 +40,12 @@ from wire.http2.stream import Stream
 from wire.levels import LEVEL, is_command_allowed, join_refusal, needs_finished_upgrade
 
 log = get_logger()
-# Of one replica, in its status.
+# The most streams that the status lists for one replica.
 STREAMS_SHOWN_MAX = 50
 
 
 class NodeService:
-    """Handlers of the services Data, Admin and Control."""
+    """The handlers of the Data, Admin and Control services."""
 
     def __init__(
         self,
@@ -66,8 +65,9 @@ class NodeService:
         settings_json: bytes = b"",
         first_directories: Mapping[str, int] | None = None,
     ) -> None:
-        """`faults` where fault injection is on: every stream and report then passes through its links. `damage`: why
-        this node's store was set aside at its start. `settings_json`: the settings for joining nodes."""
+        """With `faults`, router streams and reports pass through fault injection. `damage` describes any damage to the
+        store found at startup. `settings_json` holds the settings that are sent to joining nodes.
+        """
         self._host = host
         self._tables = tables
         self._load = tables.split_watch.meter
@@ -88,7 +88,7 @@ class NodeService:
         self.splitting = SplitService(host, self._commit)
 
     def handlers(self) -> list[grpc.GenericRpcHandler]:
-        """What to register with the server."""
+        """Return the gRPC handlers to register with the server."""
         pipe: services.StreamHandler = self.pipe
         report: services.UnaryHandler = self.report
         if self._faults is not None:
@@ -133,7 +133,7 @@ class NodeService:
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, too_old)
         if first.hello.cluster_id != self._cluster_id:
             log.error("router_of_another_cluster", router=first.hello.router_id, cluster=first.hello.cluster_id)
-            # Who is here, but not the id that would open this door.
+            # Identify this node, but do not reveal the cluster id that would get the router accepted.
             node_hello.cluster_id = "another"
             yield data_pb2.NodeFrame(hello=node_hello)
             return
@@ -158,7 +158,7 @@ class NodeService:
                 self._host.frame_taken(session)
                 if self._stamp(frame):
                     yield frame
-                # Frames of a busy stream keep a distance, so that each carries more; a lone client never waits.
+                # Pace a busy stream, so that each frame carries more responses. A single client never waits.
                 if len(frame.results) > 1:
                     await self._pacer.pause()
         finally:
@@ -168,7 +168,7 @@ class NodeService:
             log.info("router_disconnected", router=session.router_id)
 
     def _stamp(self, frame: data_pb2.NodeFrame) -> bool:
-        """Make a frame ready to leave; false: it says nothing."""
+        """Add the hybrid time to an outgoing frame and count it. Return False if it is empty and need not be sent."""
         if not (frame.results or frame.leaders or frame.HasField("catalog")):
             return False
         frame.hybrid_time = self._host.hybrid_clock.reading()
@@ -200,7 +200,7 @@ class NodeService:
         if frame.catalog_version > session.catalog_version:
             self._tables.router_advanced(session.catalog_version, frame.catalog_version)
             session.catalog_version = frame.catalog_version
-        # A slice: iteration over protobuf's own list ends with an exception.
+        # Copy to a list, because iterating over a protobuf repeated field ends with a costly exception.
         operations = frame.operations[:]
         if not operations:
             return
@@ -225,7 +225,7 @@ class NodeService:
     async def status(
         self, request: data_pb2.StatusRequest, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.NodeStatus:
-        """The status of this node and its replicas."""
+        """Return the status of this node and its replicas."""
         host = self._host
         if request.hurry:
             host.hurry()
@@ -237,7 +237,7 @@ class NodeService:
             connected_peers=self._connected_peers(),
             uptime_s=self._clock.monotonic() - self._started_at,
             pid=os.getpid(),
-            # A router's worker connects under its id.
+            # A router's worker connects with the router's id, so count distinct ids.
             connected_routers=len({session.router_id for session in host.sessions}),
             fault_injection=self._faults is not None,
             faults=self._faults.texts() if self._faults is not None else (),
@@ -298,13 +298,13 @@ class NodeService:
     async def transactions(
         self, _request: data_pb2.TransactionsRequest, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.TransactionsReply:
-        """What the partitions led here know of transactions."""
+        """Report on the transactions in the partitions that this node leads."""
         return transaction_report.report(self._host, self._cluster_id)
 
     async def transfer(
         self, request: data_pb2.TransferRequest, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.TransferReply:
-        """Transfer leaderships and wait until they are gone, at most as long as a transfer may pause writes."""
+        """Transfer leaderships and wait for the result, at most as long as a transfer may pause writes."""
         led = self._host.led_groups()
         wanted = led if request.all else [group_id for group_id in led if group_id == request.partition]
         return await transfer_all(self._host, wanted, request.target or None, TRANSFER_S)
@@ -312,13 +312,13 @@ class NodeService:
     async def sweep(
         self, request: data_pb2.SweepRequest, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.SweepReply:
-        """Delete what is expired now in the partitions led here; answered when that is done."""
+        """Run a TTL sweep of the partitions that this node leads, and respond when it has finished."""
         return await self._sweeper.sweep(FORCED_PAUSE_S, only=request.partitions)
 
     async def set_index_delay(
         self, request: data_pb2.IndexDelayRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.IndexDelayReply:
-        """Set the least age of what is applied to global indexes; answered when every node alive goes by it."""
+        """Set the artificial delay of global index updates, and wait briefly until every live node has it."""
         if not self._leads_catalog():
             return data_pb2.IndexDelayReply(accepted=False, leader=self._catalog_leader())
         command = catalog_pb2.CatalogCommand()
@@ -330,13 +330,13 @@ class NodeService:
     async def tune(
         self, request: catalog_pb2.Tuning, context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.TuneReply:
-        """Replace a setting of cluster.yaml, or give it back its word; answered when every node alive goes by it."""
+        """Override or restore a setting of cluster.yaml, and wait briefly until every live node has the change."""
         return await self._command(catalog_pb2.CatalogCommand(tune=request), context)
 
     async def roll_over(
         self, request: catalog_pb2.RollOverStream, context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.TuneReply:
-        """Ask for new shards of a table's stream; answered when every node alive knows, before they are there."""
+        """Request new shards for a table's stream. The response can arrive before the shards exist."""
         return await self._command(catalog_pb2.CatalogCommand(roll_over_stream=request), context)
 
     async def _command(
@@ -351,7 +351,7 @@ class NodeService:
     async def move(
         self, request: data_pb2.MoveRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.MoveReply:
-        """Say where the replicas of a partition shall be; answered when the catalog says so, before they move."""
+        """Set a partition's target replicas. Responds once the catalog has the target, before the replicas move."""
         catalog = self._host.catalog
         if not self._leads_catalog() or catalog is None:
             return data_pb2.MoveReply(accepted=False, leader=self._catalog_leader())
@@ -373,7 +373,7 @@ class NodeService:
     async def finish_upgrade(
         self, request: data_pb2.FinishUpgradeRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.FinishUpgradeReply:
-        """Raise the cluster's level to that of this program, if every process reads it."""
+        """Raise the cluster level to that of this release, if every node and router supports it."""
         catalog = self._host.catalog
         if not self._leads_catalog() or catalog is None:
             return data_pb2.FinishUpgradeReply(accepted=False, leader=self._catalog_leader())
@@ -393,7 +393,7 @@ class NodeService:
         return (partition.group.leader_id if partition is not None else None) or ""
 
     async def _commit(self, command: catalog_pb2.CatalogCommand, context: grpc.aio.ServicerContext[Any, Any]) -> None:
-        """Let the catalog take a command; asking again does no harm, whatever became of one that was not committed."""
+        """Commit a command to the catalog, or abort the call. A retry is harmless even if the outcome was unknown."""
         if not is_command_allowed(command, self._host.level):
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, needs_finished_upgrade("This command"))
         committed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
@@ -406,7 +406,7 @@ class NodeService:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "leadership was lost during the request")
 
     async def _until_served(self, version: int) -> None:
-        """Wait until every node that is alive has this catalog, but not for ever: one may die meanwhile."""
+        """Wait until every live node and router has catalog `version`, but at most SERVED_S, as one may die."""
         for _ in range(int(SERVED_S / _STEP_S)):
             if self._tables.served_version() >= version:
                 return
@@ -415,11 +415,11 @@ class NodeService:
     async def report(
         self, request: data_pb2.NodeReport, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.NodeReportReply:
-        """A node tells the catalog leader what it serves."""
+        """Handle another node's report to the catalog's leader."""
         return self._tables.take_report(request)
 
 
-# How long a transfer asked for by an operator is waited for, and a catalog to reach every node; looked at in steps.
+# The timeouts for an operator's leadership transfer and for a catalog to reach every node, and their polling interval.
 TRANSFER_S = 1.0
 SERVED_S = 2.0
 _STEP_S = 0.02
@@ -428,10 +428,10 @@ _STEP_S = 0.02
 async def transfer_all(
     host: NodeHost, groups: list[int], target: str | None, within_s: float
 ) -> data_pb2.TransferReply:
-    """Transfer `groups` and wait until this node leads none of them, at most `within_s`.
+    """Transfer the leadership of `groups`, and wait at most `within_s` until this node leads none of them.
 
-    Nor longer than any follower might accept: when a whole cluster stops, all refuse. A transfer that was given up (no
-    follower caught up in time) is started again.
+    Returns early if all followers refuse, as they do when the whole cluster stops. A transfer that was abandoned
+    because no follower caught up in time is restarted.
     """
     for _ in range(int(within_s / _STEP_S)):
         still_led = set(groups) & set(host.led_groups())

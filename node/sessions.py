@@ -1,9 +1,8 @@
-"""The node's side of a router's stream: answers collected in one frame, written when the router can take it.
+"""The node's side of a router's stream: batches responses into frames, which are sent when the router can accept them.
 
-Created by node.service for every stream, filled by node.host, node.replica and node.leader. Invariants: answers of one
-loop turn leave in one message, but for large ones, which have frames of their own, so that they hold up nobody; what is
-under way is bounded by the operations the router may have in flight, and large items stay in the store until there is
-room for them.
+Invariants: the small responses of one turn share one frame, up to FRAME_ITEM_BYTES_MAX. Large responses get separate
+frames, so that they do not delay small ones. The queue is bounded by the router's limit on operations in flight, and
+large items stay in the store until there is memory for them.
 """
 
 from __future__ import annotations
@@ -22,31 +21,31 @@ from node.storage import keyspace
 from runtime.memory import LARGE_BYTES_MIN, MemoryBudget
 from wire import catalog_pb2, data_pb2
 
-# Bytes of items in one frame from which on the next answer goes into another one.
+# Once a frame holds this many bytes of items, the next response starts a new frame.
 FRAME_ITEM_BYTES_MAX: Final = 1024 * 1024
-# The same for large answers: what a router reads of a frame, it reads at once, and small answers wait behind it.
+# The limit for a frame of large responses. It is lower, because small responses wait while a router reads the frame.
 LARGE_FRAME_BYTES_MAX: Final = 256 * 1024
-# Bytes of items waiting to be sent from which on a router's further operations are refused as OVERLOADED.
+# Once this many bytes of items are queued for a router, its further operations are rejected as OVERLOADED.
 QUEUED_BYTES_MAX: Final = 32 * 1024 * 1024
-# While so many wait, further large items stay in the store: enough to keep a router busy until it asks for the next.
+# Once this many bytes are queued, reads of large items are deferred. It is enough to keep a router busy.
 WAITING_BYTES_MAX: Final = 8 * 1024 * 1024
-# A large item that could not leave for so long is asked for by nobody any more.
+# A read that was deferred for this long is rejected, because the router has timed out.
 HELD_S_MAX: Final = 3.0
 
 
 class Rows(Protocol):
-    """What an item is read from (node.machine.state)."""
+    """The part of a partition's state (node.machine.state) that deferred reads use."""
 
     dropped_tables: set[int]
     lineage: Lineage
 
     def get(self, logical_key: bytes) -> bytes | None:
-        """The value at a logical key."""
+        """Return the value of a logical key, or None."""
         ...
 
 
 class HeldRead(NamedTuple):
-    """A read of a large item that is to be done again when there is room for it."""
+    """A read of a large item that is deferred until there is memory for its response."""
 
     rows: Rows
     operation_id: int
@@ -56,7 +55,7 @@ class HeldRead(NamedTuple):
 
 
 class _LargeFrame:
-    """Large answers that leave together."""
+    """A frame of large responses, with the size of their items."""
 
     __slots__ = ("frame", "size")
 
@@ -67,37 +66,37 @@ class _LargeFrame:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class RouterSession:
-    """One router connected to this node."""
+    """The state of one router stream, including its unsent responses."""
 
     def __init__(self, note_dirty: Callable[[RouterSession], None], memory: MemoryBudget | None = None) -> None:
-        """`memory` is the node's; without one nobody else shares it."""
+        """`memory` is the node's shared budget. If it is omitted, the session gets a budget of its own."""
         self.router_id = ""
         self.az = ""
-        # Of the router's process, and the number of this one among its streams to this node; empty: not told.
+        # The router's process, and the number of this stream among its streams to this node. Empty if not sent.
         self.process_id = b""
         self.stream = 0
-        # A newer stream of the same process is open: what still arrives here must not come after what came there.
+        # The same process has opened a newer stream. Late operations on this one must not run after that one's.
         self.is_outdated = False
         self.catalog_version = 0
-        # The highest that the router's program reads (wire.levels).
+        # The highest cluster level that the router supports (wire.levels).
         self.level = 0
         self.in_flight = 0
         self.closed = False
         self.ready = asyncio.Event()
-        # Takes and sends one frame in the writer's stead; false: it cannot now.
+        # Sends one frame directly, bypassing the writer task. Returns False if the stream cannot take it now.
         self.send_now: Callable[[], bool] | None = None
         self._frame = data_pb2.NodeFrame()
         self._results = self._frame.results
         self._frame_bytes = 0
-        # Item bytes that wait for a router that reads slowly.
+        # The size of the items in unsent responses.
         self.queued_bytes = 0
         self._full_frames: deque[tuple[data_pb2.NodeFrame, int]] = deque()
         self._large: deque[_LargeFrame] = deque()
-        # Small and large answers leave in turn.
+        # Frames of small and of large responses alternate.
         self._large_is_next = False
         self._held: deque[HeldRead] = deque()
         self._memory = MemoryBudget(QUEUED_BYTES_MAX) if memory is None else memory
-        # Of `_memory`: large answers that wait, and the frame that is being written.
+        # The bytes charged to `_memory` for large responses, and the part of them in the frame being written.
         self._counted_bytes = self._leaving_bytes = 0
         # When the latest operations arrived.
         self.arrived_at = 0.0
@@ -105,7 +104,9 @@ class RouterSession:
         self._note_dirty = note_dirty
 
     def _add_bytes(self, size: int) -> None:
-        """Items can be 400 KB: a frame that is full is closed, so that none grows beyond what gRPC carries."""
+        """Account for a response's items. Items can be 400 KB, so a full frame is closed to stay within gRPC's
+        limit.
+        """
         self.queued_bytes += size
         if size >= LARGE_BYTES_MIN:
             self._large[-1].size += size
@@ -117,7 +118,7 @@ class RouterSession:
             self._begin_frame()
 
     def _results_for(self, size: int) -> Any:
-        """Where an answer with so many bytes of items is added."""
+        """Return the result list of the frame that should hold a response with `size` bytes of items."""
         if size < LARGE_BYTES_MIN:
             return self._results
         if not self._large or self._large[-1].size >= LARGE_FRAME_BYTES_MAX:
@@ -125,7 +126,7 @@ class RouterSession:
         return self._large[-1].frame.results
 
     def _count(self, size: int) -> None:
-        # Nobody takes what is answered to a router that went away.
+        # A closed session never sends its responses, so the memory would never be released.
         if not self.closed:
             self._counted_bytes += size
             self._memory.take(size)
@@ -141,7 +142,7 @@ class RouterSession:
             self._note_dirty(self)
 
     def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
-        """Answer one operation without further members."""
+        """Queue a response that has only a status and, optionally, an item."""
         self.in_flight -= 1
         if item:
             size = len(item)
@@ -154,7 +155,9 @@ class RouterSession:
             self._touch()
 
     def respond_to_read(self, rows: Rows, operation: data_pb2.Operation, item: bytes | None) -> None:
-        """Answer a read with an item of `rows`; a large one waits there while the router has much to take."""
+        """Queue the response to a read. A large item is deferred, and reread from `rows`, if the router has a
+        backlog.
+        """
         if item is None or len(item) < LARGE_BYTES_MIN or (self._has_room and not self._held):
             self.respond(operation.id, OK, item or b"")
         else:
@@ -163,15 +166,15 @@ class RouterSession:
 
     @property
     def _has_room(self) -> bool:
-        """Whether a large item may be answered: one always may, whatever others hold."""
+        """Whether a large response may be queued. An empty queue always accepts one, even if memory is short."""
         return not self.queued_bytes or (
             self.queued_bytes < WAITING_BYTES_MAX and self._memory.has_capacity(LARGE_BYTES_MIN)
         )
 
     def read_held(self, now: float) -> None:
-        """A frame has left: answer the reads that waited for that, as they find their items now.
+        """Serve deferred reads with the current values of their items, now that a frame has been sent.
 
-        Also a strong read: its leader was confirmed before, and what is stored has not become older since.
+        This is safe for strong reads too: the leadership was already confirmed, and the stored state only gets newer.
         """
         while self._held and self._has_room:
             rows, operation_id, table_id, key, since = self._held.popleft()
@@ -185,14 +188,14 @@ class RouterSession:
                 self.respond(operation_id, OK, rows.get(keyspace.item_key(table_id, key)) or b"")
 
     def drop_held(self, rows: Rows) -> None:
-        """The replica with these rows leaves this node."""
+        """Reject the deferred reads of a replica that is being deleted."""
         left = [read for read in self._held if read.rows is rows]
         for read in left:
             self._held.remove(read)
             self.refuse(read.operation_id, data_pb2.WRONG_PARTITION)
 
     def close(self) -> None:
-        """The router went away, and nothing is held for it any more."""
+        """Close the session, drop its deferred reads and large responses, and release their memory."""
         self.closed = True
         self.send_now = None
         self._held.clear()
@@ -201,13 +204,13 @@ class RouterSession:
         self._counted_bytes = self._leaving_bytes = 0
 
     def refuse(self, operation_id: int, status: data_pb2.ResultStatus, leader: str | None = None) -> None:
-        """Say that nothing happened, and who leads if known."""
+        """Queue an error response, with the partition's leader if it is known."""
         self.in_flight -= 1
         self._results.add(id=operation_id, status=status, leader=leader or "")
         self._touch()
 
     def respond_to_write(self, operation_id: int, decision: Decision) -> None:
-        """Answer a write that was judged against its item."""
+        """Queue the response to an evaluated write."""
         self.in_flight -= 1
         size = len(decision.returned)
         decision.fill(self._results_for(size).add(id=operation_id))
@@ -215,7 +218,7 @@ class RouterSession:
         self._touch()
 
     def replay_response(self, operation_id: int, stored: data_pb2.Result) -> None:
-        """Answer a write that was applied before as it was answered then."""
+        """Queue the stored response for a retry of a write that was already applied."""
         self.in_flight -= 1
         result = self._results_for(len(stored.item)).add()
         result.CopyFrom(stored)
@@ -224,7 +227,6 @@ class RouterSession:
         self._touch()
 
     def respond_to_range(self, operation_id: int, page: Page) -> None:
-        """Answer a range read with its page."""
         self.in_flight -= 1
         size = len(page.items) + len(page.last_key)
         self._results_for(size).add(
@@ -251,16 +253,16 @@ class RouterSession:
         self._touch()
 
     def wake(self) -> None:
-        """Called once a turn for a dirty session: let the writer go."""
+        """Send the queued responses directly, or wake the writer task. Called once per turn for a dirty session."""
         self._is_dirty = False
         is_one_frame = not (self._large or self._full_frames or self._held or self._leaving_bytes)
         if not (is_one_frame and self.send_now is not None and self.send_now()):
             self.ready.set()
 
     def take_frame(self) -> data_pb2.NodeFrame:
-        """The answers that leave next, perhaps none; `ready` stays set while there are more.
+        """Return the next frame to send, which may be empty. `ready` stays set while there are more.
 
-        Small ones and large ones in turn, each in their order. What was taken before has left.
+        Small and large responses alternate, each kind in order. The previously returned frame must have been sent.
         """
         self._counted_bytes -= self._leaving_bytes
         self._memory.take(-self._leaving_bytes)
@@ -278,7 +280,7 @@ class RouterSession:
                 frame, size = self._frame, self._frame_bytes
                 self._begin_frame()
         self.queued_bytes -= size
-        # Once more behind a large frame, to learn that it has left.
+        # After a large frame the writer must call again, so that the frame's memory is released.
         if not (self._large or self._leaving_bytes or self._has_small):
             self.ready.clear()
         return frame
@@ -290,10 +292,10 @@ class RouterSession:
 
 
 def mark_outdated(sessions: Iterable[RouterSession], newest: RouterSession) -> None:
-    """A router opened another stream: its older ones are over.
+    """Mark the older streams of the router process that opened `newest` as outdated.
 
-    A write is repeated on the new one; if it came on an old one after that, it could happen although the repeat was
-    told that it did not.
+    The router retries writes on the new stream. If the original then arrived on an old stream, it could be applied
+    after the retry's response had reported that the write did not happen.
     """
     for other in sessions:
         if newest.process_id and other.process_id == newest.process_id:

@@ -44,7 +44,7 @@ def run_or_rebuild(start: StartOptions) -> None:
         log.warning("node_removed", reason="this node is no longer part of the cluster")
         return
     try:
-        # First of all, because a node without its key must not even set a damaged store aside.
+        # Check the keys first, because a node without its key must not even set a damaged store aside.
         check_store_keys(start.folder, open_root_key(start.settings.security.root_key_file))
         if noted := noted_damage(start.folder):
             raise StoreDamaged(noted)

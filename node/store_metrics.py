@@ -16,7 +16,7 @@ from prometheus_client.registry import Collector
 from replication.ports import Family
 
 LEVELS = 7
-# Metric -> (RocksDB's property, what it says).
+# By metric name, the RocksDB property and the help text.
 _FAMILY_GAUGES = {
     "trizone_rocksdb_memtable_bytes": ("cur-size-all-mem-tables", "Size of memtables, including immutable ones"),
     "trizone_rocksdb_immutable_memtables": ("num-immutable-mem-table", "Full memtables waiting to be flushed"),
@@ -27,7 +27,7 @@ _FAMILY_GAUGES = {
     "trizone_rocksdb_table_bytes": ("live-sst-files-size", "Size of live table files"),
     "trizone_rocksdb_keys": ("estimate-num-keys", "Estimated number of keys"),
 }
-# These are the whole database's; every family gives the same answer.
+# These properties describe the whole database, so every column family returns the same value.
 _STORE_GAUGES = {
     "trizone_rocksdb_flushes_running": ("num-running-flushes", "Flushes in progress"),
     "trizone_rocksdb_compactions_running": ("num-running-compactions", "Compactions in progress"),
@@ -46,23 +46,22 @@ _STALL = re.compile(r"total-(delays|stops): (\d+)")
 
 
 class StoreProperties(Protocol):
-    """What node.storage.rocks says of a database."""
+    """The part of node.storage.rocks.RocksStore that the metrics use."""
 
     def property_text(self, family: Family, name: str) -> str:
-        """One of RocksDB's properties; empty when it does not know the name."""
+        """Return a RocksDB property, or an empty string if the name is unknown."""
 
     def log_bytes(self) -> int:
-        """The size of the write-ahead log's files."""
+        """Return the total size of the write-ahead log files."""
 
 
 class StoreCollector(Collector):
-    """The gauges of one database, read in the thread of a scrape."""
+    """A Prometheus collector for one RocksDB database. It runs in the scrape's thread."""
 
     def __init__(self, store: StoreProperties) -> None:
         self._store = store
 
     def collect(self) -> Iterable[CounterMetricFamily | GaugeMetricFamily]:
-        """Called by prometheus_client for each scrape."""
         for name, (source, text) in _FAMILY_GAUGES.items():
             gauge = GaugeMetricFamily(name, text, labels=("family",))
             for family in Family:

@@ -1,8 +1,7 @@
-"""One page of a shard, from what a replica has applied.
+"""Reads one page of a stream shard from a replica's applied state.
 
-Called by node.range_slices. What is applied is committed and the same on all replicas, so no quorum is asked.
-Invariant: a replica that lags gives fewer rows, and never says that a shard has ended or was trimmed unless that is so
-everywhere.
+Applied records are committed and equal on all replicas, so no quorum is needed. Invariant: a lagging replica returns
+fewer rows, but never reports a shard as ended or trimmed before that is committed.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from wire import data_pb2
 
 
 def read_page(stream: StreamRecords | None, request: data_pb2.StreamRead) -> data_pb2.StreamPage:
-    """The rows from where a reader stands; `stream` is None while this replica has not opened it."""
+    """Return the rows from the reader's position onward. `stream` is None if this replica has not opened it yet."""
     page = data_pb2.StreamPage()
     if stream is None:
         return page
@@ -36,7 +35,7 @@ def read_page(stream: StreamRecords | None, request: data_pb2.StreamRead) -> dat
         if changes_left <= 0 or bytes_left <= 0 or (until and position > until):
             return page
         unread = changes - request.place if position == first else changes
-        # A deferred row may turn out to have no change; its worker has to get past it all the same.
+        # A deferred row may turn out to have no changes. Return it anyway, so that the reader advances past it.
         if unread > 0 or not changes:
             page.positions.append(position)
             page.rows.append(row)

@@ -1,7 +1,7 @@
-"""How long the sync under way has kept a running process waiting. Pure.
+"""Detects a disk sync that is slow or hung. Pure.
 
-Asked by node.syncs at every tick of its timer. Invariant: time in which this process did not run (stopped by a signal,
-a machine that slept) is not the disk's: its sync may end with the next thing that happens.
+Invariant: time in which this process did not run, such as after SIGSTOP or while the machine slept, does not count
+against the sync, which may finish as soon as the process resumes.
 """
 
 from __future__ import annotations
@@ -13,37 +13,36 @@ from runtime.logs import get_logger
 
 log = get_logger()
 
-# A sync that takes longer than this will not end: the process stops, and its replicas are rebuilt elsewhere or later.
+# A sync that takes longer than this is considered hung, and the process stops.
 SYNC_STUCK_S: Final = 30.0
-# Looks further apart than this: the process itself stood still.
+# A longer gap between two polls means that the process itself was suspended.
 POLL_GAP_MAX_S: Final = 1.0
 
 
 class SyncWatch:
-    """The sync under way, if there is one."""
+    """Measures the duration of the running sync."""
 
     __slots__ = ("_polled_at", "is_overdue", "started_at")
 
     def __init__(self) -> None:
         self.started_at: float | None = None
-        # Told already, until the sync ends.
+        # Whether the running sync has already been logged as overdue.
         self.is_overdue = False
         self._polled_at = 0.0
 
     def started(self, now: float) -> None:
-        """A sync begins."""
         self.started_at = self._polled_at = now
 
     def ended(self, now: float) -> float:
-        """It is over; returns how long it took in seconds, 0 when none was under way."""
+        """Stop measuring, and return the duration of the sync in seconds, or 0 if none was running."""
         started_at, self.started_at = self.started_at, None
         self.is_overdue = False
         return now - started_at if started_at is not None else 0.0
 
     def is_late(self, now: float, overdue_s: float, led: Callable[[], list[int]]) -> bool:
-        """Whether the sync under way has taken longer than `overdue_s`; `led`: the partitions that suffer from it.
+        """Whether the running sync has taken longer than `overdue_s`. `led` returns the affected partitions to log.
 
-        Raises TimeoutError when it will not end.
+        Raises TimeoutError after SYNC_STUCK_S.
         """
         waited_s = self.waited_s(now)
         if waited_s > SYNC_STUCK_S:
@@ -54,7 +53,7 @@ class SyncWatch:
         return waited_s > overdue_s
 
     def waited_s(self, now: float) -> float:
-        """Seconds that the sync under way has had while this process ran, 0 when there is none."""
+        """Return how long the running sync has taken, excluding process suspensions, or 0 if none is running."""
         if self.started_at is None:
             return 0.0
         gap_s = now - self._polled_at

@@ -1,7 +1,7 @@
-"""Writes what all groups of a node have collected, makes it durable, and holds back what must not be said before.
+"""Writes and syncs the batch that all groups of a node share, and holds back the messages that depend on the sync.
 
-Owned by node.turns, which calls it once per turn. One sync runs at a time, in a thread; the next one covers all that
-was written meanwhile. Invariant 2: a message that tells of a journalled fact leaves after the sync that covers it.
+One sync runs at a time, in a thread, and the next one covers everything written in the meantime. Invariant 2: a message
+that depends on a journal write is sent only after the sync that covers that write.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from replication.messages import Kind, Message
 from replication.ports import Store
 from replication.raft.replica import RaftReplica
 
-# Target, group and message.
+# A message that waits for a sync: (target node, group id, message).
 Held = tuple[str, int, Message]
-# Groups whose journals a sync covers, each with the index up to which it does.
+# The groups that a sync covers, each with the last log index that it makes durable.
 Covered = list[tuple[RaftReplica, int]]
 
 
@@ -35,7 +35,7 @@ class Syncs:
         metrics: NodeMetrics,
         ended: Callable[[Covered, BaseException | None], None],
     ) -> None:
-        """`ended` is called on the loop when a sync has ended, with its error; it calls `release` if there is none."""
+        """`ended` is called on the event loop after each sync, with any error. On success it must call `release`."""
         self._settings = settings
         self._groups = groups
         self._store = store
@@ -46,29 +46,29 @@ class Syncs:
         self._ended = ended
         self.durability: Durability[Held] = Durability()
         self.watch = SyncWatch()
-        # Groups whose journals collected something since the last sync began.
+        # The groups with journal writes since the last sync started.
         self._unsynced: set[int] = set()
 
     def send(self, group_id: int, target: str, message: Message, *, durable: bool) -> None:
-        """Send now, or after the sync of everything journalled so far."""
+        """Send a message. If `durable` is set, hold it until all journal writes so far are synced."""
         if durable and self.durability.must_hold:
             self.durability.hold((target, group_id, message))
         else:
             self._links.send(target, group_id, message)
 
     def journal_changed(self, group_id: int) -> None:
-        """The group's journal collected writes that need a sync."""
+        """Note that the group's journal has added writes to the batch that must be synced."""
         self._unsynced.add(group_id)
         self.durability.journal_changed()
 
     def forget(self, group_id: int) -> None:
-        """A replica is deleted: what waits for a sync tells of a log that will be gone by then."""
+        """Drop the held messages of a deleted replica, because they describe a log that will no longer exist."""
         self._unsynced.discard(group_id)
         self.durability.revise(lambda held: without_group(held, group_id))
         self.durability.journal_changed()
 
     def write_and_sync(self) -> None:
-        """Write the shared batch, and begin a sync if one is wanted and none runs."""
+        """Write the shared batch, and start a sync if one is needed and none is running."""
         self._store.write_batch()
         self.durability.batch_written()
         if not self.durability.start_sync():
@@ -83,13 +83,13 @@ class Syncs:
         self._loop.sync_in_thread(self._store.sync, lambda error: self._ended(covered, error))
 
     def release(self, covered: Covered) -> list[int]:
-        """A sync has ended well: send what waited for it. Returns the groups that can commit or apply."""
+        """After a successful sync, send the messages that it releases. Return the groups that can commit or apply."""
         if self.watch.started_at is not None:
             self._metrics.sync_seconds.observe(self.watch.ended(self._monotonic()))
         committing: list[int] = []
         for group, index in covered:
             if self._groups.get(group.group_id) is not group:
-                continue  # it left meanwhile, and is perhaps back with another log: what was synced is not of that one
+                continue  # the replica was deleted, and the sync does not cover the log of a reopened one
             if group.synced(index):
                 committing.append(group.group_id)
         for target, group_id, message in self.durability.sync_ended():
@@ -97,12 +97,14 @@ class Syncs:
         return committing
 
     def is_late(self, now: float, led_groups: Callable[[], list[int]]) -> bool:
-        """Whether a disk hangs for so long that leaderships must go: nothing can commit here."""
+        """Whether the running sync is so slow that this node should resign its leaderships. Raises TimeoutError if
+        hung.
+        """
         return self.watch.is_late(now, 2 * self._settings.replication.election_timeout_max_s, led_groups)
 
 
 def without_group(held: Held, group_id: int) -> Held | None:
-    """What a held message still says when the replica of a group is gone; None: nothing."""
+    """Return a held message without its part about `group_id`, or None if it concerns only that group."""
     target, group, message = held
     if group == group_id:
         return None

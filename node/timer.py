@@ -1,7 +1,7 @@
-"""When a host looks at its clock: often while something happens, else when the next thing is due.
+"""Calls the host's timer: frequently while the node is active, and only at the next deadline while it is quiescent.
 
-Started by node.process and by the simulation. Waking an idle process costs more than what it then does, so one that
-is quiescent is not woken for nothing. Invariant: while a host has anything under way it is asked every `interval_s`.
+Waking an idle process costs more than the work that it then does. Invariant: while the host is not quiescent, its timer
+is called every `interval_s`.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from typing import Final
 from node.host import NodeHost
 
 INTERVAL_S: Final = 0.02
-# A timer may fire a little before its time by the clock that the host looks at.
+# Added to a sleep, because a timer can fire slightly early by the host's clock.
 _LATE_S: Final = 0.001
 
 
 class HostTimer:
-    """Calls `host.timer` until its process ends."""
+    """Calls `host.timer` until the process ends."""
 
     def __init__(
         self,
@@ -28,7 +28,7 @@ class HostTimer:
         self._host = host
         self._call_later = call_later
         self._interval_s = interval_s
-        # Of the call that counts: one that was planned before it comes for nothing.
+        # The number of the latest scheduled call. Earlier calls do nothing when they fire.
         self._number = 0
         host.quiescence.on_end = self._hurry
         self._hurry()

@@ -1,7 +1,7 @@
-"""What a node tells people of transactions: those that hold items now, those that ended lately, items in conflict.
+"""Builds a node's transaction report: open transactions, recently finished ones, and contended items.
 
-Asked by node.service (`trizone transactions`, the console) and by node.host_metrics at a scrape. Invariants: only
-partitions led here are spoken of, so that each is spoken of once; an answer is bounded, whatever clients do.
+It is shown by `trizone transactions` and the console. Invariants: only a partition's leader reports its open
+transactions, so each is listed once per partition. The report's size is bounded regardless of the workload.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ CONTENDED_SHOWN_MAX = 100
 
 
 class OpenVote(NamedTuple):
-    """A yes whose end is not applied: its items are locked."""
+    """A yes vote whose outcome is not applied yet, so that its items are still locked."""
 
-    # For how long. First, so that the oldest is the largest.
+    # How long the items have been locked. It is the first field, so that the oldest vote compares as the largest.
     locked_ms: int
     partition: int
     vote: log_pb2.TransactionVote
 
 
 def open_votes(host: NodeHost) -> list[OpenVote]:
-    """Those of all partitions that this node leads."""
+    """Return the open votes of all partitions that this node leads."""
     now_ms = host.hybrid_clock.reading() >> 16
     votes = [
         (partition, row.vote)
@@ -45,17 +45,17 @@ def open_votes(host: NodeHost) -> list[OpenVote]:
 
 
 class _Places:
-    """Tables and keys of items, as far as this node's catalog knows them."""
+    """Resolves table ids and stored keys to table names and key attributes, using this node's catalog."""
 
     def __init__(self, catalog: catalog_pb2.Catalog | None) -> None:
         self._tables = {table.table_id: table for table in catalog.tables} if catalog is not None else {}
 
     def may_exist(self, table_id: int) -> bool:
-        """False for a deleted table: nobody looks for its items, and they cannot be named any more."""
+        """Return False for a deleted table, whose items are of no interest and can no longer be named."""
         return table_id in self._tables or not self._tables
 
     def of_table(self, table_id: int) -> data_pb2.ItemPlace:
-        """A table, without a key."""
+        """Return an ItemPlace that names only the table."""
         place = data_pb2.ItemPlace(table_id=table_id)
         if (table := self._tables.get(table_id)) is not None:
             place.region, place.table = table.region, table.name
@@ -68,13 +68,13 @@ class _Places:
             try:
                 place.key_json = orjson.dumps(key_schema_of(table).key_of_item_key(key))
             except ValueError:
-                # Shown as bytes: whoever looks for a fault needs them most when they are no key.
+                # Fall back to the raw bytes, which are most useful for debugging when they are not a valid key.
                 place.key_json = b""
         return place
 
 
 def report(host: NodeHost, cluster_id: str) -> data_pb2.TransactionsReply:
-    """Everything, as `Admin.Transactions` answers it."""
+    """Build the response to `Admin.Transactions`."""
     places, statistics, votes = _Places(host.catalog), host.transactions, open_votes(host)
     reply = data_pb2.TransactionsReply(
         node_id=host.settings.node_id,

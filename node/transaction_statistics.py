@@ -1,7 +1,6 @@
-"""What people want to know of the transactions that a node's partitions took part in, since its process began.
+"""Statistics on the transactions in which a node's partitions have taken part since the process started.
 
-Filled by node.leader.transactions and node.leader.recovery, read by node.service and node.metrics. Invariant: bounded,
-whatever clients do.
+Invariant: memory use is bounded regardless of the workload.
 """
 
 from __future__ import annotations
@@ -12,22 +11,22 @@ from typing import Final
 
 from wire import data_pb2
 
-# Items whose conflicts are counted, the latest; and transactions that ended.
+# How many of the most recently contended items, and of the most recently finished transactions, are kept.
 CONTENDED_MAX: Final = 1000
 ENDED_MAX: Final = 100
 
 
 class EndedTransaction:
-    """One that a partition here took part in with others."""
+    """A finished multi-partition transaction, as seen by one participating partition."""
 
     __slots__ = ("locked_ms", "partition", "table_ids", "time", "transaction_id")
 
     def __init__(self, transaction_id: bytes, partition: int, time: int, locked_ms: int, table_ids: set[int]) -> None:
         self.transaction_id = transaction_id
         self.partition = partition
-        # The hybrid time of all its effects; 0: it was cancelled.
+        # The hybrid commit time, or 0 if the transaction was cancelled.
         self.time = time
-        # How long its items were locked here.
+        # How long its items were locked in this partition.
         self.locked_ms = locked_ms
         self.table_ids = table_ids
 
@@ -35,21 +34,21 @@ class EndedTransaction:
 class TransactionStatistics:
     def __init__(self, wall_ms: Callable[[], int]) -> None:
         self._wall_ms = wall_ms
-        # By data_pb2.Vote: each answer of a partition here that went into its log.
+        # The number of votes that this node's partitions have logged, by data_pb2.Vote.
         self.votes: dict[int, int] = dict.fromkeys(data_pb2.Vote.values(), 0)
-        # Votes and what became of them, by partition and not by transaction.
+        # Outcomes, counted once per participating partition rather than once per transaction.
         self.committed = 0
         self.cancelled = 0
-        # Those that a leader here finished because no router did.
+        # Transactions that a leader on this node finished because their router did not.
         self.recovered = 0
         self.conflicts = 0
-        # Table id and item key -> how often somebody met a lock there.
+        # The number of lock conflicts by (table id, item key).
         self.contended: OrderedDict[tuple[int, bytes], int] = OrderedDict()
-        # With the wall time of each end.
+        # Each entry is paired with the wall time in milliseconds at which the transaction ended.
         self.ended: deque[tuple[int, EndedTransaction]] = deque(maxlen=ENDED_MAX)
 
     def note_conflict(self, table_id: int, key: bytes) -> None:
-        """Somebody met an item that an open transaction holds."""
+        """Count an operation that found an item locked by an open transaction."""
         self.conflicts += 1
         contended, place = self.contended, (table_id, key)
         contended[place] = contended.pop(place, 0) + 1
@@ -57,7 +56,7 @@ class TransactionStatistics:
             contended.popitem(last=False)
 
     def note_end(self, ended: EndedTransaction) -> None:
-        """The items of a transaction are free again here."""
+        """Record that a transaction has finished and released its locks in one partition."""
         if ended.time:
             self.committed += 1
         else:

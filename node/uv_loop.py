@@ -1,6 +1,6 @@
-"""The event loop of a node process, as its host sees it, and the threads that sync and compute.
+"""The event loop of a node process, with the threads that run syncs and expensive computations.
 
-Made by node.process. Invariant: syncs never overlap, and none runs any more when the store is closed.
+Invariant: syncs never overlap, and none is running when the store is closed.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ _Sync = tuple[Callable[[], None], Callable[[BaseException | None], None]]
 
 
 class UvLoop:
-    """node.ports.Loop on the running event loop."""
+    """Implements node.ports.Loop on the running asyncio event loop."""
 
     def __init__(self, pacer: Pacer) -> None:
         self._loop = asyncio.get_running_loop()
         self.call_spaced = pacer.call_later
         self.call_soon = self._loop.call_soon
 
-        # One thread for all syncs, which never overlap: an executor's futures cost more than the queue.
+        # A single thread runs all syncs in order. A plain queue is cheaper than an executor's futures.
         self._syncs: queue.SimpleQueue[_Sync | None] = queue.SimpleQueue()
         self._thread = threading.Thread(target=self._run_syncs, name="sync", daemon=True)
         self._thread.start()
@@ -38,7 +38,7 @@ class UvLoop:
         self._usual_switch_interval_s = sys.getswitchinterval()
 
     def close(self) -> None:
-        """Wait for the sync under way: the store must not be closed beneath it. Computations are abandoned."""
+        """Wait for the running sync, so that the store can be closed safely. Computations are abandoned."""
         self._is_closed = True
         self._syncs.put(None)
         self._thread.join()
@@ -54,11 +54,11 @@ class UvLoop:
             self._loop.call_soon_threadsafe(ended, error)
 
     def sync_in_thread(self, sync: Callable[[], None], ended: Callable[[BaseException | None], None]) -> None:
-        """Run `sync` in the thread for it, then `ended` on the loop."""
+        """Run `sync` in the sync thread, then call `ended` on the event loop with its exception, or None."""
         self._syncs.put((sync, ended))
 
     def compute_in_thread(self, thread: str, work: Callable[[], object], ended: Callable[[object], None]) -> None:
-        """Run `work` in the thread of this name, then `ended` on the loop with what it returned or raised."""
+        """Run `work` in the named thread, then call `ended` on the event loop with its result or exception."""
 
         def finish(result: object) -> None:
             self._computing -= 1
