@@ -182,12 +182,12 @@ class NodeHost:
                 self._turns.kick()
             return
         if group_id == ALL_GROUPS:
-            if self._turns.strong_reads.take(sender, message, self._monotonic()):
+            if self._turns.strong_reads.receive(sender, message, self._monotonic()):
                 self._turns.kick()
             return
         group = self._groups.get(group_id)
         if group is None:
-            self.manager.births.hurry()
+            self.manager.births.apply_committed_splits()
             group = self._groups.get(group_id)
         if group is None:
             if not self.replicas.may_open(group_id, kind):

@@ -252,9 +252,7 @@ class RocksStore(_RocksReader):
         self.written_bytes += size_bytes
         try:
             self._db.write(batch)
-            if self._unflushed_bytes >= self._flush_check_bytes and self._slots.is_due(
-                self._unflushed_bytes, self._wall_ms()
-            ):
+            if self._unflushed_bytes >= self._flush_from and self._slots.is_due(self._unflushed_bytes, self._wall_ms()):
                 self._begin_flush()
         except Exception as error:
             raise store_error(error, f"cannot write to {self._folder}") from error
@@ -315,7 +313,7 @@ class RocksStore(_RocksReader):
         # What a compaction would rewrite, without the deleted rows that wait for it. Not the log, which waits longest.
         sizes = [self.property_text(family, "estimate-live-data-size") for family in Family if family is not Family.LOG]
         self._slots = self._largest_slots.sized_for(sum([int(size or 0) for size in sizes]))
-        self._flush_check_bytes = IN_SLOT_FROM * self._slots.memtable_bytes
+        self._flush_from = IN_SLOT_FROM * self._slots.memtable_bytes
 
     def sync(self) -> None:
         """Make everything written so far durable. Blocks without the interpreter lock. Raises StoreError."""

@@ -48,12 +48,12 @@ def trust_the_window(patch: Patch) -> None:
 
 def look_up_repeats_only(patch: Patch) -> None:
     """A write with a client's id is judged as new when it is the first sending, though that may come last."""
-    original = Leadership._answer_again
+    original = Leadership._handle_retry
 
-    def replay_response(self: Leadership, proposal: Any, session: Any, operation: data_pb2.Operation) -> bool:
+    def handle_retry(self: Leadership, proposal: Any, session: Any, operation: data_pb2.Operation) -> bool:
         return operation.is_repeat and original(self, proposal, session, operation)
 
-    patch.setattr(Leadership, "_answer_again", replay_response)
+    patch.setattr(Leadership, "_handle_retry", handle_retry)
 
 
 _COUNTERS = (Load.COUNTERS,)

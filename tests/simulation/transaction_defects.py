@@ -42,11 +42,11 @@ def _careless(judge: Callable[..., None]) -> Callable[..., None]:
 
 def vote_on_what_is_locked(patch: Patch) -> None:
     """A partition says yes although another transaction holds an item."""
-    is_held, judge = Locks.is_held, HANDLERS[data_pb2.TRANSACT]
+    announce_write, judge = Locks.announce_write, HANDLERS[data_pb2.TRANSACT]
 
     def vote(*arguments: Any) -> None:
         with pytest.MonkeyPatch.context() as careless:
-            careless.setattr(Locks, "is_held", lambda self, key: is_held(self, key) and False)
+            careless.setattr(Locks, "announce_write", lambda self, key: announce_write(self, key) and False)
             judge(*arguments)
 
     patch.setitem(HANDLERS, data_pb2.TRANSACT, vote)
@@ -143,7 +143,7 @@ def forget_what_others_have_not_applied(patch: Patch) -> None:
 
 def ignore_tokens(patch: Patch) -> None:
     """A partition does not look whether the token stands for another transaction."""
-    patch.setattr(Transactions, "token_answer", lambda self, request, time: None)
+    patch.setattr(Transactions, "token_rejection", lambda self, request, time: None)
 
 
 def answer_before_all_have_applied(patch: Patch) -> None:
@@ -166,7 +166,7 @@ def look_only_once(patch: Patch) -> None:
         original(self, transaction_id, now)
         self._due = due
 
-    patch.setattr(TransactionRecovery, "_look_at", look_at)
+    patch.setattr(TransactionRecovery, "_inspect", look_at)
 
 
 def vote_on_what_is_forgotten(patch: Patch) -> None:
@@ -176,13 +176,13 @@ def vote_on_what_is_forgotten(patch: Patch) -> None:
 
 def believe_answers_to_earlier_terms(patch: Patch) -> None:
     """A leader takes the answer to an earlier leadership's question for one to its own."""
-    original = TransactionRecovery.answered
+    original = TransactionRecovery.handle_result
 
-    def answered(self: Any, message: Any, now: float) -> None:
+    def handle_result(self: Any, message: Any, now: float) -> None:
         message.term = self._group.term
         original(self, message, now)
 
-    patch.setattr(TransactionRecovery, "answered", answered)
+    patch.setattr(TransactionRecovery, "handle_result", handle_result)
 
 
 def call_off_without_a_no(patch: Patch) -> None:
