@@ -73,7 +73,7 @@ class Replica:
             cluster=cluster,
             wall_ms=wall_ms,
             propose_own=self.propose_own,
-            answer_when_indexed=self._respond_when_indexed,
+            respond_when_indexed=self._respond_when_indexed,
             statistics=statistics,
             compute=compute,
             wake=wake,

@@ -70,7 +70,7 @@ class LeaderParts:
     wall_ms: Callable[[], int]
     propose_own: ProposeOwn
     # See node.leader.proposals.
-    answer_when_indexed: Callable[[int, Callable[[], None]], None]
+    respond_when_indexed: Callable[[int, Callable[[], None]], None]
     statistics: TransactionStatistics
     # Runs expensive evaluations off the event loop.
     compute: Compute
@@ -119,7 +119,7 @@ class Leadership:
         self._hybrid_clock = parts.hybrid_clock
         self.indexing = IndexLeader(group, state, parts.cluster, parts.wall_ms, parts.propose_own, parts.index_pace)
         self.pending = PendingValues(state.get)
-        self.proposals = Proposals(group, parts.writes, self.pending.entry_ended, parts.answer_when_indexed)
+        self.proposals = Proposals(group, parts.writes, self.pending.entry_ended, parts.respond_when_indexed)
         self.move = MoveProgress()
         transactions = Transactions(state, self.pending, parts.statistics)
         self.recovery = TransactionRecovery(state, transactions, parts.cluster, group, parts.wall_ms)

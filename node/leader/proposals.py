@@ -201,16 +201,16 @@ class Proposals:
         group: RaftReplica,
         writes: WriteQueue,
         on_ended: Callable[[Proposal], None],
-        answer_when_indexed: Callable[[int, Callable[[], None]], None],
+        respond_when_indexed: Callable[[int, Callable[[], None]], None],
     ) -> None:
         """`on_ended` is called for each entry before anybody is answered.
 
-        `answer_when_indexed` gets the index of a committed entry and what answers it, and calls that now or later.
+        `respond_when_indexed` gets the index of a committed entry and what answers it, and calls that now or later.
         """
         self._group = group
         self._writes = writes
         self._on_ended = on_ended
-        self._respond_when_indexed = answer_when_indexed
+        self._respond_when_indexed = respond_when_indexed
         self.in_flight: deque[Proposal] = deque()
 
     def append(self, proposal: Proposal, now: float) -> None:
