@@ -1,1 +1,1 @@
-"""What a node does for a partition while it leads it."""
+"""The work that a node does for a partition while it is the leader."""

@@ -1,9 +1,8 @@
-"""Writes of one partition from their arrival to their answer: which may come in, which wait, which are sent away. Pure.
+"""Admission control for the writes of one partition: which are accepted, which wait and which are rejected. Pure.
 
-Owned by node.replica. Invariant: what a partition holds and what it has under way in the log are bounded in bytes of
-what really lies in the log, which is many times what arrived when a write changes many indexes; a write that is sent
-away has not happened, and nothing large is put into a log that does not move, for then nobody could say what became of
-it.
+Invariants: the bytes that a partition holds, and the bytes that it has in flight, are limited. A proposed write counts
+with its size in the log, which is many times its request size if it changes many indexes. A write that is rejected here
+has had no effect. Large writes are not appended to a stalled log, where their outcome would become unknown.
 """
 
 from __future__ import annotations
@@ -17,29 +16,28 @@ from runtime.memory import LARGE_BYTES_MIN, MemoryBudget
 from wire import data_pb2
 from wire.operation_kinds import URGENT
 
-# Bytes of entries that are proposed and not committed; beyond this, by one entry at most, writes wait: links drop what
-# they cannot queue, and heartbeats stand in line behind it.
+# Writes wait once this many bytes are proposed but not committed, because links drop what they cannot queue and
+# heartbeats wait behind the entries. Large writes count all entries against the limit, small writes only their own.
 PROPOSED_BYTES_MAX = 2 * 1024 * 1024
-# While the oldest entry has waited so long for its commit, the log takes no more than these: disks or followers cannot
-# follow, and what is added now would be committed after its client has given up.
+# The lower limit applies while the oldest entry has been uncommitted for SLOW_COMMIT_S. The disks or followers cannot
+# keep up, so further writes would commit only after their clients have timed out.
 SLOW_COMMIT_S: Final = 0.25
 SLOW_PROPOSED_BYTES_MAX: Final = 256 * 1024
-# The same for large writes of all partitions that a node leads: they share its disk with small ones.
+# Limit on the uncommitted large writes of all partitions that a node leads. They share its disk with small writes.
 NODE_LARGE_BYTES_MAX: Final = 4 * 1024 * 1024
-# A write that waited this long for others to be committed is refused as OVERLOADED.
+# A write that has been queued for longer than this is rejected as OVERLOADED.
 WAIT_S_MAX = 0.5
-# Bytes of writes that wait for a turn (what arrived) or for a commit (what is in the log); beyond this new ones are
-# refused as OVERLOADED.
+# New writes are rejected as OVERLOADED once the queued and uncommitted writes of a partition hold this many bytes.
 HELD_BYTES_MAX = 64 * 1024 * 1024
 
 
-# Where the answer goes, the operation, and the bytes that a write is charged with until it is in the log. A plain
-# tuple: a named one takes ten times as long to make.
+# The session to respond to, the operation, and the bytes charged for it until it is in the log. This is a plain tuple
+# because a NamedTuple takes ten times as long to create.
 QueuedOperation = tuple[RouterSession, data_pb2.Operation, int]
 
 
 class WriteGroup:
-    """Writes that wait for a turn since the same moment."""
+    """Writes that have been queued since the same time."""
 
     __slots__ = ("is_large", "is_urgent", "since", "writes")
 
@@ -47,24 +45,24 @@ class WriteGroup:
         self.since = since
         self.writes = writes
         self.is_large = is_large
-        # Goes whatever is under way in the log: others wait for it.
+        # Urgent writes ignore the limits on bytes in flight, because other writes are waiting for their locks.
         self.is_urgent = is_urgent
 
 
 class NodeWrites(MemoryBudget):
-    """What the partitions of a node share: memory for requests, and the disk that their logs go to."""
+    """The write budget that the partitions of a node share: memory for requests, and disk bandwidth for their logs."""
 
     __slots__ = ("index_pace", "large_entry_bytes")
 
     def __init__(self, bytes_max: int) -> None:
         super().__init__(bytes_max)
-        # Of large writes that are proposed here and not committed.
+        # Bytes of large writes that this node has proposed and not yet committed.
         self.large_entry_bytes = 0
         self.index_pace = IndexPace()
 
 
 class _Lane:
-    """Writes that are judged in the order in which they came."""
+    """A FIFO queue of either small or large writes."""
 
     __slots__ = ("is_large", "new", "old")
 
@@ -77,7 +75,7 @@ class _Lane:
         return bool(self.new or self.old)
 
     def expire_waiting(self, now: float, late: list[QueuedOperation]) -> None:
-        """Note since when new writes wait, and move those that waited too long to `late`."""
+        """Stamp the new writes with `now`, and move writes that have waited longer than WAIT_S_MAX to `late`."""
         if self.new:
             self.old.append(WriteGroup(now, self.new, self.is_large))
             self.new = []
@@ -85,7 +83,7 @@ class _Lane:
             late += self.old.popleft().writes
 
     def clear(self) -> list[QueuedOperation]:
-        """All of them, oldest first; they wait no more."""
+        """Remove and return all writes, oldest first."""
         writes = [arrived for batch in self.old for arrived in batch.writes] + self.new
         self.old.clear()
         self.new = []
@@ -93,11 +91,11 @@ class _Lane:
 
 
 class WriteQueue:
-    """The writes of a partition that wait for a turn, and what those under way hold.
+    """The writes of a partition that wait to be evaluated, and the accounting for the writes in flight.
 
-    Large ones have a lane of their own: small ones do not wait until a log has room for megabytes. A repeat is as large
-    as what it repeats, and stays behind it. What ends transactions goes before all others and is always taken: it frees
-    items.
+    Large writes have their own lane, so that small writes do not wait until the log can take megabytes. A retry has the
+    size of the original write, so it stays behind it in the same lane. Operations that end transactions release locks,
+    so they are always accepted and go ahead of both lanes.
     """
 
     def __init__(self, operations_max: int, node: NodeWrites) -> None:
@@ -107,19 +105,19 @@ class WriteQueue:
         self._small = _Lane(is_large=False)
         self._large = _Lane(is_large=True)
         self._urgent: list[QueuedOperation] = []
-        # A write that was deferred (node.leader.evaluator). It goes first, and nothing goes while it is paused.
+        # A deferred write (node.leader.evaluator). The queue is paused until it can be evaluated, and it goes first.
         self._deferred: WriteGroup | None = None
         self._is_paused = False
-        # How many are in these four: every turn of every replica asks whether any is.
+        # The number of writes in the four queues above. It is cached because every turn of every replica checks it.
         self._waiting = 0
-        # Of writes that are not answered.
+        # The number and the bytes of accepted writes that are still queued or uncommitted.
         self.operations = 0
         self.held_bytes = 0
-        # Of entries that are not committed, by the lane of their writes.
+        # Bytes of uncommitted entries, for each lane.
         self._small_entry_bytes = self._large_entry_bytes = 0
-        # Whether the oldest of them is late.
+        # Whether the oldest uncommitted entry is older than SLOW_COMMIT_S.
         self.is_slow = False
-        # Since the process began, whatever became of them.
+        # The number of entries proposed since the process started, committed or not.
         self.entries_total = 0
 
     def __bool__(self) -> bool:
@@ -127,7 +125,7 @@ class WriteQueue:
 
     @property
     def has_ready_writes(self) -> bool:
-        """Whether something waits for which the log has room."""
+        """Whether a queued write can be evaluated now."""
         return (
             self._waiting > 0
             and not self._is_paused
@@ -141,7 +139,7 @@ class WriteQueue:
 
     @property
     def is_full(self) -> bool:
-        """Whether so much is under way in the log that nothing large may be added."""
+        """Whether the uncommitted entries have reached the byte limit, so that large writes and backfills must wait."""
         return self._small_entry_bytes + self._large_entry_bytes >= self._entry_bytes_max
 
     @property
@@ -149,13 +147,13 @@ class WriteQueue:
         return SLOW_PROPOSED_BYTES_MAX if self.is_slow else PROPOSED_BYTES_MAX
 
     def has_room(self, *, is_large: bool) -> bool:
-        """Whether the log takes more of these writes."""
+        """Whether the limits on bytes in flight allow more writes from the given lane."""
         if is_large:
             return not self.is_full and self._node.large_entry_bytes < NODE_LARGE_BYTES_MAX
         return self._small_entry_bytes < self._entry_bytes_max
 
     def add(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
-        """Take a write; false: there is no room for it."""
+        """Queue a write. Returns False if a limit rejects it."""
         if operation.kind in URGENT:
             self._take(self._urgent, session, operation, 0)
             return True
@@ -181,12 +179,12 @@ class WriteQueue:
         writes.append((session, operation, size))
 
     def count(self) -> None:
-        """Tell the node's budget what is held by now: for each entry and each large write, not for each small one."""
+        """Update the node's budget from `held_bytes`. Called for entries and large writes, not for each small write."""
         self._node.take(self.held_bytes - self._counted_bytes)
         self._counted_bytes = self.held_bytes
 
     def proposed(self, size: int, held_bytes: int, *, is_large: bool) -> None:
-        """An entry of `size` is in the log, or has ended when negative; so many bytes more are held."""
+        """Account for an entry of `size` bytes and for `held_bytes` more. Both are negative when the entry ends."""
         if is_large:
             self._large_entry_bytes += size
             self._node.large_entry_bytes += size
@@ -196,7 +194,7 @@ class WriteQueue:
         self.count()
 
     def expire_waiting(self, now: float) -> list[QueuedOperation]:
-        """Note since when new writes wait; returns those that waited too long, which wait no more."""
+        """Stamp the new writes with `now`. Remove and return the writes that have waited longer than WAIT_S_MAX."""
         late: list[QueuedOperation] = []
         self._small.expire_waiting(now, late)
         if self._large:
@@ -206,7 +204,7 @@ class WriteQueue:
         return late
 
     def next_batch(self) -> WriteGroup | None:
-        """The oldest writes whose time was noted and for which there is room, to be judged; None without any."""
+        """Remove and return the next group: deferred, urgent, small, then large. None if no group may go now."""
         if not self._waiting or self._is_paused:
             return None
         deferred = self._deferred
@@ -226,7 +224,7 @@ class WriteQueue:
         return None
 
     def put_back(self, batch: WriteGroup, position: int) -> None:
-        """Let what was taken last wait on, from `position` of the batch on."""
+        """Return the writes of `batch` from `position` on to the front of their queue."""
         rest = batch.writes[position:]
         self._waiting += len(rest)
         if batch.is_urgent:
@@ -236,18 +234,17 @@ class WriteQueue:
             lane.old.appendleft(WriteGroup(batch.since, rest, batch.is_large))
 
     def defer(self, batch: WriteGroup, position: int) -> None:
-        """The same, but nothing is handed out until `resume`, and then the write at `position` comes first."""
+        """Requeue `batch` from `position` on and pause until `resume`. The write at `position` then goes first."""
         self.put_back(batch, position + 1)
         self._deferred = WriteGroup(batch.since, [batch.writes[position]], batch.is_large, batch.is_urgent)
         self._waiting += 1
         self._is_paused = True
 
     def resume(self) -> None:
-        """The deferred write can be judged again."""
         self._is_paused = False
 
     def clear(self) -> list[QueuedOperation]:
-        """Everything that waits for a turn; it waits no more."""
+        """Remove and return all queued writes."""
         writes = self._urgent + self._small.clear() + self._large.clear()
         if self._deferred is not None:
             writes = self._deferred.writes + writes

@@ -1,7 +1,7 @@
-"""The actions of one transaction in one partition, judged by the newest items: what the partition votes.
+"""Evaluates a transaction's actions in one partition against the latest item values, to determine its vote.
 
-Used by node.leader.transaction_handlers. Invariant: judged as single writes are, one after the other, and nothing of it
-is in the entry before all of it is known.
+Invariant: the actions are evaluated in order, by the same rules as single writes, and nothing is added to the log entry
+until all of them have been evaluated.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from node.leader.write_context import WriteContext, resolve_changes
 from node.storage import keyspace
 from wire import data_pb2, log_pb2
 
-# Not of the request but of the moment: nothing is voted, and who asks again later may be told better.
+# With these statuses no vote is recorded, and a retry may succeed.
 _TRANSIENT_STATUSES: Final = frozenset((data_pb2.OVERLOADED, data_pb2.UNAVAILABLE))
-# Index changes of one entry: they must fit into a frame beside the items.
+# Limit on the index changes of one transaction. They must fit into one frame together with its items.
 CHANGES_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 class Ballot:
-    """What became of each action."""
+    """The result of evaluating each of a transaction's actions in this partition, and the vote that follows from it."""
 
     __slots__ = (
         "_changes_bytes",
@@ -49,7 +49,7 @@ class Ballot:
         partitions = request.partitions[:]
         self.is_single_partition = len(partitions) == 1
         self.vote = log_pb2.TransactionVote(id=request.id, partitions=partitions)
-        # What the leader keeps of the vote, unless it turns out to be a no.
+        # The state that the leader keeps for the vote if it is a yes.
         self.yes = OpenVote([], [], time, None, partitions[0] == context.state.group_id)
         self._checked: list[bytes] = []
         if request.HasField("token"):
@@ -58,15 +58,15 @@ class Ballot:
             if self.yes.is_first:
                 self.yes.token = token.key, token.digest
         self.answer = self.vote.answer
-        # Of the writes of the vote, in their order.
+        # The index effects of `vote.writes`, in the same order.
         self.effects: list[Effects | None] = []
         self.votes_no = False
-        # Other than OK: it cannot be judged now.
+        # OK, or a transient status if the transaction cannot be evaluated now.
         self.status: data_pb2.ResultStatus = OK
         for action in request.actions[:]:
             self._evaluate(action)
         self.yes.keys += self._checked
-        # Counted only now: a deferred transaction is judged again from its first action.
+        # Conflicts are counted last, because a deferred transaction is evaluated again from its first action.
         for table_id, item_key in self._conflicts:
             context.transactions.statistics.note_conflict(table_id, item_key)
         if self.votes_no:

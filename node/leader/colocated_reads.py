@@ -1,8 +1,8 @@
-"""TransactGetItems in one round, where one node leads all its partitions.
+"""Serves TransactGetItems in one round when this node leads all the partitions involved.
 
-Called by node.host between two turns, when the store shows one moment of all partitions. Invariants: items are read
-first and their leaders are confirmed afterwards, so that all led at that moment; whatever is in doubt is answered
-TRANSACTION_CONFLICT, and the router takes the two rounds that it takes between nodes.
+It runs between two turns, when the store shows all partitions at the same instant. Invariant: the items are read first
+and leadership is confirmed afterwards, which proves that this node led all the partitions at that instant. In any
+doubtful case the response is TRANSACTION_CONFLICT, and the router falls back to the two-round protocol.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from wire import data_pb2
 
 
 class ColocatedReads:
-    """The READ_COLOCATED operations of one frame: they share their read barriers."""
+    """The READ_COLOCATED operations of one frame, which share one read barrier per partition."""
 
     def __init__(self, replicas: Mapping[int, Replica], session: RouterSession) -> None:
         self._replicas = replicas
@@ -28,12 +28,12 @@ class ColocatedReads:
         self._unconfirmed = 0
 
     def read(self, operation: data_pb2.Operation) -> None:
-        """Read the items of one of them now."""
+        """Read the items of one operation now. A successful response is held back until `confirm`."""
         answer = data_pb2.TransactionAnswer()
         add, size = answer.actions.add, 0
         for action in data_pb2.Transaction.FromString(operation.item).actions[:]:
             item = self._settled_item(action.partition, action.table_id, action.key)
-            # Large items are not held while leaders are confirmed: nothing would count their bytes.
+            # Large responses are not held during the confirmation, because no memory budget would account for them.
             if item is None or (size := size + len(item)) >= LARGE_BYTES_MIN:
                 self._session.respond(operation.id, data_pb2.TRANSACTION_CONFLICT)
                 return
@@ -41,7 +41,7 @@ class ColocatedReads:
         self._responses.append((operation.id, answer.SerializeToString()))
 
     def _settled_item(self, partition: int, table_id: int, item_key: bytes) -> bytes | None:
-        """The record, empty without one; None: the store may not have the last word."""
+        """Return the item's record, empty if there is no item, or None if the stored value may be stale."""
         replica = self._replicas.get(partition)
         if replica is None or replica.leadership is None or table_id in replica.state.dropped_tables:
             return None
@@ -52,7 +52,7 @@ class ColocatedReads:
         return replica.state.get(key) or b""
 
     def confirm(self) -> set[int]:
-        """Answer what was read when all leaders are confirmed; returns the partitions that may need a round for it."""
+        """Start the read barriers that release the responses. Returns the partitions that may need a read round."""
         self._unconfirmed = len(self._partitions)
         for partition in sorted(self._partitions):
             self._replicas[partition].group.read_barrier(self._confirmed)

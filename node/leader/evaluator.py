@@ -1,9 +1,9 @@
 """Keeps expensive writes from blocking the event loop, where they would delay heartbeats and cause elections.
 
-Judges call it for everything whose cost depends on a client's data: expressions and index changes. Cheap work is done
-at once. Otherwise it raises Deferred, and the partition judges nothing else until the operation is judged again: in the
-next turn if only this turn's budget was used up, or when a thread has done the work. The results so far are kept, so
-each attempt gets further.
+Handlers use it for all work whose cost depends on client data: expressions and index changes. Cheap work runs inline.
+Otherwise it raises Deferred, and the partition evaluates nothing else until the operation is retried. That happens in
+the next turn if only this turn's budget ran out, or else when a thread has done the work. Results are cached between
+attempts, so each attempt gets further.
 
 Invariant: the thread runs only pure functions, and a result is used only for the inputs that it was computed from.
 """
@@ -21,38 +21,38 @@ from node.indexing.changes import Changes, changes_of_records
 from node.ports import Compute
 from wire import data_pb2
 
-# Smaller inputs are not even estimated: the hundred actions of a transaction are still quick.
+# Inputs up to this size run inline without a cost estimate. Even a transaction with 100 of them is fast.
 _TRIVIAL_BYTES_MAX: Final = 512
 
 T = TypeVar("T")
 
 
 class Deferred(Exception):
-    """The operation has to be judged again later. Nothing of it is in the log entry."""
+    """The operation must be evaluated again later. Nothing has been added to the log entry for it."""
 
 
 class Evaluator:
     def __init__(self, newest: Callable[[bytes], bytes | None], compute: Compute, resume: Callable[[], None]) -> None:
-        """`resume` is called when a deferred operation can be judged again."""
+        """`resume` is called when a deferred operation can be evaluated again."""
         self._newest = newest
         self._compute = compute
         self._resume = resume
         self._work_left = INLINE_WORK_MAX
         self._is_closed = False
-        # What was read and computed for the current operation, by its inputs.
+        # Cached reads and results of the current operation, keyed by their inputs.
         self.known: dict[Hashable, Any] = {}
         self._deferred: tuple[Hashable, Callable[[], object]] | None = None
 
     def begin_turn(self) -> None:
-        """Renew the budget."""
+        """Reset the budget for inline work."""
         self._work_left = INLINE_WORK_MAX
 
     def close(self) -> None:
-        """The leadership is over: a result that is still to come is dropped."""
+        """Discard any result that a thread delivers from now on, because the leadership has ended."""
         self._is_closed = True
 
     def newest(self, key: bytes) -> bytes | None:
-        """The record at a logical key, read only once by an operation that needs many."""
+        """Return the latest record at a logical key, cached so that a deferred operation reads it only once."""
         if key not in self.known:
             self.known[key] = self._newest(key)
         record: bytes | None = self.known[key]
@@ -61,7 +61,7 @@ class Evaluator:
     def decide(
         self, operation: data_pb2.Operation, old: bytes | None, indexes: Sequence[IndexDefinition] = ()
     ) -> Decision:
-        """As node.evaluate.decide_write. Raises Deferred."""
+        """Run node.evaluate.decide_write within the budget. Raises Deferred."""
         expressions, record = operation.expressions, old or b""
         is_decoded = bool(expressions) or operation.kind in (data_pb2.UPDATE, data_pb2.EXPIRE)
         if not is_decoded or len(expressions) + len(record) <= _TRIVIAL_BYTES_MAX:
@@ -71,11 +71,11 @@ class Evaluator:
         if inputs not in self.known:
             work, passes = expression_work(expressions)
             work += passes * json_work(record)
-        # A copy, because judges change it and may ask again.
+        # Return a copy, because handlers modify the decision and a later attempt reuses the cached one.
         return self._result(inputs, work, partial(decide_write, operation, old, tuple(indexes))).copy()
 
     def changes(self, indexes: Sequence[IndexDefinition], key: bytes, old: bytes | None, new: bytes | None) -> Changes:
-        """As node.indexing.changes.changes_of_records. Raises Deferred."""
+        """Run node.indexing.changes.changes_of_records within the budget. Raises Deferred."""
         if len(old or b"") + len(new or b"") <= _TRIVIAL_BYTES_MAX:
             return changes_of_records(indexes, key, old, new)
         inputs = (key, old, new, _ids(indexes))
@@ -95,7 +95,9 @@ class Evaluator:
         return result
 
     def start(self) -> None:
-        """After Deferred: start the work that the operation waits for."""
+        """After Deferred, start the pending work in a thread, or resume at once if it only needs a new turn's
+        budget.
+        """
         deferred, self._deferred = self._deferred, None
         if deferred is None:
             self._resume()

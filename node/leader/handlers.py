@@ -1,10 +1,8 @@
-"""What a write comes to, by the newest items: a place in the turn's log entry, or an answer that stores nothing.
+"""Evaluates writes against the latest item values, and adds a mutation or a read-only response to the turn's proposal.
 
-Called by node.leader.leadership for each write, in order. Pure but for the entry that it fills: it reads no clock,
-answers nobody and stores nothing. A feature with operations of its own brings a module with its judge, and a row in
-JUDGES.
-
-Invariant: what can fail or be deferred (node.leader.evaluator) does so before anything of the write is in the entry.
+node.leader.leadership calls a handler for each write, in order. Write handlers read no clock, send no response and do
+not write to the store. A feature with its own operations adds a module with its handlers, and lists them in HANDLERS.
+Invariant: every step that can fail or be deferred (node.leader.evaluator) runs before the log entry is modified.
 """
 
 from __future__ import annotations
@@ -32,7 +30,7 @@ from wire import catalog_pb2, data_pb2
 def handle_item_write(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """A write of one item."""
+    """Handle a PUT, UPDATE, DELETE or EXPIRE of one item."""
     table_id, item_key, request_id = operation.table_id, operation.key, operation.request_id
     key = keyspace.item_key(table_id, item_key)
     pending = context.pending
@@ -83,7 +81,7 @@ def handle_item_write(
     else:
         mutation = proposal.mutations.add(table_id=table_id, key=item_key, item=item, request_id=request_id)
         proposal.size += len(item)
-    # An answer is remembered with its request id, or not at all.
+    # A response is stored for retries only if the write has a request id to find it by.
     if decision is not None and operation.flags & RESPONSE_FLAGS and len(request_id) == REQUEST_ID_BYTES:
         decision.fill(proposal.entry.answers.add(place=len(proposal.writers)).answer)
         proposal.size += len(decision.returned)
@@ -103,15 +101,15 @@ def _finish_without_write(
     operation: data_pb2.Operation,
     decision: Decision,
 ) -> None:
-    """Answer a write that stores nothing.
+    """Add the response for a write that changes nothing to the proposal.
 
-    The verdict on what a client sent again is put into the log, as a write of the item as it is: another router may
-    still hold an earlier sending, which must then be answered the same, whoever leads.
+    A final result for a client's retry is logged, as a write of the unchanged item. Another router may still hold an
+    earlier attempt, which must get the same response from this leader or any later one.
     """
     if operation.owner != data_pb2.CLIENT_AGAIN or decision.status not in FINAL_STATUSES:
         proposal.readers.append((session, operation.id, decision))
         return
-    # Not among the pending values: a merge would take it for a write that beats its own.
+    # This is not added to the pending values, because a merge would mistake it for a local write that beats its row.
     proposal.add_unchanged_write(
         operation, pending.newest(keyspace.item_key(operation.table_id, operation.key)), decision
     )
@@ -121,9 +119,9 @@ def _finish_without_write(
 def handle_rows(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """Plain puts and deletes of a batch as one write: an index wants each item to be written for itself.
+    """Handle WRITE_ROWS: log the unconditional puts and deletes of a batch as one mutation.
 
-    So do transactions, if they lock or read one of them.
+    If the table has indexes, or a transaction locks or watches an item, TABLE_INDEXED asks for one write per item.
     """
     if operation.table_id in context.state.history.closed_tables:
         proposal.readers.append((session, operation.id, Decision(data_pb2.UNAVAILABLE)))
@@ -137,7 +135,7 @@ def handle_rows(
 
 
 def _charge_old_images(context: WriteContext, proposal: Proposal, table_id: int, keys: Iterable[bytes]) -> None:
-    """With a stream, apply keeps what is replaced: a few kilobytes of deletes could make a batch of gigabytes."""
+    """Count the old items that a stream will record, or kilobytes of deletes could make a write batch of gigabytes."""
     if context.state.history.reads_old_items(table_id):
         proposal.size += sum([len(context.pending.newest(key) or b"") for key in keys])
 
@@ -155,7 +153,7 @@ def _keys_of(operation: data_pb2.Operation) -> Iterator[bytes]:
 def handle_load(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """A write of a restore or an import. A deposed worker's may come when clients have the table already."""
+    """Handle a write of a restore or import. Rejected once the load is over, since a deposed worker may be late."""
     if context.cluster.is_loading(operation.table_id):
         kind = operation.kind
         operation.kind = data_pb2.WRITE_ROWS if kind == data_pb2.LOAD_ROWS else data_pb2.PUT
@@ -171,7 +169,7 @@ def handle_load(
 def handle_disk_shortage(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """Tell a worker why its job must not write now, if there is a reason."""
+    """Handle DISK_SHORTAGE: respond with the reason why background jobs must not write now, or with an empty string."""
     shortage = context.cluster.space.cluster_shortage()
     proposal.readers.append((session, operation.id, Decision(data_pb2.OK, returned=shortage.encode())))
 
@@ -179,12 +177,12 @@ def handle_disk_shortage(
 def handle_catalog_command(
     _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """The catalog judges it when it is applied."""
+    """Add a catalog command to the entry. The catalog validates it when the entry is applied."""
     proposal.entry.catalog_commands.append(catalog_pb2.CatalogCommand.FromString(operation.item))
     proposal.catalog_waiters.append((session, operation.id))
 
 
-# By kind, everything that is judged (wire.operation_kinds).
+# The handler for each kind of operation that the leader evaluates (wire.operation_kinds).
 HANDLERS: Final[Mapping[int, OperationHandler]] = {
     data_pb2.PUT: handle_item_write,
     data_pb2.UPDATE: handle_item_write,

@@ -1,6 +1,6 @@
-"""What a leader does for strong tables: it keeps acceptors of their journals, and judges writes for their proposers.
+"""Handlers for strong global tables: they run the acceptors of a journal, and evaluate writes for its proposers.
 
-Called by node.leader.handlers. Invariant: an acceptor's reply is given when all that it saw and changed is committed.
+Invariant: an acceptor's response is sent only after everything that it read or changed is committed.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from wire import data_pb2, journal_pb2
 def handle_journal(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """JOURNAL."""
+    """Handle JOURNAL: run the acceptor on its stored rows, and add the rows that it changes to the entry."""
     request = journal_pb2.JournalRequest.FromString(operation.item)
 
     def stored(name: str) -> bytes:
@@ -49,7 +49,7 @@ def handle_journal(
 def handle_try_writes(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """TRY_WRITES."""
+    """Handle TRY_WRITES: evaluate the writes in order and return their results, without storing anything."""
     trial, answer = journal_pb2.Trial.FromString(operation.item), journal_pb2.TrialAnswer()
     written: dict[bytes, bytes | None] = {}
     size_bytes = 0
@@ -62,7 +62,7 @@ def handle_try_writes(
         tried.result.id = write.id
         if decision.changes:
             written[key], tried.item = decision.item, decision.item or b""
-        # What was read counts too: it takes the event loop's time.
+        # The bytes read count towards the limit too, because reading them blocks the event loop.
         size_bytes += max(tried.ByteSize(), len(old or b""))
         if size_bytes >= trial.bytes_max:
             break

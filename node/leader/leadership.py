@@ -1,13 +1,14 @@
-"""Everything that a node knows and has under way because it leads a partition, in one term.
+"""The state of a partition's leader for one term.
 
-Made by node.replica when the replica is ready to lead, and closed once, when it leads no more. Each turn it judges what
-arrived, proposes it as one log entry, and answers when that is committed.
-
-Invariants: what a next leadership must not inherit lies here, and ends with it. A write is answered OK only after
-commit and apply. An answer that only reads (a strong get, a failed condition) is given only when, after its arrival, a
-quorum confirmed this leader and everything it saw is committed: it rides on an entry appended after it, or on a read
-barrier. A repeat of a write is never proposed when the write is applied or under way, nor when nobody can know that any
-more; nor is a write whose id is a client's, for it may be one.
+node.replica creates it when the replica is ready to lead, and closes it once, when the replica steps down. In each turn
+it evaluates the queued writes and proposes them, usually as one log entry. Invariants:
+- State that a later term must not inherit is kept here, and is discarded when the term ends.
+- A write is acknowledged only after it is committed and applied.
+- A response that only reads, such as a failed condition, is sent only after a quorum has confirmed this leader since
+  the request arrived, and after every write that it saw is committed. It waits for a later entry or a read barrier. The
+  exception is the first round of a multi-partition read, which its second round validates.
+- A retry is never proposed if the original write is applied or in flight, or if its request id may have been forgotten.
+  Every write with a client's request id is checked in this way, because its first attempt may arrive last.
 """
 
 from __future__ import annotations
@@ -45,52 +46,52 @@ from wire import data_pb2, log_pb2
 
 log = get_logger()
 
-# One log entry never grows beyond this by more than one operation: an append must fit into a frame.
+# An entry exceeds this size by at most one operation, so that an append fits into a frame.
 PROPOSAL_BYTES_MAX: Final = 1024 * 1024
-# A write that has been here for so long and needs yet another step of evaluation is refused: its router has given up
-# (timeouts.operation_ms, 3 s by default), and the other writes of the partition are waiting behind it.
+# A write of this age is rejected if it would be deferred again. Its router has timed out (timeouts.operation_ms, 3 s by
+# default), and the partition's other writes are waiting behind it.
 EVALUATION_S_MAX: Final = 3.0
 
-# An entry of this node's own, and who wants to know whether it was committed.
+# An entry that originates on this node, and an optional callback for its outcome.
 OwnEntry = tuple[log_pb2.LogEntry, EntryCallback | None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaderParts:
-    """What each leadership of a replica works with."""
+    """The dependencies of a Leadership. They belong to the replica and outlive each term."""
 
     group: RaftReplica
     state: PartitionState
-    # Writes that wait for a turn: they may have come before this replica was ready to lead.
+    # The queue may already hold writes that arrived before this replica was ready to lead.
     writes: WriteQueue
-    # All partitions of the node share it.
+    # Shared by all partitions of the node.
     index_pace: IndexPace
     hybrid_clock: HybridClock
     cluster: ClusterView
     wall_ms: Callable[[], int]
     propose_own: ProposeOwn
-    # See node.leader.proposals.
+    # Receives the index of a committed entry and a callback that sends its responses, now or later.
     respond_when_indexed: Callable[[int, Callable[[], None]], None]
     statistics: TransactionStatistics
     # Runs expensive evaluations off the event loop.
     compute: Compute
-    # Asks for a turn.
+    # Schedules a turn for this partition.
     wake: Callable[[], None]
 
 
 @dataclass(slots=True)
 class MoveProgress:
-    """What node.background.replicas remembers of a partition whose members it changes."""
+    """The state that node.background.replicas keeps during one term for a partition's membership change."""
 
-    # When it first looked at this leadership; None: not yet.
+    # When the background task first saw this leadership, or None if it has not yet.
     since: float | None = None
     transferred_at: float = -math.inf
-    # Why it got no further when last looked at: said once, not every time.
+    # Why the move was blocked at the last poll. It is kept so that a reason is not logged at every poll.
     logged_reason: str | None = None
 
 
 class Leadership:
-    """One replica's, in one term."""
+    """Evaluates and proposes the writes of one partition during one term."""
 
     __slots__ = (
         "_context",
@@ -125,7 +126,7 @@ class Leadership:
         self.recovery = TransactionRecovery(state, transactions, parts.cluster, group, parts.wall_ms)
         self.split = SplitLeader(group, self.proposals, transactions, parts.hybrid_clock)
         self._wake = parts.wake
-        # In this turn.
+        # Whether a write was deferred in this turn.
         self._has_deferred = False
         self._evaluator = evaluator = Evaluator(self.pending.newest, parts.compute, self._resume)
         self._context = WriteContext(
@@ -133,16 +134,16 @@ class Leadership:
         )
 
     def close(self) -> None:
-        """It is over: everybody who waited for its entries has been told that their outcome is not known."""
+        """Release the term's resources. All proposals must have ended, and their waiters have been notified."""
         assert not self.proposals.in_flight
         self.indexing.close()
         self._evaluator.close()
         self._writes.resume()
-        # Only a leader keeps it true.
+        # Only a leader keeps this flag up to date.
         self._state.history.is_full = False
 
     def read_first_round(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
-        """Answer the first round of a read of several partitions at once: its second round proves what it saw."""
+        """Serve the first round of a multi-partition read at once. Returns False if it must be queued instead."""
         request = data_pb2.Transaction.FromString(operation.item)
         if len(request.partitions) == 1 or is_moved(self._state.lineage, operation):
             return False
@@ -151,23 +152,24 @@ class Leadership:
         return True
 
     def is_settled(self, key: bytes) -> bool:
-        """Whether no transaction holds an item and no write of it is under way, as that of one that has just ended."""
+        """Whether an item has neither a lock nor a write in flight, such as one from a transaction that just ended."""
         return key not in self.pending.in_flight and not self._context.transactions.locks.has_holder(key)
 
     def is_watch_committed(self, read_id: bytes) -> bool:
-        """Whether nothing that a read watches is still under way."""
+        """Whether none of the keys that a read watches has a write in flight."""
         return self.pending.in_flight.keys().isdisjoint(self._context.transactions.locks.watched_by(read_id))
 
     def respond_to_watch(self, session: RouterSession, operation: data_pb2.Operation) -> None:
-        """The second round, when a majority has confirmed this leader and all that it watched was committed before."""
+        """Serve a read's second round. Leadership must be confirmed, and the watched writes already committed."""
         is_unchanged = self._context.transactions.locks.end_watch(operation.key, operation.issued_at)
         session.respond(operation.id, data_pb2.OK if is_unchanged else data_pb2.TRANSACTION_CONFLICT)
 
     def propose(self, own: list[OwnEntry], now: float) -> None:
-        """Judge and propose what waits, as far as the log has room; `own` entries of this node go first."""
+        """Propose this node's `own` entries, then evaluate and propose as many queued writes as the limits allow."""
         proposal = Proposal(self._hybrid_clock.next())
         if self._context.cluster.is_encrypting and not self._state.encryption.is_started:
-            # This leader may have been deposed, and have missed the entry that started the encryption.
+            # This leader may have been deposed and missed the entry that started encryption, so the entry must call for
+            # it.
             proposal.entry.version = ENCRYPTION_ENTRY_VERSION
         proposal = self._add_own(proposal, own, now)
         writes = self._writes
@@ -176,7 +178,7 @@ class Leadership:
         self._has_deferred = False
         while not self._has_deferred and (batch := writes.next_batch()) is not None:
             if batch.is_large and not proposal.is_empty:
-                # Small writes need not wait until megabytes are committed.
+                # Start a new entry, so that the small writes do not wait for megabytes to commit.
                 self.proposals.append(proposal, now)
                 proposal = Proposal(self._hybrid_clock.next())
             proposal.is_large = batch.is_large
@@ -191,7 +193,7 @@ class Leadership:
             self.proposals.confirm(proposal.readers)
 
     def _evaluate_batch(self, proposal: Proposal, batch: WriteGroup, now: float) -> Proposal:
-        """Judge until the log has no room; the rest waits."""
+        """Evaluate the writes of `batch`, and requeue the rest if a limit is reached. Returns the open proposal."""
         context, term, dropped_tables = self._context, self._term, self._state.dropped_tables
         known, lineage = self._evaluator.known, self._state.lineage
         has_split = lineage.splits > 0
@@ -225,8 +227,8 @@ class Leadership:
             except StoreError:
                 raise
             except Exception as error:
-                # A fault of ours in judging one request must not end the process: its client would carry it to the next
-                # leader. Nothing of it is in the entry, for what can fail comes before.
+                # A bug that one request triggers must not crash the node, or the client's retry would crash the next
+                # leader too. The entry is intact, because handlers modify it only after the steps that can fail.
                 log.error("operation_not_judged", partition=self._group.group_id, exc_info=error)
                 proposal.readers.append((session, operation.id, Decision(data_pb2.UNAVAILABLE)))
             if known:
@@ -256,7 +258,7 @@ class Leadership:
         return proposal
 
     def _add_backfill_step(self, proposal: Proposal, now: float) -> Proposal:
-        """Behind everything judged so far: the step sees it."""
+        """Add a backfill step, if one is due. It goes after all writes evaluated so far, and sees their values."""
         if self._writes.is_full or not self.indexing.wants_step():
             return proposal
         proposal = self._next_if_full(proposal, now)
@@ -270,21 +272,27 @@ class Leadership:
     def _handle_without_evaluation(
         self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
     ) -> bool:
-        """Whether a write is for another leader, or was sent before and is applied, under way or forgotten."""
+        """Handle a write that is meant for another term or may be a duplicate. Returns False if it must be
+        evaluated.
+        """
         if operation.kind == data_pb2.CATALOG_COMMAND:
             return False
         if operation.term and operation.term != self._term:
-            # Its router may have asked another leader since, and believed what that one answered.
+            # The router may since have retried with another leader, and relied on that leader's response.
             self._refuse(session, operation, data_pb2.NOT_LEADER)
             return True
         return bool(operation.is_repeat or operation.owner) and self._handle_retry(proposal, session, operation)
 
     def _handle_retry(self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> bool:
-        """Whether a write that was sent before needs no judging: it is applied, under way, or of a forgotten time."""
+        """Handle a write that may be a duplicate. Returns False if no earlier attempt is applied or in flight.
+
+        It gets the stored response, waits for the attempt in flight, is rejected as FORGOTTEN, or is sent to the
+        parent.
+        """
         request_id = operation.request_id
         answer = self._state.stored_response(request_id)
         if answer is not None:
-            # Applied is committed, whoever leads: this needs no proof.
+            # An applied write is committed, so this response needs no confirmation of leadership.
             self._writes.operations -= 1
             session.replay_response(operation.id, answer)
             return True
@@ -307,11 +315,10 @@ class Leadership:
     def _redirect(
         self, session: RouterSession, operation: data_pb2.Operation, status: data_pb2.ResultStatus, body: bytes
     ) -> None:
-        """Send a write to a relative. This follows from applied entries, so it needs no proof of leadership."""
+        """Redirect a write to the parent or a child. Splits are applied state, so leadership need not be confirmed."""
         self._writes.operations -= 1
         session.respond(operation.id, status, body)
 
     def _refuse(self, session: RouterSession, operation: data_pb2.Operation, status: data_pb2.ResultStatus) -> None:
-        """Answer a write that is not proposed."""
         self._writes.operations -= 1
         session.refuse(operation.id, status, self._group.leader_id)

@@ -1,8 +1,7 @@
-"""Items that a leader keeps others from writing, and items that reads watch. Pure.
+"""The items that transactions have locked on a leader, and the items that multi-partition reads watch. Pure.
 
-Owned by node.leader.transactions, asked by node.leader.handlers for every write. Invariant: a key is guarded from the
-turn in which the vote or the read is judged; without transactions there is nothing here, and a write pays for one look
-at an empty dictionary.
+Invariant: a key is guarded from the moment its vote or read is evaluated, before any commit. Without transactions there
+are no guards, and a write pays only for testing an empty dictionary.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from typing import Final
 
 from node.storage import keyspace
 
-# Reads whose second round does not come, since their router is gone.
+# Limits for watches whose second round never arrives because the router has died.
 WATCH_MS_MAX: Final = 5000
 WATCHES_MAX: Final = 8192
 
@@ -21,52 +20,51 @@ class _Guard:
     __slots__ = ("holder", "watches")
 
     def __init__(self) -> None:
-        # The id of the transaction that has locked it; empty: none.
+        # The id of the transaction that holds the lock, or empty.
         self.holder = b""
-        # Ids of reads.
+        # The ids of the reads that watch the key.
         self.watches: set[bytes] = set()
 
 
 class Locks:
-    """Those of one leadership, by logical key."""
+    """The locks and watches of one term, by logical key."""
 
     __slots__ = ("_watches", "guards")
 
     def __init__(self) -> None:
-        # Only to be tested for a key; what a hit means says `announce_write`.
+        # Other modules may only test for a key. A guarded key can be locked or merely watched (`announce_write`).
         self.guards: dict[bytes, _Guard] = {}
-        # By the id of a read: since which hybrid time it watches, and what; nothing when a key has changed.
+        # By read id: the hybrid time at which the watch began, and its keys. The list is empty once a key has changed.
         self._watches: dict[bytes, tuple[int, list[bytes]]] = {}
 
     def announce_write(self, key: bytes) -> bool:
-        """Whether a transaction has locked a key; reads that watch it are told that it changes."""
+        """Invalidate the watches on a key that is about to be written. Returns whether a transaction has locked it."""
         guard = self.guards.get(key)
         if guard is None:
             return False
         for read_id in tuple(guard.watches):
             time = self._end_watch(read_id)
-            # Remembered, for a late copy of the request must not begin to watch anew what its router has seen before.
+            # Keep the id, so that a late duplicate of the request cannot restart the watch and hide this write.
             self._watches[read_id] = time, []
         return bool(guard.holder)
 
     def has_holder(self, key: bytes) -> bool:
-        """Whether a transaction has locked a key that is only read."""
+        """Whether a transaction has locked the key. Watches on the key stay valid."""
         guard = self.guards.get(key)
         return guard is not None and bool(guard.holder)
 
     def hold(self, keys: Iterable[bytes], transaction_id: bytes) -> None:
-        """Lock keys that nobody holds."""
+        """Lock keys for a transaction and invalidate their watches. The keys must not be locked already."""
         for key in keys:
             self.announce_write(key)
             self.guards.setdefault(key, _Guard()).holder = transaction_id
 
     def release(self, keys: Iterable[bytes]) -> None:
-        """Unlock keys."""
         for key in keys:
             self._drop_if_free(key, holder=b"")
 
     def watch(self, read_id: bytes, keys: list[bytes], time: int) -> int:
-        """Note whether any of these keys changes from now on; returns since which hybrid time none has."""
+        """Watch keys for changes, unless this read already has a watch. Returns the hybrid time at which it began."""
         watches = self._watches
         while watches:
             oldest = next(iter(watches))
@@ -81,16 +79,16 @@ class Locks:
         return time
 
     def end_watches_from(self, first_hash: bytes) -> None:
-        """Tell the reads that watch an item from this hash on that it has changed."""
+        """Invalidate the watches on all items whose hash is `first_hash` or higher."""
         for key in [key for key in self.guards if keyspace.without_table(key) >= first_hash]:
             self.announce_write(key)
 
     def watched_by(self, read_id: bytes) -> list[bytes]:
-        """The keys that a read watches; none when one has changed."""
+        """Return the keys that a read watches, or an empty list if the watch is invalid or unknown."""
         return self._watches.get(read_id, (0, []))[1]
 
     def end_watch(self, read_id: bytes, time: int) -> bool:
-        """Whether none of its keys has changed since that time, which `watch` gave."""
+        """End a watch. Returns whether it began at `time`, as returned by `watch`, and none of its keys has changed."""
         since, keys = self._watches.get(read_id, (0, []))
         if keys:
             self._end_watch(read_id)

@@ -1,7 +1,7 @@
-"""Which writes of other regions win against what a partition has.
+"""Handles MERGE: decides which writes from other regions of a global table replace the local items.
 
-The row of node.leader.handlers for MERGE. Invariants: an item becomes the write with the largest version, in whatever
-order and however often writes come; what cannot be told yet waits for the sender's next try, and holds up no client.
+Invariants: an item converges to the write with the highest version, regardless of reordering and duplicates. A row that
+cannot be decided yet is left for the sender's next attempt, and never delays a client.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from node.storage import keyspace
 from wire import data_pb2
 from wire.versions import encode_version, newest_time, time_of
 
-# Rows behind so many bytes wait: with indexes and old images a few deletes can make megabytes.
+# Rows beyond this size wait for the next attempt. With indexes and old images, a few deletes can produce megabytes.
 MERGE_BYTES_MAX: Final = 1024 * 1024
 
 
 class _Winners:
-    """The rows of one merge that are to be stored, before anything of it counts."""
+    """Collects the winning rows of one merge, without modifying the proposal or the pending values."""
 
     def __init__(self, context: WriteContext, outbox: RegionOutbox) -> None:
         self.keys: list[bytes] = []
         self.items: list[bytes] = []
         self.versions: list[bytes] = []
         self.effects: list[Effects] = []
-        # By logical key, items and versions as these leave them.
+        # The items and versions that the winning rows write, by logical key.
         self.newest: dict[bytes, bytes] = {}
         self.size_bytes = 0
         self.is_complete = True
@@ -45,14 +45,14 @@ class _Winners:
         self._first_unknown = encode_version(outbox.stored.horizon + 1, 0, 0) if outbox.stored.horizon else b""
 
     def offer(self, key: bytes, item: bytes, version: bytes) -> None:
-        """Judge one row."""
+        """Evaluate one row: keep it if it wins, drop it if it loses, or clear `is_complete` if it has to wait."""
         context, item_key, version_key = self._context, self._items_start + key, self._versions_start + key
         if not self._beats_known(item_key, version_key, version):
             return
         in_flight = context.pending.in_flight
         if item_key in in_flight:
-            # A write of this region gets its version when it is applied, and none below this time. By the next try this
-            # merge has raised the clock, so an item that is written all the time cannot hold up the sender.
+            # A local write gets its version at apply, with a time of at least `time_min`, so an older row loses. This
+            # merge advances the clock before the next attempt, so a constantly written item cannot stall the sender.
             time_min = max(in_flight[item_key][1].hybrid_time, self._outbox.last_position + 1)
             if version_key in in_flight or time_of(version) >= time_min:
                 self.is_complete = False
@@ -71,7 +71,8 @@ class _Winners:
 
     def _beats_known(self, item_key: bytes, version_key: bytes, version: bytes) -> bool:
         if version < self._first_unknown:
-            # It has been here, and the version of what replaced it may be dropped.
+            # The row is within the horizon, so it was merged before. The version that replaced it may have been
+            # deleted.
             return False
         pending = self._context.pending
         if known := self.newest.get(version_key) or pending.newest(version_key):
@@ -104,7 +105,7 @@ def _refusal(context: WriteContext, outbox: RegionOutbox, merge: data_pb2.Merge)
 def handle_merge(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """MERGE. It makes a mutation also when nothing wins: that carries the clock and the epoch."""
+    """Handle MERGE. A mutation is logged even if no row wins, because it carries the clock and the epoch."""
     outbox, merge = context.state.history.open_outbox(operation.table_id), data_pb2.Merge.FromString(operation.item)
     status = data_pb2.UNAVAILABLE if outbox is None else _refusal(context, outbox, merge)
     if outbox is None or status != OK:

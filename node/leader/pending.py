@@ -1,7 +1,7 @@
-"""The newest value at every key of a partition: what its leader has under way, else what is stored.
+"""The latest value of each key on a leader: the value in flight if there is one, and otherwise the stored value.
 
-Owned by node.leader.leadership. Writes are judged against it, so that many entries can be under way at once and no item
-needs a lock. Invariant: a value stays until the last entry that holds it has ended.
+Writes are evaluated against these values, so many entries can be in flight without locking items. Invariant: a key
+stays in the overlay until the last entry that writes it has ended.
 """
 
 from __future__ import annotations
@@ -18,21 +18,22 @@ class PendingValues:
 
     def __init__(self, stored: Callable[[bytes], bytes | None]) -> None:
         self._stored = stored
-        # By logical key what is judged and not yet applied (nothing or no bytes: no row), and the last entry with it.
+        # By logical key: the evaluated but unapplied value (None or empty for a delete), and the last entry to write
+        # it.
         self.in_flight: dict[bytes, tuple[bytes | None, Proposal]] = {}
 
     def newest(self, key: bytes) -> bytes | None:
-        """What a logical key holds by now."""
+        """Return the latest value at a logical key, or None if there is no row."""
         pending = self.in_flight.get(key)
         return (pending[0] or None) if pending is not None else self._stored(key)
 
     def newest_or(self, key: bytes, stored: bytes | None) -> bytes | None:
-        """The same for who has read what the store holds."""
+        """Return the value in flight at a logical key if there is one, and otherwise `stored`."""
         pending = self.in_flight.get(key)
         return (pending[0] or None) if pending is not None else stored
 
     def entry_ended(self, proposal: Proposal) -> None:
-        """What it held is stored by now, or will never be."""
+        """Remove the values of an entry that was applied or abandoned, unless a later entry has replaced them."""
         in_flight = self.in_flight
         for key in proposal.keys:
             pending = in_flight.get(key)
@@ -41,7 +42,7 @@ class PendingValues:
 
 
 class Draft:
-    """Sizes of item collections as the writes of one operation leave them, before anything of it counts."""
+    """Item collection sizes as changed by the writes of one operation, before they are added to the pending values."""
 
     __slots__ = ("_pending", "_sizes")
 
@@ -50,15 +51,15 @@ class Draft:
         self._sizes: dict[bytes, bytes | None] = {}
 
     def newest(self, key: bytes) -> bytes | None:
-        """What a logical key holds behind the writes so far."""
+        """Return the value at a logical key, including the size changes in this draft."""
         return self._sizes[key] if key in self._sizes else self._pending.newest(key)
 
     def collection_bytes(self, index_id: int, key: bytes) -> int:
-        """The size in a row of a hidden index."""
+        """Return the size of an item collection from the hidden index `index_id`."""
         return collection_bytes(self.newest(keyspace.item_key(index_id, key)))
 
     def add(self, effects: Effects) -> None:
-        """Another write has these."""
+        """Record the collection size that results from a write."""
         if effects.collection is not None:
             index_id, key, size = effects.collection
             self._sizes[keyspace.item_key(index_id, key)] = collection_row(size) if size else None

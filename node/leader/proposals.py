@@ -1,7 +1,7 @@
-"""Log entries on their way from a leader: what each holds, and who waits for it.
+"""The log entries that a leader has in flight, and the requests that wait for each of them.
 
-Filled by node.leader.handlers, owned by node.leader.leadership. Invariant: the writers are in the order of the entry's
-mutations; everybody who waits is answered once, when the entry has ended.
+Invariants: `Proposal.writers[i]` belongs to the entry's mutation `i`. Every waiting request gets exactly one response,
+after the entry has ended, which means that it was applied or that this leader gave up on it.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from replication.outcomes import ProposalOutcome
 from replication.raft.replica import RaftReplica
 from wire import data_pb2, log_pb2
 
-# Called with whether the entry was committed.
+# Called with True if the entry was committed, and with False if it was not or its outcome is unknown.
 EntryCallback = Callable[[bool], None]
 
 
 class Proposal:
-    """One log entry under way."""
+    """One log entry that is being built or is in flight, with the requests that wait for it."""
 
     __slots__ = (
         "_indexed_count",
@@ -54,44 +54,43 @@ class Proposal:
         self.hybrid_time = hybrid_time
         self.index = 0
         self.proposed_at = 0.0
-        # Of large writes, which wait for others of their kind (node.leader.admission).
+        # Whether the entry counts against the limits for large writes (node.leader.admission).
         self.is_large = False
         self.size = 0
-        # What it is charged with: what arrived, from the append on at least what is in the log.
+        # Bytes charged to the write queue: the size of the requests, raised to `size` when the entry is appended.
         self.held_bytes = 0
         self.keys: list[bytes] = []
-        # Writes that this entry holds; a None decision is a plain OK.
+        # Session, operation id and decision for each mutation. A decision of None means a plain OK.
         self.writers: list[tuple[RouterSession, int, Decision | None]] = []
-        # Repeats of them: the place of the writer, and where its answer goes too.
+        # Retries that wait for a write in this entry: its position in `writers`, the session and the operation id.
         self.joined: list[tuple[int, RouterSession, int]] = []
-        # Answers that store nothing but saw state that this entry's commit proves.
+        # Responses that store nothing. Committing this entry confirms the state that they saw.
         self.readers: list[tuple[RouterSession, int, Decision]] = []
         self.catalog_waiters: list[tuple[RouterSession, int]] = []
-        # What this node itself wants to know of its entries: whether they are committed.
+        # Callbacks for the parts of the entry that originate on this node.
         self.ended: list[EntryCallback] = []
         self.holds_own = False
-        # Request id -> place, as far as somebody asked.
+        # Mutation positions by request id, built on demand.
         self._positions: dict[bytes, int] = {}
         self._indexed_count = 0
-        # The entry as it is in the log, until somebody asks for a place. None: it is still being filled.
+        # None while the entry is being built. Then the serialized entry, and empty once `position_of` has parsed it.
         self._sealed: bytes | None = None
 
     @property
     def is_empty(self) -> bool:
-        """Whether there is nothing to propose."""
         return not (self.writers or self.catalog_waiters or self.holds_own)
 
     @property
     def operations(self) -> int:
-        """How many operations of routers wait for it."""
+        """The number of requests that wait for this entry."""
         return len(self.writers) + len(self.joined) + len(self.readers) + len(self.catalog_waiters)
 
     def add_rows(
         self, session: RouterSession, operation: data_pb2.Operation, decision: Decision | None = None
     ) -> Iterator[tuple[bytes, tuple[bytes, Proposal]]]:
-        """Add plain puts and deletes, which depend on no item; returns what each logical key has then, for the overlay.
+        """Add unconditional puts and deletes, and return their entries for the pending values, by logical key.
 
-        All are one mutation, for they have one request id and one writer.
+        They form one mutation, because they share one request id and one response.
         """
         rows = data_pb2.Rows.FromString(operation.item)
         self.mutations.add(table_id=operation.table_id, request_id=operation.request_id, rows=rows)
@@ -103,7 +102,7 @@ class Proposal:
         return zip(keys, zip(rows.items, repeat(self), strict=False), strict=False)
 
     def add_unchanged_write(self, operation: data_pb2.Operation, item: bytes | None, decision: Decision) -> None:
-        """Add a write that leaves `item` as it is, for its request id and its answer to be remembered."""
+        """Add a mutation that leaves `item` unchanged, so that the request id and the response are stored."""
         self.mutations.add(
             table_id=operation.table_id,
             key=operation.key,
@@ -118,23 +117,23 @@ class Proposal:
     def add_record(
         self, size: int, session: RouterSession, operation_id: int, decision: Decision | None
     ) -> log_pb2.Mutation:
-        """Add a record of a transaction, which the caller fills with `size` bytes."""
+        """Add an empty mutation for a transaction record of `size` bytes, and return it for the caller to fill in."""
         self.entry.version = max(self.entry.version, TRANSACTION_ENTRY_VERSION)
         self.size += size
         self.writers.append((session, operation_id, decision))
         return self.mutations.add()
 
     def seal(self) -> bytes:
-        """The entry for the log. Nothing can be added from now on."""
+        """Serialize the entry for the log. Nothing can be added afterwards."""
         entry = self.entry
         entry.is_plain = not (self.holds_own or entry.answers)
         payload = self._sealed = entry.SerializeToString()
-        # The next partition of this turn gets its memory, which is in the processor's cache.
+        # Free the message now, so that the next partition in this turn reuses its memory while it is in the CPU cache.
         del self.entry, self.mutations
         return payload
 
     def position_of(self, request_id: bytes) -> int | None:
-        """The place of the mutation with this request id; None: it is not in this entry."""
+        """Return the position of the mutation with this request id, or None if it is not in this entry."""
         if self._sealed is None:
             self._index_positions(self.entry)
         elif self._sealed:
@@ -144,13 +143,13 @@ class Proposal:
 
     def _index_positions(self, entry: log_pb2.LogEntry) -> None:
         mutations = entry.mutations
-        # Each is looked at once for all repeats: after a lost stream there may be thousands.
+        # Index each mutation only once, because a broken stream can cause thousands of retries.
         for place in range(self._indexed_count, len(mutations)):
             self._positions[mutations[place].request_id] = place
         self._indexed_count = len(mutations)
 
     def respond_committed(self, result: object) -> None:
-        """Tell everybody; `result` is what apply returned."""
+        """Respond to all requests that wait for this entry. `result` is the return value of applying it."""
         for place, (session, operation_id, decision) in enumerate(self.writers):
             if decision is None and result is None:
                 session.respond(operation_id, OK)
@@ -162,7 +161,7 @@ class Proposal:
             session.respond_to_write(operation_id, decision)
         if self.catalog_waiters:
             assert isinstance(result, list)
-            # The daemons' commands come first in the entry, then those of waiting routers, in order.
+            # The commands of background tasks come first in the entry, followed by those of the routers, in order.
             answers = result[len(result) - len(self.catalog_waiters) :]
             for (session, operation_id), answer in zip(self.catalog_waiters, answers, strict=True):
                 session.respond(operation_id, OK, answer.SerializeToString())
@@ -172,7 +171,7 @@ class Proposal:
         if isinstance(result, SkippedMutations) and place in result.gone:
             session.respond(operation_id, data_pb2.TABLE_GONE)
         elif isinstance(result, SkippedMutations) and place in result.repeated:
-            # Asked again, it is answered as it was the first time.
+            # Apply skipped this duplicate. The router's next retry gets the stored response of the original write.
             session.refuse(operation_id, data_pb2.UNKNOWN)
         elif decision is None:
             session.respond(operation_id, OK)
@@ -180,7 +179,7 @@ class Proposal:
             session.respond_to_write(operation_id, decision)
 
     def respond_not_committed(self, leader: str | None) -> None:
-        """Tell everybody that it is not known whether the entry will be, and that what it only proved is refused."""
+        """Respond UNKNOWN to the writes, which may still commit, and NOT_LEADER to the read-only requests."""
         for session, operation_id, _ in self.writers:
             session.refuse(operation_id, data_pb2.UNKNOWN)
         for _, session, operation_id in self.joined:
@@ -192,7 +191,7 @@ class Proposal:
 
 
 class Proposals:
-    """The entries of one leadership that are appended and have not ended, oldest first."""
+    """The entries that a leader has appended in its term and that have not ended yet, oldest first."""
 
     __slots__ = ("_group", "_on_ended", "_respond_when_indexed", "_writes", "in_flight")
 
@@ -203,9 +202,9 @@ class Proposals:
         on_ended: Callable[[Proposal], None],
         respond_when_indexed: Callable[[int, Callable[[], None]], None],
     ) -> None:
-        """`on_ended` is called for each entry before anybody is answered.
+        """`on_ended` is called for each entry before any of its responses are sent.
 
-        `respond_when_indexed` gets the index of a committed entry and what answers it, and calls that now or later.
+        `respond_when_indexed` receives the index of a committed entry and a callback to respond, now or later.
         """
         self._group = group
         self._writes = writes
@@ -214,13 +213,12 @@ class Proposals:
         self.in_flight: deque[Proposal] = deque()
 
     def append(self, proposal: Proposal, now: float) -> None:
-        """Append an entry to the log."""
         index = self._group.propose(proposal.seal(), lambda outcome, result: self._ended(proposal, outcome, result))
-        # The turn began with a leadership and nothing since can have ended it: receive() does not run inside a turn.
+        # This replica was the leader when the turn began, and still is, because no messages are received during a turn.
         assert index is not None
         proposal.index, proposal.proposed_at = index, now
         self._writes.entries_total += 1
-        # Small updates of large items and writes to many indexes put far more into the log than what arrived.
+        # Small updates of large items, and writes to many indexes, are far larger in the log than their requests.
         more = max(0, proposal.size - proposal.held_bytes)
         proposal.held_bytes += more
         self._writes.proposed(proposal.size, more, is_large=proposal.is_large)
@@ -244,10 +242,12 @@ class Proposals:
             proposal.respond_not_committed(self._group.leader_id)
 
     def confirm(self, readers: list[tuple[RouterSession, int, Decision]]) -> None:
-        """Answer decisions that store nothing: leadership must be proven and what they saw must be committed."""
+        """Send read-only responses once leadership is confirmed and every write that they may have seen is
+        committed.
+        """
         group, in_flight, writes = self._group, self.in_flight, self._writes
-        # Of the last write that they may have seen. The log may end with entries about its members, and those are
-        # no proposals of this partition.
+        # The last write that they may have seen. The log's last index would not do, because the log may end with
+        # membership entries, which have no Proposal to wait for.
         needed_index = in_flight[-1].index if in_flight else 0
 
         def confirmed(index: int | None) -> None:
@@ -256,7 +256,7 @@ class Proposals:
                 for session, operation_id, _ in readers:
                     session.refuse(operation_id, data_pb2.NOT_LEADER, group.leader_id)
             elif group.applied_index < needed_index and in_flight:
-                # They saw a write that is still under way: they are true only if it commits.
+                # They may have seen a write that is still in flight, so they are valid only if it commits.
                 waiting = next(proposal for proposal in in_flight if proposal.index >= needed_index)
                 waiting.readers += readers
             else:

@@ -1,10 +1,8 @@
-"""Strong reads from their arrival to their answer, and turns of partitions in which nothing else arrived.
+"""Serves strongly consistent reads, and runs the short turns of partitions that have received nothing else.
 
-Used by node.replica and, for the turns, by node.turns. Such a read changes nothing: it needs the word of a majority
-that this leader still leads, and neither a step of the engine nor a place in the batch. The rounds that get that word
-are shared by all groups (replication.batching.read_rounds).
-
-Invariant: a round begins after the reads that it confirms arrived, and what they see was written by an earlier turn.
+A strong read needs only a quorum's confirmation of the leader, not a Raft step or a write batch. All groups share the
+confirmation rounds (replication.batching.read_rounds). Invariant: a round starts after the reads that it confirms have
+arrived, and the state that they need was written to the store in an earlier turn.
 """
 
 from __future__ import annotations
@@ -33,9 +31,9 @@ def read_when_confirmed(
     reads: list[QueuedOperation],
     respond_to_watch: Callable[[RouterSession, data_pb2.Operation], None],
 ) -> None:
-    """Answer reads that arrived as soon as a majority has confirmed their leader.
+    """Respond to `reads` once a quorum has confirmed the leader, or with NOT_LEADER if that fails.
 
-    `respond_to_watch` answers the second round of a transaction that reads.
+    `respond_to_watch` serves the second round of a read-only transaction.
     """
 
     def confirmed(index: int | None) -> None:
@@ -43,7 +41,7 @@ def read_when_confirmed(
             for session, operation, _ in reads:
                 session.refuse(operation.id, data_pb2.NOT_LEADER, group.leader_id)
             return
-        # The index was the commit index of an earlier turn: that turn's batch is written, so the store shows it.
+        # The read index is the commit index of an earlier turn. That turn's batch is written, so the store is current.
         dropped_tables, strong_tables = state.dropped_tables, state.history.strong_tables
         lineage = state.lineage
         has_split = lineage.splits > 0
@@ -72,10 +70,10 @@ def read_when_confirmed(
 
 
 class ReadablePartition(Protocol):
-    """A partition that such reads wait in."""
+    """The part of a replica that StrongReads uses."""
 
     def begin_reads(self, now: float) -> bool:
-        """Let them wait for a round; False: they need a whole turn."""
+        """Start a read barrier for the queued reads. Returns False if the partition needs a full turn instead."""
         ...
 
 
@@ -83,24 +81,24 @@ class StrongReads:
     def __init__(self, partitions: Mapping[int, ReadablePartition], rounds: ReadRounds) -> None:
         self._partitions = partitions
         self._rounds = rounds
-        # Partitions in which such reads arrived, or wait for the next round.
+        # The partitions with strong reads that have just arrived or are waiting for the next round.
         self.waiting: set[int] = set()
 
     def begin(self, dirty: set[int], now: float) -> list[int]:
-        """Begin with the reads of partitions that have no whole turn, and return these partitions.
+        """Start the reads of the partitions that get no full turn, and return those partitions.
 
-        `dirty` are those that have one. Those that can answer no reads now join them: such a turn refuses the reads or
-        lets them wait.
+        `dirty` holds the partitions that get a full turn. A partition that cannot serve reads now is added to it, and
+        its turn then rejects the reads or keeps them waiting.
         """
         if not self.waiting:
             return []
         waiting, self.waiting = self.waiting, set()
         begun: list[int] = []
-        # Sorted, as the host's: the order of effects must not depend on hashing.
+        # Sorted, so that the order of effects does not depend on hashing.
         for group_id in sorted(waiting - dirty):
             partition = self._partitions.get(group_id)
             if partition is None:
-                continue  # it left this node, and its reads were refused
+                continue  # the replica was removed, which rejected its reads
             if partition.begin_reads(now):
                 begun.append(group_id)
             else:
@@ -108,11 +106,11 @@ class StrongReads:
         return begun
 
     def send_rounds(self, group_ids: Sequence[int], now: float) -> None:
-        """Send the rounds that reads of these groups wait for."""
+        """Send the confirmation rounds that the reads of these groups are waiting for."""
         self._rounds.begin(group_ids, now)
 
     def receive(self, sender: str, message: Message, now: float) -> bool:
-        """Take the READ_ROUNDS of leaders on another node, or what it confirmed. True: other reads want a turn."""
+        """Handle another node's READ_ROUNDS request or its confirmation. Returns whether more reads need a turn."""
         if message.kind is Kind.READ_ROUNDS:
             self._rounds.asked(sender, message)
             return False

@@ -1,7 +1,8 @@
-"""What a leader does for a stream that a worker ships: it says which time is closed, and logs what has been shipped.
+"""The leader's part in a stream that a worker ships elsewhere: it reports the closed time, and logs the worker's
+progress.
 
-Invariant: no change of a closed time is still to come. Later entries are stamped later, and a transaction's time is
-later than each of its votes.
+Invariant: no future change has a time at or before the closed time. Later entries get later timestamps, and the commit
+time of a transaction is later than each of its votes.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from wire import data_pb2
 
 
 def recording_state(state: PartitionState, stream_id: int) -> data_pb2.RecordingState:
-    """The answer to RECORDING_STATE. Stream 0, which does not exist, asks for nothing but the partition's time."""
+    """Return the response to RECORDING_STATE. A `stream_id` of 0 requests only the partition's applied time."""
     if not stream_id:
         return data_pb2.RecordingState(applied_time=state.applied_time)
     stream = state.history.streams.get(stream_id)
@@ -42,7 +43,7 @@ def recording_state(state: PartitionState, stream_id: int) -> data_pb2.Recording
 def handle_recording_mark(
     _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """RECORDING_MARK. It makes an entry in any case: that moves the closed time of a quiet partition."""
+    """Handle RECORDING_MARK. It always logs an entry, which advances the closed time of an idle partition."""
     mark, entry = data_pb2.RecordingMark.FromString(operation.item), proposal.entry
     entry.version = max(entry.version, STREAM_ENTRY_VERSION)
     entry.stream_commands.add(stream_id=operation.table_id, trim=mark.shipped_position)

@@ -1,9 +1,8 @@
-"""Transactions that their router has left: a leader asks all partitions for their votes and brings them to the end.
+"""Finishes transactions that their router has abandoned, by collecting the votes and sending the outcome.
 
-Owned by node.leader.leadership, which gives it a moment at the end of each turn. Any partition's leader may do it, also
-several at once and beside a living router: all find the same votes, so the same end
-(topology.base.transaction_outcome). Invariant: it decides nothing by itself, and keeps nothing that a next leadership
-would need.
+The leader of any participating partition may do this, even concurrently with other leaders or a live router. They all
+see the same votes and so reach the same outcome (topology.base.transaction_outcome). Invariant: the outcome follows
+from the logged votes alone, and this module keeps no state that a later leader would need.
 """
 
 from __future__ import annotations
@@ -26,18 +25,18 @@ from wire.partition_messages import PartitionKind, PartitionMessage
 
 log = get_logger()
 
-# How long items may be locked before their partition's leader asks; the first partition's does it before the others.
+# How long items may stay locked before recovery starts. All partitions but a transaction's first wait a little longer.
 OPEN_S_MAX: Final = 0.5
 OTHERS_WAIT_S: Final = 0.2
-# How long a committed transaction may wait for the word that all partitions have applied it.
+# How long a committed transaction may wait for the confirmation that all of its partitions have applied it.
 UNCONFIRMED_S_MAX: Final = 5.0
-# Without an answer for this long another replica is asked; after a refusal sooner.
+# A request is retried after this time without a response, or sooner after a rejection.
 RESPONSE_TIMEOUT_S: Final = 0.3
 REFUSED_WAIT_S: Final = 0.03
 
 
 class _Step(IntEnum):
-    """What all partitions are asked to do, one after the other."""
+    """The steps of a recovery, in order. Each is a request to all partitions of the transaction."""
 
     VOTE = data_pb2.TRANSACTION_ASK
     END = data_pb2.TRANSACTION_END
@@ -45,7 +44,7 @@ class _Step(IntEnum):
 
 
 class _Request:
-    """To one partition, sent until it is answered."""
+    """A request to one partition, which is retried until it succeeds."""
 
     __slots__ = ("node", "send_at")
 
@@ -55,7 +54,7 @@ class _Request:
 
 
 class _Attempt:
-    """One transaction on its way."""
+    """The recovery of one transaction."""
 
     __slots__ = ("partitions", "step", "time", "transaction_id", "votes", "waiting")
 
@@ -65,16 +64,16 @@ class _Attempt:
         self.votes: dict[int, data_pb2.TransactionAnswer] = {}
         self.time = 0
         self.step = _Step.VOTE
-        # By partition, who has not answered this step.
+        # The requests of the current step that have not succeeded yet, by partition.
         self.waiting: dict[int, _Request] = {}
 
     def begin(self, step: _Step) -> None:
-        """Ask all partitions for the next step."""
+        """Start `step` with a new request for each partition."""
         self.step = step
         self.waiting = {partition: _Request("") for partition in self.partitions}
 
     def operation(self, operation_id: int, partition: int) -> data_pb2.Operation:
-        """What one partition is asked."""
+        """Build the current step's request for one partition."""
         operation = data_pb2.Operation(
             id=operation_id, partition=partition, kind=data_pb2.OperationKind.Name(self.step)
         )
@@ -87,16 +86,14 @@ class _Attempt:
 
 
 class HasTerm(Protocol):
-    """The Raft group, as far as it says which leadership this is."""
+    """The part of a Raft group that transaction recovery uses."""
 
     @property
-    def term(self) -> int:
-        """The current term."""
-        ...
+    def term(self) -> int: ...
 
 
 class TransactionRecovery:
-    """The transactions that one leadership brings to their end."""
+    """Finds and finishes the abandoned transactions of one partition during one term."""
 
     __slots__ = (
         "_attempts",
@@ -127,22 +124,22 @@ class TransactionRecovery:
         self._group = group
         self._wall_ms = wall_ms
         self._ids = count(1)
-        # When to look at which transaction, the next one first.
+        # A heap of (time, transaction id): when to inspect each transaction next.
         self._due: list[tuple[float, bytes]] = []
-        # Those that are committed here and wait for their next look: then nobody will say that all have applied them.
-        # Not by their age: a wall clock that was set back makes them young for hours.
+        # Committed transactions that are recovered at their next inspection, unless confirmed before. Their age is not
+        # used for this, because they would look recent for hours after the wall clock is set back.
         self._unconfirmed: set[bytes] = set()
         self._attempts: dict[bytes, _Attempt] = {}
-        # By operation id: transaction, step and partition.
+        # The transaction id, step and partition of each request that was sent, by operation id.
         self._sent: dict[int, tuple[bytes, _Step, int]] = {}
         self._inherited = list(state.transactions.unfinished)
         transactions.opened = []
-        # Votes of this leadership, turn by turn, with when they are OPEN_S_MAX old: nearly all have ended by then.
+        # The yes votes of each turn, with the time at which they are OPEN_S_MAX old. Nearly all have ended by then.
         self._recent_votes: deque[tuple[float, list[bytes]]] = deque()
 
     @property
     def next_event_at(self) -> float:
-        """When time alone makes this want a turn."""
+        """The time of the next inspection or retry, or infinity."""
         at = self._due[0][0] if self._due else math.inf
         if self._recent_votes:
             at = min(at, self._recent_votes[0][0])
@@ -151,7 +148,7 @@ class TransactionRecovery:
         return at
 
     def batch_written(self, now: float) -> None:
-        """The end of a turn: look at what has waited for long, and ask whoever has not answered."""
+        """At the end of a turn, inspect the overdue transactions and send the requests that are due."""
         transactions = self._transactions
         while self._inherited:
             transaction_id = self._inherited.pop()
@@ -174,7 +171,7 @@ class TransactionRecovery:
             if attempt.transaction_id in self._state.transactions.unfinished:
                 self._send_requests(attempt, now)
             else:
-                # Somebody else did it.
+                # The transaction was finished in the meantime.
                 self._end(attempt)
 
     def _extra_wait_s(self, opened: OpenVote) -> float:
@@ -186,14 +183,14 @@ class TransactionRecovery:
             self._unconfirmed.add(transaction_id)
             return now + UNCONFIRMED_S_MAX
         wait_s = OPEN_S_MAX + self._extra_wait_s(vote)
-        # Of one from before an election the leader that is gone may have waited already.
+        # An inherited transaction has already waited under the previous leader, so subtract its age.
         age_s = (self._wall_ms() - (vote.time >> 16)) / 1000
         return now + max(0.0, wait_s - max(0.0, age_s))
 
     def _inspect(self, transaction_id: bytes, now: float) -> None:
         row = self._state.transactions.unfinished.get(transaction_id)
         if row is None and transaction_id in self._transactions.open:
-            # The vote is not committed yet: it will be locked here all the same.
+            # The vote is not committed yet, but it already holds locks, so check again later.
             heappush(self._due, (now + OTHERS_WAIT_S, transaction_id))
             return
         is_unconfirmed = transaction_id in self._unconfirmed
@@ -204,7 +201,7 @@ class TransactionRecovery:
         attempt = _Attempt(transaction_id, tuple(vote.partitions))
         if not row.is_applied:
             if transaction_id not in self._transactions.open:
-                heappush(self._due, (now + UNCONFIRMED_S_MAX, transaction_id))  # its end is under way
+                heappush(self._due, (now + UNCONFIRMED_S_MAX, transaction_id))  # its end is in flight
                 return
             attempt.begin(_Step.VOTE)
         elif not is_unconfirmed:
@@ -232,21 +229,21 @@ class TransactionRecovery:
                 sequence=operation_id,
                 body=attempt.operation(operation_id, partition).SerializeToString(),
             )
-            # A partition that this node leads may answer at once, and so change what is waited for.
+            # A partition that this node leads may respond synchronously, which modifies `attempt.waiting`.
             self._cluster.send(request.node, partition, message)
 
     def _next_node(self, partition: int, previous: str) -> str:
-        """Whom to ask: who is believed to lead, then one replica after the other."""
+        """Return the node to try next: first the presumed leader, then each replica in turn."""
         replicas = self._cluster.replicas_of(partition)
         if not previous:
             return self._cluster.leader_of(partition) or replicas[0]
         return replicas[(replicas.index(previous) + 1) % len(replicas)] if previous in replicas else replicas[0]
 
     def handle_result(self, message: PartitionMessage, now: float) -> None:
-        """The RESULT of another partition, or of this one."""
+        """Handle a partition's RESULT for a recovery request, and start the next step when this one is complete."""
         if message.term != self._group.term:
-            # An earlier leadership here asked, which counted its operations as this one does: the vote on one
-            # transaction would be taken for that on another.
+            # This responds to an earlier term, which used the same operation ids. Accepting it could attribute the vote
+            # on one transaction to another.
             return
         transaction_id, step, partition = self._sent.pop(message.sequence, (b"", _Step.VOTE, 0))
         attempt = self._attempts.get(transaction_id)
@@ -274,7 +271,7 @@ class TransactionRecovery:
                 self._end(attempt)
 
     def _replica_before(self, partition: int, node: str) -> str:
-        """The replica after which `_next_node` asks `node`."""
+        """Return the replica that precedes `node`, so that `_next_node` chooses `node`."""
         replicas = self._cluster.replicas_of(partition)
         return replicas[replicas.index(node) - 1] if node in replicas else ""
 

@@ -1,8 +1,8 @@
-"""What the operations of transactions come to: votes, ends, and reads of several items as of one moment.
+"""Handlers for the operations of transactions: voting, committing or aborting, and reading several items atomically.
 
-The rows of node.leader.handlers for them. Invariants: those of node.leader.transactions; a partition that takes part
-alone applies its yes at once. A read of several partitions is answered at once, for its second round proves what the
-first one saw: that nothing of it has changed since, that it is committed, and that this leader still leads.
+The invariants of node.leader.transactions apply. A transaction with a single partition is applied together with its yes
+vote. The first round of a multi-partition read gets an immediate response, because the second round proves that the
+values it saw are committed and unchanged, and that this replica is still the leader.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from wire import data_pb2, log_pb2
 def handle_transact(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """TRANSACT: vote, or say again what was voted."""
+    """Handle TRANSACT: vote on the transaction, or repeat the existing vote."""
     request = data_pb2.Transaction.FromString(operation.item)
     transactions, time = context.transactions, proposal.hybrid_time
     transaction_id = request.id
@@ -41,7 +41,7 @@ def handle_transact(
         return
     lineage, partition = context.state.lineage, context.state.group_id
     if lineage.splits and has_moved_part(request, partition, lineage.end):
-        # As final as a no: the partition has not voted, and will never have these keys again.
+        # This is as final as a no vote: the partition has not voted, and will never own these keys again.
         proposal.readers.append((session, operation.id, Decision(data_pb2.MOVED, returned=lineage.moved)))
         return
     closed_from = transactions.closed_from
@@ -76,14 +76,14 @@ def handle_transact(
 def handle_transaction_end(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """TRANSACTION_END: apply or forget what was voted. Who has not voted by a cancellation votes no."""
+    """Handle TRANSACTION_END: commit, or abort if the time is 0. An abort before the vote logs a no vote."""
     transactions, transaction_id, time = context.transactions, operation.key, operation.issued_at
     vote = transactions.open.get(transaction_id)
     if vote is None:
         if not time and transactions.answer(transaction_id) is None and not transactions.is_forgotten(transaction_id):
             _vote_no(context, proposal, session, operation)
         else:
-            # It has ended before, perhaps in an entry under way.
+            # The transaction has already ended, possibly in an entry that is still in flight.
             proposal.readers.append((session, operation.id, Decision(OK)))
         return
     effects: list[Effects | None] = []
@@ -103,12 +103,12 @@ def handle_transaction_end(
 def handle_vote_query(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """TRANSACTION_ASK: the vote again. Who has not voted votes no by this."""
+    """Handle TRANSACTION_ASK: repeat the existing vote, or log a no vote if there is none."""
     known = context.transactions.answer(operation.key)
     if known is not None:
         proposal.readers.append((session, operation.id, Decision(OK, returned=known)))
     elif context.transactions.is_forgotten(operation.key):
-        # A yes is forgotten only when nobody asks any more, and no late request can bring one now.
+        # A yes vote is forgotten only when no partition needs it any more, and a late TRANSACT is now rejected.
         no = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO).SerializeToString()
         proposal.readers.append((session, operation.id, Decision(OK, returned=no)))
     else:
@@ -123,7 +123,7 @@ def _vote_no(context: WriteContext, proposal: Proposal, session: RouterSession, 
 def handle_applied_everywhere(
     _context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """TRANSACTIONS_APPLIED: they may be forgotten when their time has come."""
+    """Handle TRANSACTIONS_APPLIED: log that all partitions have applied these transactions, so they can expire."""
     ids = operation.item
     record = proposal.add_record(len(ids), session, operation.id, None)
     record.applied_everywhere.extend([ids[at : at + ID_BYTES] for at in range(0, len(ids), ID_BYTES)])
@@ -132,7 +132,7 @@ def handle_applied_everywhere(
 def handle_read_together(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """READ_TOGETHER: the items as of this moment, unless a transaction holds one."""
+    """Handle READ_TOGETHER: read the latest values of the items, unless a transaction has locked one of them."""
     request = data_pb2.Transaction.FromString(operation.item)
     answer = read_together(context, request, proposal.hybrid_time)
     decision = Decision(OK, returned=answer.SerializeToString())
@@ -144,7 +144,7 @@ def handle_read_together(
 
 
 def read_together(context: WriteContext, request: data_pb2.Transaction, time: int) -> data_pb2.TransactionAnswer:
-    """What the items of a read hold now. With other partitions they are watched from here on, since `time`."""
+    """Read the latest values of the items. A successful multi-partition read also watches them from `time` on."""
     locks, dropped_tables = context.transactions.locks, context.state.dropped_tables
     answer = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_YES)
     keys = []
@@ -169,14 +169,14 @@ def read_together(context: WriteContext, request: data_pb2.Transaction, time: in
 def handle_read_unchanged(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
-    """READ_UNCHANGED: whether all that the first round saw is still so."""
+    """Handle READ_UNCHANGED: report whether the items that the first round read are unchanged."""
     is_unchanged = context.transactions.locks.end_watch(operation.key, operation.issued_at)
     status = OK if is_unchanged else data_pb2.TRANSACTION_CONFLICT
     proposal.readers.append((session, operation.id, Decision(status)))
 
 
 def _effects_now(context: WriteContext, vote: OpenVote) -> list[Effects | None]:
-    """What writes that were voted for do to indexes by now."""
+    """Compute the effects of a vote's writes on the current indexes, which may have changed since the vote."""
     draft = Draft(context.pending)
     found: list[Effects | None] = []
     for key, item in zip(vote.keys, vote.items, strict=False):
@@ -189,7 +189,7 @@ def _effects_now(context: WriteContext, vote: OpenVote) -> list[Effects | None]:
 
 
 def _add_pending_items(context: WriteContext, proposal: Proposal, vote: OpenVote) -> None:
-    """From now on the items of the vote are the newest."""
+    """Make the items that a vote writes the latest pending values."""
     in_flight = context.pending.in_flight
     for place, item in enumerate(vote.items):
         proposal.keys.append(vote.keys[place])
@@ -207,7 +207,6 @@ def _add_effects(
             add_effects(context.pending, proposal, target, of_write)
 
 
-# By kind.
 TRANSACTION_HANDLERS: Final[Mapping[int, OperationHandler]] = {
     data_pb2.TRANSACT: handle_transact,
     data_pb2.TRANSACTION_END: handle_transaction_end,

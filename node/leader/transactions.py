@@ -1,9 +1,8 @@
-"""The open transactions of a partition while it is led: their votes, what they lock, and how they end.
+"""A leader's open transactions: their votes, their locks and their ends (commit or abort).
 
-Owned by node.leader.leadership; the judges are those of node.leader.handlers for the kinds of transactions. Invariants:
-a partition votes once on a transaction, in its log, and a yes locks its items from that moment in the turn. An end is
-never refused but for what is not known yet, and works out what the writes do to indexes: that may have changed since
-the vote. What a vote saw is proven as every write's is: the answer leaves when the entry is committed.
+Invariants: a partition votes once on a transaction, in its log. A yes vote locks its items as soon as it is evaluated,
+and like any write it gets its response only after the commit. An end is rejected only if it needs the catalog and the
+node has none yet. Index changes are computed at the end, because the indexes may have changed since the vote.
 """
 
 from __future__ import annotations
@@ -21,34 +20,34 @@ from node.transaction_statistics import EndedTransaction, TransactionStatistics
 from topology.base.transaction_outcome import begun_of
 from wire import data_pb2, log_pb2
 
-# Of one partition: more wait until others have ended.
+# Limits per partition. Further transactions are rejected as OVERLOADED until others have ended.
 OPEN_MAX: Final = 8192
 OPEN_BYTES_MAX: Final = 64 * 1024 * 1024
 _END_BYTES: Final = 32
 
 
 class OpenVote:
-    """A yes whose end is not judged yet, with what the end needs of it: a message is slow to read."""
+    """A yes vote whose end has not been evaluated yet. It copies what the end needs, as protobuf access is slow."""
 
     __slots__ = ("is_first", "items", "keys", "size", "time", "token")
 
     def __init__(
         self, keys: list[bytes], items: list[bytes | None], time: int, token: tuple[bytes, bytes] | None, is_first: bool
     ) -> None:
-        # Logical keys of all that it locks: those of the writes first.
+        # The logical keys of all locked items, starting with those that are written.
         self.keys = keys
-        # What the writes store; None deletes.
+        # The new record for each write, or None for a delete.
         self.items = items
         self.time = time
-        # The key and the digest of its token, if this partition keeps one.
+        # The key and digest of the transaction's idempotency token, if this partition stores it.
         self.token = token
-        # Whether this is the first of its partitions.
+        # Whether this is the transaction's first partition.
         self.is_first = is_first
         self.size = 0
 
 
 def _inherited(vote: log_pb2.TransactionVote, partition: int) -> OpenVote:
-    """The yes of an earlier leader."""
+    """Rebuild the OpenVote for a yes vote that an earlier leader logged."""
     keys = [keyspace.item_key(write.table_id, write.key) for write in vote.writes]
     keys += [keyspace.item_key(check.table_id, check.key) for check in vote.checks]
     items = [None if write.deleted else write.item for write in vote.writes]
@@ -65,14 +64,14 @@ class Transactions:
         self._pending = pending
         self.statistics = statistics
         self.locks = Locks()
-        # By id the yes votes whose end is not judged yet.
+        # The yes votes whose end has not been evaluated yet, by transaction id.
         self.open: dict[bytes, OpenVote] = {}
         self._open_bytes = 0
-        # The tokens of those that this partition is the first of, and what was asked for under them.
+        # The request digest by token key, for the open transactions whose first partition this is.
         self._claims: dict[bytes, bytes] = {}
-        # Ids that node.leader.recovery has not seen yet.
+        # The ids of newly opened transactions, until node.leader.recovery takes them.
         self.opened: list[bytes] = []
-        # While a split waits: no new transaction may lock anything from this hash on.
+        # Set while a split is waiting. New multi-partition transactions may not lock anything from this hash on.
         self.closed_from = b""
         for transaction_id, row in state.transactions.unfinished.items():
             if not row.is_applied:
@@ -80,11 +79,11 @@ class Transactions:
 
     @property
     def has_room(self) -> bool:
-        """Whether another one may lock items here."""
+        """Whether the limits allow another open transaction."""
         return len(self.open) < OPEN_MAX and self._open_bytes < OPEN_BYTES_MAX
 
     def open_from(self, first_hash: bytes) -> list[bytes]:
-        """The ids of the open transactions that have an item or a token from this hash on."""
+        """Return the ids of the open transactions that have an item or a token at or above `first_hash`."""
         return [
             transaction_id
             for transaction_id, opened in self.open.items()
@@ -93,7 +92,9 @@ class Transactions:
         ]
 
     def answer(self, transaction_id: bytes) -> bytes | None:
-        """What this partition has said of a transaction, perhaps in an entry under way; None: nothing, or forgotten."""
+        """Return this partition's serialized vote, which may be in flight. None if it has not voted or has
+        forgotten.
+        """
         pending = self._pending.in_flight.get(keyspace.transaction_key(transaction_id))
         if pending is not None:
             return pending[0]
@@ -101,11 +102,11 @@ class Transactions:
         return answer.SerializeToString() if answer is not None else None
 
     def is_forgotten(self, transaction_id: bytes) -> bool:
-        """Whether this partition may have voted on a transaction that it does not know."""
+        """Whether the transaction is so old that this partition may have voted on it and deleted the record."""
         return begun_of(transaction_id) < self._state.transactions.forgotten_time
 
     def token_rejection(self, request: data_pb2.Transaction, hybrid_time: int) -> data_pb2.TransactionAnswer | None:
-        """The no for a token that stands for another transaction; None: it is free, or kept elsewhere."""
+        """Return a no vote if another transaction has used the token. None if it is free or not stored here."""
         if not request.HasField("token") or request.partitions[0] != self._state.group_id:
             return None
         claim = request.token
@@ -127,7 +128,7 @@ class Transactions:
         answer.done_partitions.extend(row.partitions)
         return answer
 
-    # ------------------------------------------------------------------ records in the turn's entry
+    # ------------------------------------------------------------------ adding records to the log entry
     def add_vote(
         self,
         proposal: Proposal,
@@ -136,7 +137,7 @@ class Transactions:
         vote: log_pb2.TransactionVote,
         yes: OpenVote | None = None,
     ) -> None:
-        """Put the vote into the entry; its answer leaves with the commit. `yes` describes a vote that is not a no."""
+        """Add a vote to the entry, with a response that is sent after the commit. `yes` is None for a no vote."""
         transaction_id, answer, size = vote.id, vote.answer, vote.ByteSize()
         choice, encoded = answer.vote, answer.SerializeToString()
         self.statistics.votes[choice] += 1
@@ -161,7 +162,7 @@ class Transactions:
     def add_end(
         self, proposal: Proposal, session: RouterSession, operation_id: int, transaction_id: bytes, time: int
     ) -> log_pb2.TransactionEnd:
-        """Put the end of an open transaction into the entry, and free its items; effects on indexes are to be added."""
+        """Add an open transaction's end to the entry and release its locks. The caller adds the index effects."""
         opened = self.open.pop(transaction_id)
         self._open_bytes -= opened.size
         end = proposal.add_record(_END_BYTES, session, operation_id, None).end
@@ -177,7 +178,7 @@ class Transactions:
         return end
 
     def _add_pending_token(self, proposal: Proposal, token: tuple[bytes, bytes]) -> None:
-        """Until the entry is applied the store does not have the token yet."""
+        """Keep a token among the pending values, because the store lacks it until the entry is applied."""
         self._add_pending(proposal, keyspace.token_key(0, token[0]), token[1])
 
     def _add_pending(self, proposal: Proposal, key: bytes, value: bytes) -> None:

@@ -1,6 +1,6 @@
-"""The transfer of a leadership to another replica: new work waits until the target has the whole log.
+"""Transfers leadership to another replica. New work is paused until the target has the whole log.
 
-Owned by node.replica. Invariant: the pause ends, whether the leadership was transferred, refused or lost.
+Invariant: the pause always ends, whether the transfer succeeds, times out or the leadership is lost.
 """
 
 from __future__ import annotations
@@ -9,38 +9,37 @@ from typing import Final
 
 from replication.raft.replica import RaftReplica
 
-# How long new writes wait while a leadership is being transferred, before this leader goes on.
+# The longest time for which a transfer pauses new work. After that, this leader resumes.
 TRANSFER_PAUSE_S: Final = 0.5
 
 
 class Transfer:
-    """That of one replica's leadership, if one is under way."""
+    """The state of a replica's leadership transfer, if one is in progress."""
 
     __slots__ = ("_group", "_is_invited", "_target", "paused_until")
 
     def __init__(self, group: RaftReplica) -> None:
         self._group = group
-        # New work waits until then; 0: no transfer is under way.
+        # New work waits until this time. 0 if no transfer is in progress.
         self.paused_until = 0.0
         self._target: str | None = None
         self._is_invited = False
 
     @property
     def is_in_progress(self) -> bool:
-        """Whether one was started and neither happened nor was given up."""
         return self.paused_until > 0.0
 
     def start(self, now: float, target: str | None) -> None:
-        """Transfer the leadership to `target` (None: whoever has the whole log) as soon as it is ready."""
+        """Start a transfer to `target`, or if that is None, to any replica that has the whole log."""
         if self._group.is_leader and not self.paused_until:
             self.paused_until = now + TRANSFER_PAUSE_S
             self._target = target
             self._is_invited = False
 
     def advance(self, now: float, *, is_idle: bool) -> bool:
-        """Invite the target once nothing is under way any more (`is_idle`).
+        """Invite the target to campaign once no entries are in flight (`is_idle`). Called in every turn.
 
-        Called each turn. True, once: the transfer is over, and work that waited must get a turn.
+        Returns True when the transfer is over, so that the paused work gets a turn.
         """
         if is_idle and not self._is_invited and now < self.paused_until:
             self._is_invited = self._group.transfer_leadership(self._target)

@@ -1,7 +1,4 @@
-"""The context in which a leader evaluates writes, and helpers shared by all kinds of write.
-
-Used by node.leader.handlers and the modules of its features.
-"""
+"""The context in which a leader evaluates writes, and helpers shared by the handlers of all kinds of write."""
 
 from __future__ import annotations
 
@@ -44,7 +41,7 @@ class WriteContext:
         self.transactions = transactions
         self.writes = writes
         self.evaluator = evaluator
-        # Looked at for every write: empty but for transactions.
+        # Every write tests this dictionary. It is empty unless transactions lock or watch items.
         self.guards = transactions.locks.guards
 
 
@@ -52,9 +49,9 @@ OperationHandler = Callable[[WriteContext, Proposal, RouterSession, data_pb2.Ope
 
 
 def resolve_changes(context: WriteContext, operation: data_pb2.Operation, key: bytes, decision: Decision) -> bool:
-    """Whether a decision stores something; in a global table it is made to, if a client's write changes nothing.
+    """Return whether a write must be logged. In a global table, turn a successful no-op into a change first.
 
-    Such a write needs a version like any other: it may have to beat one that is on its way from another region.
+    Such an update or delete needs a version too, because it may have to beat a write from another region.
     """
     if decision.changes:
         return True
@@ -67,7 +64,7 @@ def resolve_changes(context: WriteContext, operation: data_pb2.Operation, key: b
 def unconditional_effects(
     context: WriteContext, draft: Draft, table_id: int, key: bytes, old: bytes, new: bytes
 ) -> Effects | None:
-    """What a write that cannot be refused any more does to indexes; an empty record is no item."""
+    """Compute the index effects of a write that can no longer be rejected. An empty record means no item."""
     indexes = context.state.indexes.get(table_id)
     if indexes is None or table_id in context.state.dropped_tables or not (old or new):
         return None
@@ -84,11 +81,11 @@ def unconditional_effects(
 def add_effects(
     pending: PendingValues, proposal: Proposal, target: log_pb2.Mutation | log_pb2.IndexEffects, effects: Effects
 ) -> None:
-    """Put what a write does to indexes beside it into the entry."""
+    """Add a write's index effects to `target`, and its new collection size to the pending values."""
     target.local_writes.extend(effects.local_writes)
     target.index_changes.extend(effects.changes)
     if effects.collection is not None:
-        # Several writes of one collection may be under way: they add up here as writes of one item do.
+        # Several writes to one item collection can be in flight, and each must see the size that the last one left.
         index_id, collection_key, size = effects.collection
         key = keyspace.item_key(index_id, collection_key)
         proposal.keys.append(key)
