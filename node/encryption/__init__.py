@@ -1,1 +1,1 @@
-"""Encryption of a node's store, and its part in encrypting tables."""
+"""Encryption at rest for a node's store, and the node's part in encrypting tables."""

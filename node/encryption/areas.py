@@ -21,7 +21,7 @@ RECORDS_END: Final = b"f"
 
 
 class Area:
-    """Immutable, so that a scan can keep the state that belongs to its view of the store."""
+    """The encryption progress of an area. Immutable, so that a scan can keep the state that matches its view."""
 
     __slots__ = ("done_to", "layout")
 
@@ -33,7 +33,7 @@ class Area:
         self.done_to = done_to
 
     def stored_bound(self, bound: bytes) -> bytes:
-        """Where a scan that starts or ends at `bound` does so in the underlying store."""
+        """Translate a scan's start or end key into the corresponding key of the underlying store."""
         return hidden_bound(self.layout, bound) if bound < self.done_to else bound
 
     def encode(self) -> bytes:
@@ -48,7 +48,7 @@ def decode_area(record: bytes) -> Area:
 
 
 def range_of(name: bytes) -> tuple[Family, bytes, bytes]:
-    """The family of an area, its first key and its end."""
+    """Return the column family, first key and end key of an area."""
     if len(name) == 1:
         return Family(name[0]), b"", END
     return Family.DATA, name, keyspace.after(name)

@@ -16,7 +16,7 @@ _ENTRY_BYTES: Final = 360
 
 
 class RowCache:
-    """Emptied when it is full."""
+    """A cache of decrypted rows, which is cleared completely when it is full."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
@@ -24,7 +24,7 @@ class RowCache:
         self._rows: dict[bytes, tuple[bytes, tuple[bytes, bytes]]] = {}
 
     def decrypt_row(self, cipher: RowCipher, stored_key: bytes, stored: bytes) -> tuple[bytes, bytes]:
-        """As RowCipher.decrypt_row."""
+        """Return the plaintext key and value of a stored pair, from the cache if possible. Raises NotAuthentic."""
         if len(stored) > _ROW_BYTES_MAX:
             return cipher.decrypt_row(stored_key, stored)
         found = self._rows.get(stored)

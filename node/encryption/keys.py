@@ -23,15 +23,15 @@ _IDS: Final = 256
 
 
 class StoreKeys:
-    """Empty until the store encrypts something. Methods raise RootKeyUnavailable and StoreError."""
+    """A store's data keys, of which there are none until it encrypts. Raises RootKeyUnavailable and StoreError."""
 
     def __init__(self, file: SecretFile, root_key: RootKey) -> None:
-        """Also raises StoreDamaged, if the file was altered."""
+        """Load the key file. Raises StoreDamaged if it was altered."""
         self.file = file
         self.root_key = root_key
-        # By id, oldest first. New values are encrypted with the last one.
+        # The keys by id, oldest first. New values are encrypted with the last one.
         self.keys: dict[int, bytes] = {}
-        # The version of the root key that wraps them.
+        # The version of the root key that wraps `keys`.
         self.version = ""
         # The version that the cluster uses or is about to use, if that is known. The first key is wrapped with it.
         self.confirmed_version = ""
@@ -65,7 +65,7 @@ class StoreKeys:
         self._save(self.keys | {key_id: self.root_key.random_bytes(KEY_BYTES)}, version)
 
     def retire_old(self) -> None:
-        """Keep only the newest key. No durable value may need the others."""
+        """Discard all keys but the newest. The caller must ensure that no durable value still needs them."""
         self._save(dict([next(reversed(self.keys.items()))]), self.version)
 
     def _save(self, keys: dict[int, bytes], version: str) -> None:
@@ -79,7 +79,6 @@ class StoreKeys:
 
 
 def keys_in(folder: Path, root_key: RootKey) -> StoreKeys:
-    """The keys of the store in `folder`."""
     return StoreKeys(DiskSecretFile(folder / FILE_NAME), root_key)
 
 
@@ -88,4 +87,4 @@ def check_store_keys(folder: Path, root_key: RootKey) -> None:
     try:
         keys_in(folder, root_key)
     except StoreError:
-        return  # the node deals with that when it starts
+        return  # the node handles a damaged store when it starts

@@ -1,7 +1,7 @@
-"""Removes from RocksDB's files everything that has been overwritten or deleted, while the node serves.
+"""Purges overwritten and deleted data from RocksDB's files while the node keeps serving.
 
 Old keys and values survive in table files until they are compacted, in the unused ends of recycled log files, and in
-the manifest, which lists the first and last key of every table file that there ever was.
+the manifest, which lists the first and last key of every table file that has ever existed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class FilePurger:
     """Implements node.encryption.upkeep.StoreFiles."""
 
     def __init__(self, store: RocksStore, folder: Path, compactor: Compactor, patience_s: float = 30.0) -> None:
-        """`is_waiting_for_scan` is set once a purge has waited `patience_s` for one."""
+        """`is_waiting_for_scan` becomes true once a scan has blocked a purge for `stall_timeout_s`."""
         self._store = store
         self._folder = folder
         self._compactor = compactor
@@ -82,19 +82,19 @@ class FilePurger:
             self.is_waiting_for_scan = bool(obsolete) and polls * _POLL_S >= self._patience_s
 
     async def _purge_logs(self) -> None:
-        """RocksDB reuses log files in turn, and truncates each to what it has written when it switches to the next."""
+        """Cycle through the recycled log files. RocksDB truncates each to its new contents when it leaves it."""
         for _ in range(len(self._names("[0-9]*.log")) + 1):
             await self._flush()
 
     async def _purge_manifest(self) -> None:
-        """RocksDB starts a new manifest when the current one is too large, so give it a very long key to list."""
+        """Force a new manifest by flushing a very long key, which takes the current one past its size limit."""
         old = self._names("MANIFEST-*")
         while old & self._names("MANIFEST-*"):
             await self._flush(_FILLER * MANIFEST_BYTES_MAX)
             await self._compactor.compact(Family.META, JOB)
 
     def _purge_diagnostics(self) -> None:
-        """RocksDB's text log can quote keys."""
+        """Delete the kept write-ahead logs and RocksDB's text logs, which can quote keys."""
         KeptLogs(self._folder).drop()
         for path in self._folder.glob("LOG.old.*"):
             path.unlink(missing_ok=True)

@@ -41,7 +41,7 @@ class DecryptingReader:
     """Implements replication.ports.StoreReader. Raises StoreDamaged."""
 
     def __init__(self, inner: StoreReader, keys: StoreKeys, cache_bytes: int = 1 << 20) -> None:
-        """Also raises RootKeyUnavailable, if the store is encrypted but has no key file."""
+        """Raises RootKeyUnavailable if the store is encrypted and its key file is missing or outdated."""
         self._reader = inner
         self._get = inner.get
         self.keys = keys
@@ -50,7 +50,7 @@ class DecryptingReader:
         self.on_damage: Callable[[StoreDamaged], None] = lambda _: None
         # None as long as nothing is encrypted.
         self.cipher: RowCipher | None = RowCipher(keys.root_key.random_bytes) if keys.keys else None
-        # By name, as of the last batch that was written.
+        # The areas by name, as of the last written batch.
         self.areas: dict[bytes, Area] = {}
         if self.cipher is not None:
             self.cipher.use_keys(keys.keys)
@@ -63,14 +63,13 @@ class DecryptingReader:
             self.areas[key[1:]] = decode_area(self._decrypted(self.cipher, key, stored)[1])
 
     def use_keys(self) -> RowCipher:
-        """Start using the keys that `keys` has now."""
+        """Load the current store keys into the cipher, and return it."""
         cipher = self.cipher or RowCipher(self.keys.root_key.random_bytes)
         cipher.use_keys(self.keys.keys)
         self.cipher = cipher
         return cipher
 
     def get(self, family: Family, key: bytes) -> bytes | None:
-        """The value as of the last write_batch."""
         cipher = self.cipher
         area = None if cipher is None else self._area_at(self.areas, family, key)
         if cipher is None or area is None:
@@ -87,13 +86,11 @@ class DecryptingReader:
             raise self._damage(key) from error
 
     def scan(self, family: Family, start: bytes, end: bytes) -> Pairs:
-        """Keys in [start, end) in byte order, a consistent view as of the call."""
         if self.cipher is None:
             return self._reader.scan(family, start, end)
         return self._scan(self.cipher, self._reader.scan, family, start, end)
 
     def scan_back(self, family: Family, start: bytes, end: bytes) -> Pairs:
-        """The same keys from the last one down."""
         if self.cipher is None:
             return self._reader.scan_back(family, start, end)
         return self._scan(self.cipher, self._reader.scan_back, family, start, end)
@@ -102,7 +99,7 @@ class DecryptingReader:
         self._reader.close()
 
     def frozen(self, family: Family, scan: FrozenScan) -> FrozenScan:
-        """Decrypts a frozen scan of the underlying store that was taken just now."""
+        """Wrap a frozen scan of the underlying store so that it decrypts. The scan must have just been created."""
         cipher, areas = self.cipher, dict(self.areas)
         if cipher is None:
             return scan
@@ -133,7 +130,7 @@ class DecryptingReader:
         area = self._area_at(areas, family, start)
         if area is None:
             return pairs
-        # A scan of more than one partition key would only displace what queries read again.
+        # Only queries use the cache. A scan of several partition keys would evict rows that are read repeatedly.
         if family is _DATA and area.done_to == END and _is_query(start, end):
             return self._through_cache(cipher, pairs)
         return self._within_area(cipher, area, pairs)
@@ -156,7 +153,7 @@ class DecryptingReader:
             yield (key, stored) if area is None else self.plain_row(cipher, area, key, stored)
 
     def plain_row(self, cipher: RowCipher, area: Area, key: bytes, stored: bytes) -> tuple[bytes, bytes]:
-        """The key and value of a stored pair in `area`."""
+        """Return the plaintext key and value of a stored pair in `area`."""
         if is_encrypted(stored) or key < area.done_to:
             return self._decrypted(cipher, key, stored)
         return key, stored

@@ -23,7 +23,7 @@ _PLACEHOLDER: Final = b"\x00\x00"
 _AFTER_PLACEHOLDER: Final = b"\x00\x01"
 _REST_START: Final[int] = _HASH_END + 2
 _NONCE_END: Final[int] = 2 + NONCE_BYTES
-# A nonce is a random number, drawn when the process starts, plus a counter. Only its low bytes change for each value.
+# A nonce is a random number, chosen when the process starts, plus a counter. Usually only its low bytes change.
 _LOW_BYTES: Final = 3
 _LOW_COUNT: Final = 1 << 24
 _HIGH_BYTES: Final[int] = NONCE_BYTES - _LOW_BYTES
@@ -34,7 +34,7 @@ def is_encrypted(stored: bytes) -> bool:
 
 
 def partition_key_end(layout: int, key: bytes) -> int:
-    """Where the partition key ends in the key of a row with this layout, or -1 if there is none to hide."""
+    """Return the offset at which the partition key ends in `key`, or -1 if there is no partition key to hide."""
     if layout == keyspace.OPAQUE_ROWS:
         return -1
     return delimited_end(layout == keyspace.NUMBER_KEYED_ROWS, key, _HASH_END)
@@ -58,17 +58,17 @@ class RowCipher:
     """Encrypts with the newest key that it was given. Only one thread may encrypt."""
 
     def __init__(self, random_bytes: RandomBytes) -> None:
-        # By the first two bytes of a value. Each form has a key of its own, which authenticates the form byte.
+        # Keyed by the first two bytes of a value. Each form has its own derived key, which authenticates the form byte.
         self._ciphers: dict[int, Aead] = {}
         self._key_id = -1
         self._visible_header = self._hidden_header = b""
-        # Nothing is stored, so a crash or a restored disk cannot make the counter repeat.
+        # The start is random and never stored, so a crash or a restored disk cannot make the counter repeat.
         start = random_bytes(NONCE_BYTES)
         self._high = start[:_HIGH_BYTES]
         self._low = int.from_bytes(start[_HIGH_BYTES:], "big")
 
     def use_keys(self, keys: dict[int, bytes]) -> None:
-        """Earlier keys stay usable for decryption, because a scan that is in progress may still need them."""
+        """Encrypt with the last of `keys`. Earlier keys stay usable for decryption, for scans that are in progress."""
         for key_id, key in keys.items():
             for form in (HIDDEN_KEY, VISIBLE_KEY):
                 self._ciphers[form << 8 | key_id] = aes_gcm(derive_key(key, bytes([form])))
@@ -89,12 +89,12 @@ class RowCipher:
         return self._high + self._low.to_bytes(_LOW_BYTES, "big")
 
     def encrypt(self, key: bytes, value: bytes) -> bytes:
-        """The stored value for a key that stays as it is."""
+        """Encrypt a value whose key is stored unchanged."""
         nonce = self._next_nonce()
         return self._visible_header + nonce + self._ciphers[VISIBLE_KEY << 8 | self._key_id].encrypt(nonce, value, key)
 
     def encrypt_row(self, key: bytes, end: int, value: bytes) -> tuple[bytes, bytes]:
-        """The stored pair for a key whose partition key ends at `end`; -1 if it has none to hide."""
+        """Return the stored key and value of a row. `end` is where its partition key ends, or -1 to hide nothing."""
         if end < 0:
             return key, self.encrypt(key, value)
         nonce, stored_key = self._next_nonce(), hidden_key(key, end)
@@ -103,7 +103,7 @@ class RowCipher:
         return stored_key, self._hidden_header + nonce + cipher.encrypt(nonce, plain, stored_key)
 
     def decrypt_row(self, stored_key: bytes, stored: bytes) -> tuple[bytes, bytes]:
-        """The key and value of an encrypted pair. Raises NotAuthentic."""
+        """Return the plaintext key and value of an encrypted pair. Raises NotAuthentic."""
         try:
             cipher = self._ciphers[stored[0] << 8 | stored[1]]
             plain = cipher.decrypt(stored[2:_NONCE_END], stored[_NONCE_END:], stored_key)

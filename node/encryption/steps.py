@@ -1,7 +1,7 @@
-"""What encryption needs next: log entries in a partition, and commands in the catalog. Pure.
+"""Determines the next steps of encrypting a table: log entries for partitions, and commands for the catalog. Pure.
 
-Called by node.background.tables. Invariant: everything is derived from the catalog and from the nodes' latest reports,
-so a new leader continues where the old one stopped.
+Invariant: everything is derived from the catalog and from the nodes' latest reports, so a new leader continues where
+the old one stopped.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ SWAP_GRACE_S: Final = 1.0
 
 
 def entries_for(tables: Iterable[pb.Table], marks: Mapping[int, bool]) -> Iterator[log_pb2.LogEntry]:
-    """What the leader of a data partition must propose. `marks`: node.machine.encryption.EncryptionMarks.tables."""
+    """Yield the entries that a data partition's leader must propose. `marks` is its EncryptionMarks.tables."""
     for table in filter(encryption.is_encrypting, tables):
         is_final = table.encryption == pb.ENCRYPTION_PURGING
         if table.table_id not in marks or (is_final and not marks[table.table_id]):
@@ -41,14 +41,14 @@ def add_progress(
 
 
 class EncryptionCoordinator:
-    """The decisions of one leader of the catalog."""
+    """Decides, on the catalog's leader, when to confirm a root key and when a table's encryption can advance."""
 
     def __init__(self, secret_of: Callable[[str], bytes]) -> None:
-        """`secret_of` derives the cluster's secret from a version of the root key; empty if this node lacks it."""
+        """`secret_of` derives the cluster's secret from a root key version, or returns b"" if this node lacks it."""
         self._secret_of = secret_of
         # The root key version of the pending request, and the time and catalog version when this leader first saw it.
         self._request = ("", 0.0, 0)
-        # The catalog version and time at which it first saw each table and revision that has replaced indexes.
+        # By table id and revision: the catalog version and time at which this leader first saw its indexes replaced.
         self._swaps: dict[tuple[int, int], tuple[int, float]] = {}
 
     def entries(
@@ -59,7 +59,7 @@ class EncryptionCoordinator:
         served_version: int,
         now: float,
     ) -> list[log_pb2.LogEntry]:
-        """What to propose. `reports` are those of the live nodes, including this one."""
+        """Return the catalog entries to propose. `reports` come from the live nodes, including this one."""
         entries = list(self._confirmation(catalog, reports, now))
         swaps, self._swaps = self._swaps, {}
         started = {(one.table_id, one.partition) for report in reports for one in report.encrypting}

@@ -1,9 +1,8 @@
-"""A store that encrypts what its replicas mark as encrypted (docs/decisions/0037).
+"""A store that encrypts the rows that its replicas mark as encrypted (docs/decisions/0037).
 
 It wraps the node's real store, and passes everything through until it is given the first log entry or record that calls
-for encryption. It takes that cue from what is written, not from the catalog, because a node that was down receives
-entries and snapshots before it knows of their table. Invariant: the record of an area is written in the same batch as
-the rows that it describes.
+for encryption. It does not rely on the catalog, because a node that was down receives entries and snapshots before its
+catalog has their table. Invariant: an area's record is written in the same batch as the rows that it describes.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ STEP_BYTES_MAX: Final = 1024 * 1024
 
 
 def open_reader(view: StoreReader, folder: Path, root_key: RootKey) -> StoreReader:
-    """The plaintext of the store in `folder`, for inspection. Raises RootKeyUnavailable and StoreError."""
+    """Return a decrypting reader for inspecting the store in `folder`. Raises RootKeyUnavailable and StoreError."""
     return DecryptingReader(view, keys_in(folder, root_key))
 
 
@@ -125,7 +124,7 @@ class EncryptedStore(DecryptingReader):
         self._cleared.clear()
 
     def _start(self) -> RowCipher:
-        """Create the key file. This waits for the disk, once in the life of a store."""
+        """Start encrypting. Creating the key file blocks on the disk, but that happens only once per store."""
         self.keys.add()
         cipher = self.use_keys()
         self._add_families(cipher)
@@ -140,7 +139,8 @@ class EncryptedStore(DecryptingReader):
     def _add_table(self, cipher: RowCipher, name: bytes, layout: int) -> None:
         if name in self._next_areas:
             return
-        # Rows with partition keys are never in the batch when their mark arrives (node.machine.encryption). Others can.
+        # Rows with partition keys are never in the batch when their mark arrives (node.machine.encryption). Others may
+        # be.
         if layout != keyspace.OPAQUE_ROWS and self._is_empty(name):
             self._set_area(cipher, name, Area(layout, END))
         else:
@@ -160,11 +160,13 @@ class EncryptedStore(DecryptingReader):
 
     # ------------------------------------------------------------------ rewriting
     def rewrite_all(self) -> None:
-        """Have every area rewritten, because there is a new key."""
+        """Schedule every area for rewriting with a new key."""
         self.to_rewrite = dict.fromkeys(self._next_areas, b"")
 
     def request_step(self, ended: Callable[[], None]) -> None:
-        """Rewrite some rows right after the next batch. At any other time, they might have newer values in a batch."""
+        """Rewrite some rows right after the next batch. At any other time, the batch might hold newer values of
+        them.
+        """
         self._step_ended = ended
 
     def _rewrite_step(self, cipher: RowCipher) -> None:
@@ -180,7 +182,7 @@ class EncryptedStore(DecryptingReader):
                 self.to_rewrite[name] = position
 
     def _rewrite_rows(self, cipher: RowCipher, name: bytes, area: Area, budget: int) -> tuple[bytes, int]:
-        """Returns the key at which to continue, and what is left of the budget, which is counted in rows."""
+        """Re-encrypt an area's rows. Returns the key at which to continue, and the remaining budget in rows."""
         family, start, end = range_of(name)
         # Opening a scan costs about as much as a few rows.
         budget -= 4

@@ -25,7 +25,7 @@ log = get_logger()
 
 # The name under which the status reports a wait for disk space.
 JOB: Final = "encryption"
-# Between two steps of rewriting, which then takes about a third of the event loop.
+# The pause between two rewrite steps, which limits rewriting to about a third of the event loop's time.
 STEP_PAUSE_S: Final = 0.005
 # Followers get this long to receive the entries that are about to be dropped, so that they need no snapshot.
 LOG_GRACE_S: Final = 0.5
@@ -41,7 +41,7 @@ class StoreFiles(Protocol):
         ...
 
     def old_copies(self) -> list[str]:
-        """The earlier stores of this node that were set aside."""
+        """Return the paths of this node's earlier stores that were set aside."""
         ...
 
 
@@ -57,13 +57,13 @@ class EncryptionUpkeep:
         self._tasks = tasks
         self._is_working = False
         self._purged: set[int] = set()
-        # Of the tables in the state PURGING, the cluster's own.
+        # The ids of the system tables that are in the state PURGING.
         self._system_tables: set[int] = set()
         self._key_problem = ""
         self.on_progress: Callable[[], None] = lambda: None
 
     def secret_of(self, version: str) -> bytes:
-        """The secret of a cluster that starts with this version of the root key; empty if this node lacks it."""
+        """Derive the cluster's secret from a version of the root key. Returns b"" if this node lacks that version."""
         if self._lacks(version):
             return b""
         return self._keys.root_key.derive(version, b"cluster " + self._host.settings.cluster_id.encode())
@@ -92,7 +92,7 @@ class EncryptionUpkeep:
         report.purged_tables.extend(sorted(self._purged & self._system_tables if has_copies else self._purged))
 
     def _lacks(self, version: str) -> str:
-        """Why this node cannot use a version of the root key; empty if it can."""
+        """Return why this node cannot use a version of the root key, or an empty string if it can."""
         try:
             self._keys.root_key.derive(version, b"")
         except RootKeyUnavailable as error:
@@ -100,7 +100,9 @@ class EncryptionUpkeep:
         return ""
 
     def follow(self, tables: Iterable[pb.Table], *, is_catalog_confirmed: bool) -> None:
-        """Start whatever is due. A catalog that was never confirmed may name a version that has been replaced."""
+        """Start any purge, rewrite or rotation that is due. An unconfirmed catalog may be stale, so it rotates no
+        key.
+        """
         catalog = self._host.catalog
         if catalog is None or not catalog.encryption.root_key_id or self._is_working:
             return
@@ -109,7 +111,7 @@ class EncryptionUpkeep:
         purging = {table.table_id: table for table in tables if table.encryption == pb.ENCRYPTION_PURGING}
         self._system_tables = {one for one, table in purging.items() if table.region == SYSTEM_REGION}
         self._purged.intersection_update(purging)
-        # A node without replicas has not started to encrypt, but may have files of replicas that it once had.
+        # A node without replicas has not started to encrypt, but its files may still hold data of former replicas.
         due = {one for one in (purging.keys() - self._purged) | self._replayed() if self._is_final(one)}
         version = self._next_version(catalog.encryption.root_key_id) if is_catalog_confirmed else ""
         if due or version or self._store.to_rewrite or len(self._keys.keys) > 1:
@@ -117,7 +119,7 @@ class EncryptionUpkeep:
             self._tasks.start("encryption", self._work(due, version))
 
     def _next_version(self, wanted: str) -> str:
-        """The version of the root key to rotate to now; empty if there is none. One rotation runs at a time."""
+        """Return the root key version to rotate to now, or an empty string. Only one rotation runs at a time."""
         self._key_problem = ""
         if wanted == self._keys.version or len(self._keys.keys) != 1:
             return ""
@@ -130,7 +132,7 @@ class EncryptionUpkeep:
         return {one for replica in self._host.replicas.values() for one in replica.state.encryption.to_purge}
 
     def _forget_outdated(self) -> None:
-        """A replica that has arrived since the last purge may write plaintext until it has applied the final mark."""
+        """Unmark purged tables for which a replica has since applied the final mark, or may still write plaintext."""
         if self._purged:
             self._purged = {one for one in self._purged - self._replayed() if self._is_final(one)}
 
@@ -155,12 +157,12 @@ class EncryptionUpkeep:
             self._store.rewrite_all()
         if tables:
             await asyncio.sleep(LOG_GRACE_S)
-            # Otherwise a new replica could replay the entries from before the encryption, and write them as they are.
+            # Truncate the logs, or a new replica could replay entries from before the encryption and store plaintext.
             for group_id, replica in self._host.replicas.items():
                 if replica in applied:
                     replica.group.drop_entries(applied[replica])
                     self._host.wake(group_id)
-        # The first step also writes the cuts of the logs.
+        # The first step also writes the log truncations.
         if self._store.cipher is not None:
             await self._step()
         while self._store.to_rewrite:

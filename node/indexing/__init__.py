@@ -1,1 +1,1 @@
-"""Indexes on the node: what writes do to them, feeds between partitions, backfill. See OVERVIEW.md."""
+"""Secondary indexes on a node: the effects of writes, feeds between partitions, and backfills. See OVERVIEW.md."""

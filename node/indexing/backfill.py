@@ -1,8 +1,8 @@
-"""One step of filling a global index with the items that were there before it. Pure.
+"""Computes one step of a backfill, which adds a table's existing items to a new global index. Pure.
 
-Called by node.indexing.leader in a turn, after the writes of that turn are judged. Invariant: a step holds the newest
-state of each item, what is under way included, and is proposed behind it; a write that is judged later carries its own
-change. So the order of the log is the order of every entry's changes, and no item is missed.
+It runs after the turn's writes have been evaluated. Invariant: a step uses the latest value of each item, including
+writes in flight, and is proposed after those writes. Any later write carries its own index change. The changes to each
+index entry are therefore in log order, and no item is missed.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from node.indexing.changes import Locate, put_of, version_of
 from wire import log_pb2
 
 STEP_ITEMS_MAX = 200
-# A step ends with the item that reaches this, by what was read for it or by what it adds to the entry.
+# A step ends with the item that reaches this size, counting the larger of its bytes read and its bytes logged.
 STEP_BYTES_MAX = 256 * 1024
 
 
@@ -34,10 +34,10 @@ def next_step(
     locate: Locate,
     units_max: float = math.inf,
 ) -> log_pb2.BackfillStep:
-    """The step behind `cursor`; `rows` are the table's from there on.
+    """Compute the step after `cursor`. `rows` yields the table's stored rows after that key.
 
-    `newest` tells the record that an item with a key and a stored record has by now, None: it is deleted. The step
-    ends with the item that reaches `units_max`, which must be positive.
+    `newest` maps a key and its stored record to the latest record, or to None if the item is deleted. The step ends
+    with the item that reaches `units_max`, which must be positive.
     """
     step = log_pb2.BackfillStep(index_id=index.index_id, cursor=cursor, done=True)
     size, units = 0, 0.0
@@ -52,7 +52,7 @@ def next_step(
         if change is not None:
             step.index_changes.append(change)
             units += units_of(change)
-        # A small row may have a large update under way.
+        # A small stored row may have a large update in flight.
         read, added = max(len(stored), len(record or b"")), len(change.key) + len(change.item) if change else 0
         size += max(read, added)
     return step

@@ -1,7 +1,7 @@
 """Paces the backfill of a new global index by its write capacity while its table is throttled. Pure.
 
-Invariants: each partition takes an equal share, without asking the others. A backfill that is not paced leaves no trace
-here. A waiting backfill notices a new capacity or switch within CHECK_S.
+Invariants: each partition takes an equal share of the capacity, without coordination. No state is kept for a backfill
+that is not paced. A waiting backfill picks up a change of capacity or of the throttling switch within CHECK_S.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ CHECK_S: Final = 0.25
 
 
 def backfill_rates(catalog: pb.Catalog, settings: CapacitySettings) -> dict[int, float]:
-    """By the id of each index that is paced, the write units per second for one partition.
+    """Return the write units per second for one partition, by the id of each index that is paced.
 
-    The indexes of a restore or an import are not paced, because their table is not ACTIVE yet. Neither are those that
-    encryption rebuilds, which have no name.
+    The indexes of a restore or an import are not paced, because their table is not ACTIVE yet. Neither are the unnamed
+    indexes that encryption rebuilds.
     """
     switches = Switches(catalog, setting=settings.throttling)
     if not switches.is_any_on:
@@ -48,18 +48,20 @@ def backfill_rates(catalog: pb.Catalog, settings: CapacitySettings) -> dict[int,
 
 
 class BackfillDebts:
-    """The units that the backfills of one leadership have written ahead of their rates."""
+    """The write units that the backfills of one term have used ahead of their rates."""
 
     def __init__(self, rate_of: Callable[[int], float | None]) -> None:
         """`rate_of` returns the units per second for an index id, or None if it is not paced."""
         self._rate_of = rate_of
-        # By index id. An index that is in here must wait.
+        # The debt by index id. A backfill waits while it has one.
         self.units: dict[int, float] = {}
         self._repaid_at: dict[int, float] = {}
         self.next_event_at = math.inf
 
     def repay(self, now: float) -> bool:
-        """Call it at the end of each turn while there are `units`. Returns whether a backfill may now continue."""
+        """Reduce the debts by the elapsed time, at the end of each turn. Returns whether a backfill may now
+        continue.
+        """
         waiting = len(self.units)
         self.next_event_at = math.inf
         for index_id, units in list(self.units.items()):

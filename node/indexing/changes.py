@@ -1,9 +1,7 @@
-"""What one write does to the indexes of its table. Pure.
+"""Computes the effects of one write on the indexes of its table. Pure.
 
-Called by node.indexing.writes for a write to a table that has indexes, and by node.indexing.backfill for items that
-were there before their index. Invariant: everything follows from the item before, the item after and the definitions;
-entries of local indexes and sizes of item collections go with the item, changes of global indexes are addressed to the
-partition that owns the entry's key.
+Invariant: the changes depend only on the old item, the new item and the index definitions. Local index entries and item
+collection sizes are stored with the item. Global index changes are addressed to the partition of the index key.
 """
 
 from __future__ import annotations
@@ -21,7 +19,7 @@ from dynamo.records import encode_record, record_json, record_size
 from dynamo.values import Item, encode_item, item_size
 from wire import data_pb2, log_pb2
 
-# The partition that owns a 16-byte hash.
+# Maps a 16-byte ring hash to a partition id.
 Locate = Callable[[bytes], int]
 _ENTRY_SIZE: Final = struct.Struct(">I")
 _COLLECTION_SIZE: Final = struct.Struct(">Q")
@@ -35,34 +33,34 @@ class ItemVersion(NamedTuple):
     """An item before or after a write."""
 
     item: Item
-    size: int  # by DynamoDB's rule
-    record: bytes = b""  # as it is stored, where that is known
+    size: int  # the item size as DynamoDB defines it
+    record: bytes = b""  # the stored form, if available
 
 
 class Effects(NamedTuple):
-    """What goes with a write into the log and into its answer."""
+    """The index effects of a write, for its log entry and its response."""
 
     local_writes: list[log_pb2.LocalWrite]
     changes: list[log_pb2.IndexChange]
     units: list[data_pb2.IndexUnits]
-    # Hidden index, key in it, size of the item collection after the write; None: the table has no local indexes.
+    # The hidden index's id, the collection's key and its size after the write. None without local indexes.
     collection: tuple[int, bytes, int] | None
 
     @property
     def size(self) -> int:
-        """Bytes in the log entry, about."""
+        """The approximate size in the log entry, in bytes."""
         rows = sum([len(write.key) + len(write.value) for write in self.local_writes])
         return rows + sum([len(change.key) + len(change.item) for change in self.changes])
 
 
 class Changes(NamedTuple):
-    """The part of Effects that follows from the two items alone, and takes all the time."""
+    """The part of Effects that depends only on the old and new item, and is expensive to compute."""
 
     local_writes: list[log_pb2.LocalWrite]
-    # Without their targets.
+    # Their `target` is not set yet.
     changes: list[log_pb2.IndexChange]
     units: list[data_pb2.IndexUnits]
-    # Hidden index, key in it, growth of the item collection; None: the table has no local indexes.
+    # The hidden index's id, the collection's key and its growth in bytes. None without local indexes.
     collection: tuple[int, bytes, int] | None
 
 
@@ -72,30 +70,30 @@ class _Entry(NamedTuple):
     key: bytes
     projected: Item
     size: int
-    # The item's own record when the index holds all of it: a large item is not encoded again for each index.
+    # The item's own record if the index projects all attributes, so that it is not encoded again for each index.
     record: bytes = b""
 
 
 def version_of(record: bytes | None) -> ItemVersion | None:
-    """An item as stored."""
+    """Decode a stored record."""
     return ItemVersion(loads_any_size(record_json(record)), record_size(record), record) if record is not None else None
 
 
 def collection_bytes(row: bytes | None) -> int:
-    """The size in a row of the hidden index; 0 without one."""
+    """Decode the item collection size in a row of the hidden index. A missing row means 0."""
     size: int = _COLLECTION_SIZE.unpack(row)[0] if row is not None else 0
     return size
 
 
 def collection_row(size: int) -> bytes:
-    """The row of the hidden index for a size in bytes."""
+    """Encode an item collection size as a row of the hidden index."""
     return _COLLECTION_SIZE.pack(size)
 
 
 def changes_of_records(
     indexes: Iterable[IndexDefinition], item_key: bytes, old: bytes | None, new: bytes | None
 ) -> Changes:
-    """As `changes_of`, for items as they are stored."""
+    """Decode two stored records and return their `changes_of`."""
     before = version_of(old)
     return changes_of(indexes, item_key, before, before if new is old else version_of(new))
 
@@ -103,7 +101,7 @@ def changes_of_records(
 def changes_of(
     indexes: Iterable[IndexDefinition], item_key: bytes, old: ItemVersion | None, new: ItemVersion | None
 ) -> Changes:
-    """What turning `old` into `new` (None: there is no item, but not on both sides) does to `indexes`."""
+    """Compute the changes to `indexes` when `old` becomes `new`. One of the two may be None, for no item."""
     local_writes: list[log_pb2.LocalWrite] = []
     changes: list[log_pb2.IndexChange] = []
     units: list[data_pb2.IndexUnits] = []
@@ -132,10 +130,10 @@ def changes_of(
 def effects_of_changes(
     found: Changes, *, locate: Locate, collection_bytes_before: Callable[[int, bytes], int], may_exceed: bool = False
 ) -> Effects:
-    """Address the changes of global indexes, and add the new size of the item collection.
+    """Set the targets of the global index changes, and add the new size of the item collection.
 
-    `collection_bytes_before` tells the newest size in a hidden index of the collection with a key. `may_exceed`: the
-    write was allowed before, whatever the collection has grown to since. Raises CollectionTooLarge.
+    `collection_bytes_before` returns a collection's latest size, given the hidden index's id and the key. Raises
+    CollectionTooLarge, unless `may_exceed` is set because the write was already accepted.
     """
     for change in found.changes:
         change.target = locate(partition_hash(change.key))
@@ -150,7 +148,7 @@ def effects_of_changes(
 
 
 def put_of(index: IndexDefinition, item_key: bytes, version: ItemVersion, locate: Locate) -> log_pb2.IndexChange | None:
-    """What brings an item that is there already into a global index; None when the index does not hold it."""
+    """Return the change that adds an existing item to a global index, or None if the item has no entry in it."""
     entry = _entry(index, item_key, version)
     if entry is None:
         return None
@@ -193,7 +191,7 @@ def _charged(index: IndexDefinition, entry: _Entry, units: int) -> data_pb2.Inde
 def _local_writes(
     index_id: int, item_key: bytes, before: _Entry | None, after: _Entry | None
 ) -> Iterator[log_pb2.LocalWrite]:
-    """A local entry points at its item, so that only its key and its size can change."""
+    """Yield the row changes for a local index. An entry only points to its item, so only key and size can change."""
     moves = before is not None and (after is None or before.key != after.key)
     if before is not None and moves:
         yield _row(index_id, before.key, None)

@@ -1,7 +1,7 @@
-"""Where partitions lie, as this node knows it: what feeds and changes of global indexes are addressed by.
+"""This node's view of the cluster's partitions, which is used to address global index changes and feeds.
 
-Made by node.host, asked by node.leader and node.indexing. Invariant: the ring is the catalog's; without a catalog
-nothing is located, and a write that needs it is refused rather than sent astray.
+Invariant: the ring comes only from the catalog. Until the node has one, a write that needs the ring is rejected rather
+than sent to the wrong partition.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from topology.settings.capacity import CapacitySettings
 from wire import catalog_pb2
 from wire.partition_messages import PartitionMessage
 
-# A batch of a feed, and what all feeds over one link may take together, even when one node leads everything: a link
-# that queues too much is broken, and Raft's messages share it.
+# Limits for one feed batch, and for all feeds over one link even if one node leads every partition. A link that queues
+# too much is closed, and Raft's messages share it.
 BATCH_BYTES_MAX = 256 * 1024
 BATCH_BYTES_MIN = 4 * 1024
 LINK_FEED_BYTES_MAX = 16 * 1024 * 1024
@@ -32,30 +32,30 @@ def _feed_bytes_max(groups: int) -> int:
 
 
 class CatalogUnknown(Exception):
-    """This node has not heard of a catalog yet."""
+    """This node has not received a catalog yet."""
 
 
 class ClusterView(Protocol):
-    """What a partition asks about the others, and how it reaches them."""
+    """How a partition looks up the other partitions and sends messages to them."""
 
     def locate(self, hash16: bytes) -> int:
-        """The founding partition of a 16-byte hash, to which its changes are addressed. Raises CatalogUnknown."""
+        """Return the founding partition of a hash, to which index changes are addressed. Raises CatalogUnknown."""
         ...
 
     def owner_of(self, hash16: bytes) -> int:
-        """The partition that owns a 16-byte hash now, according to the catalog. Raises CatalogUnknown."""
+        """Return the partition that currently owns a hash, according to the catalog. Raises CatalogUnknown."""
         ...
 
     def replicas_of(self, partition: int) -> tuple[str, ...]:
-        """Ids of the nodes that hold a partition, never none."""
+        """Return the ids of the nodes that host a partition. The result is never empty."""
         ...
 
     def is_loading(self, table_id: int) -> bool:
-        """Whether a restore or an import fills the table."""
+        """Whether a restore or an import is filling the table."""
         ...
 
     def backfill_rate(self, index_id: int) -> float | None:
-        """The write units per second that one partition may use to backfill an index; None: there is no limit."""
+        """Return the write units per second that one partition may use to backfill an index, or None for no limit."""
         ...
 
     @property
@@ -65,42 +65,42 @@ class ClusterView(Protocol):
 
     @property
     def leader_of(self) -> Callable[[int], str | None]:
-        """Who leads a partition, as far as this node has seen."""
+        """A function that returns the last known leader of a partition, or None."""
         ...
 
     @property
     def is_known(self) -> bool:
-        """Whether hashes can be located."""
+        """Whether this node has a catalog, so that hashes can be located."""
         ...
 
     @property
     def is_encrypting(self) -> bool:
-        """Whether a router has said that the cluster encrypts."""
+        """Whether a router has reported that the cluster uses encryption."""
         ...
 
     @property
     def feed_bytes_max(self) -> int:
-        """A batch of a feed ends with the record that reaches this."""
+        """The size limit of a feed batch. A batch ends with the record that reaches it."""
         ...
 
     @property
     def index_delay_ms(self) -> int:
-        """Entries of global indexes are not applied before they are this old."""
+        """The minimum age of a global index change before it is sent to its target."""
         ...
 
     @property
     def index_wait_s(self) -> float:
-        """So long the answer to a write waits for its entries in global indexes; 0: not at all."""
+        """The longest time that a write's response waits for its global index changes. 0 disables the wait."""
         ...
 
     @property
     def send(self) -> Callable[[str, int, PartitionMessage], None]:
-        """Hand a message to a partition on a node, perhaps this one; it may be lost."""
+        """A function that sends a message to a partition on a node, possibly this one. The message may be lost."""
         ...
 
 
 class CatalogCluster:
-    """The cluster by a node's catalog and what its own replicas see; implements ClusterView."""
+    """Implements ClusterView from the node's catalog and the leaders known to its replicas."""
 
     def __init__(
         self,
@@ -113,7 +113,7 @@ class CatalogCluster:
         index_wait_ms: int = 0,
         capacity: CapacitySettings | None = None,
     ) -> None:
-        """`first_replicas` and `index_wait_ms` are what the settings say: that holds until a catalog is known."""
+        """`first_replicas` and `index_wait_ms` come from the settings, and apply until the catalog overrides them."""
         self.leader_of = leader_of
         self.send = send
         self.space = space
@@ -146,27 +146,24 @@ class CatalogCluster:
         self.feed_bytes_max = _feed_bytes_max(len(self._replicas))
 
     def locate(self, hash16: bytes) -> int:
-        """The founding partition of a 16-byte hash, to which its changes are addressed. Raises CatalogUnknown."""
         self._refresh()
         if self._founding_ring is None:
             raise CatalogUnknown
         return self._founding_ring.locate(hash16)
 
     def owner_of(self, hash16: bytes) -> int:
-        """The partition that owns a 16-byte hash now, according to the catalog. Raises CatalogUnknown."""
         self._refresh()
         if self._ring is None:
             raise CatalogUnknown
         return self._ring.locate(hash16)
 
     def replicas_of(self, partition: int) -> tuple[str, ...]:
-        """Ids of the nodes that hold a partition, and last those that come to hold it: they may lead it already."""
+        """Return the nodes that host a partition, followed by those that are joining it, which may already lead it."""
         self._refresh()
-        # A child that is not in this catalog yet starts on the nodes of its parent, whichever that is.
+        # A child that is not in this catalog yet starts on the nodes of its unknown parent, so try all nodes.
         return self._replicas.get(partition) or tuple(sorted({one for ids in self._replicas.values() for one in ids}))
 
     def is_loading(self, table_id: int) -> bool:
-        """Whether a restore or an import fills the table."""
         self._refresh()
         if self._loading is None:
             tables = (self._catalog() or catalog_pb2.Catalog()).tables
@@ -174,7 +171,6 @@ class CatalogCluster:
         return table_id in self._loading
 
     def backfill_rate(self, index_id: int) -> float | None:
-        """The write units per second that one partition may use to backfill an index; None: there is no limit."""
         self._refresh()
         if self._backfill_rates is None:
             self._backfill_rates = backfill_rates(self._catalog() or catalog_pb2.Catalog(), self._capacity)
@@ -182,18 +178,15 @@ class CatalogCluster:
 
     @property
     def is_known(self) -> bool:
-        """Whether hashes can be located."""
         self._refresh()
         return self._ring is not None
 
     @property
     def index_delay_ms(self) -> int:
-        """The catalog's minimum age of a change."""
         self._refresh()
         return self._index_delay_ms
 
     @property
     def index_wait_s(self) -> float:
-        """The wait that is in force."""
         self._refresh()
         return self._index_wait_ms / 1000

@@ -1,11 +1,10 @@
-"""What a leader sends of its outbox, to whom and when, and what may leave the outbox. Pure.
+"""Decides which outbox records a leader sends to which node and when, and which can be trimmed. Pure.
 
-Driven by node.indexing.leader with the time and the outbox. Each target gets its records in sequence order, and the
-next batch when it has told how far it is. A few small ones do not wait for that: they leave at once, with those before
-them, so that a read of the index right after the write finds them on their way.
-
-Invariant: a batch begins with the first record that the target is not known to have applied and leaves none out, so
-whatever is lost, sent twice or sent by a leader that is none any more, the target sees no gap and skips what it has.
+Each target receives its records in sequence order, and normally gets the next batch only after it has responded. A few
+small records are pipelined instead: they are sent at once, together with the unacknowledged ones, so that an index read
+right after the write finds them in flight. Invariant: a batch starts at the first record that the target is not known
+to have applied, and omits none. The target therefore sees no gap and can skip what it has, even if batches are lost,
+duplicated or sent by a deposed leader.
 """
 
 from __future__ import annotations
@@ -22,16 +21,16 @@ from node.machine.indexes import OutboxRecord
 from wire import log_pb2
 
 BATCH_RECORDS_MAX = 512
-# So many records, and so many bytes of them, are sent although the target has not answered for those before.
+# A batch is sent without waiting for the previous response if all unacknowledged records fit within these limits.
 PIPELINED_RECORDS_MAX = 4
 PIPELINED_BYTES_MAX = 8 * 1024
-# Without an answer for this long the batch is sent again, to the next replica.
+# After this time without a response, the batch is resent to the next replica.
 RESPONSE_TIMEOUT_S = 1.0
-# After a refusal: an election takes a while. Doubled with each one in a row.
+# The backoff after a rejection, to allow for an election. It doubles with each consecutive rejection.
 REFUSED_WAIT_MIN_S, REFUSED_WAIT_MAX_S = 0.02, 0.32
-# Records that are too young are looked at this often: the minimum delay may be lowered meanwhile.
+# Delayed records are checked at least this often, because the configured delay may be lowered.
 DELAY_POLL_S_MAX = 1.0
-# Records leave the outbox by log entries, of which not every batch needs its own.
+# Each trim costs a log entry, so trims are collected for this long, or until this many records are applied.
 TRIM_INTERVAL_S = 0.05
 TRIM_RECORDS_MAX = 1000
 
@@ -39,7 +38,7 @@ Outbox = Mapping[int, deque[OutboxRecord]]
 
 
 class FeedBatch(NamedTuple):
-    """What may be sent to a target now; the sender may take fewer, from the front."""
+    """The records that may be sent to a target now. The sender may send only a prefix of them."""
 
     target: int
     node: str
@@ -48,42 +47,42 @@ class FeedBatch(NamedTuple):
 
 @dataclass(slots=True)
 class _Target:
-    """What this leader knows of one target partition."""
+    """The state of the feed to one target partition."""
 
-    node: str = ""  # whom to ask; empty: whoever is believed to lead
-    applied: int = 0  # the last sequence that the target told of
-    trimmed: int = 0  # the last sequence whose trim is proposed
-    sent_at: float | None = None  # a batch is under way, since when nothing was heard
-    sent_to: int = 0  # its last sequence
-    newest: int = 0  # the last sequence that waited when it was made
-    in_flight: int = 0  # batches without an answer
+    node: str = ""  # the node to send to; empty for the presumed leader
+    applied: int = 0  # the last sequence that the target reported as applied
+    trimmed: int = 0  # the last sequence for which a trim was proposed
+    sent_at: float | None = None  # when the wait for a response began; None if no batch is in flight
+    sent_to: int = 0  # the last sequence of the last batch that was sent
+    newest: int = 0  # the last sequence in the outbox when that batch was built
+    in_flight: int = 0  # the number of batches without a response
     not_before: float = 0.0
-    refusals: int = 0  # in a row
-    offered: Sequence[int] = ()  # what the last batch could hold
-    # The last record that waited when the first one was seen to be of the future, and when that was.
+    refusals: int = 0  # the number of consecutive rejections
+    offered: Sequence[int] = ()  # the sequences that were offered for the last batch
+    # Set when the oldest record has a future timestamp: the last sequence in the outbox then, and the time.
     ahead: tuple[int, float] | None = None
 
 
 class Feeder:
-    """The sender's side of all feeds during one leadership."""
+    """The sending side of all of a partition's feeds during one term."""
 
     def __init__(self, replicas_of: Callable[[int], tuple[str, ...]], leader_of: Callable[[int], str | None]) -> None:
-        """`leader_of` is a guess, None when there is none."""
+        """`leader_of` returns the presumed leader of a partition, or None."""
         self._replicas_of = replicas_of
         self._leader_of = leader_of
         self._targets: dict[int, _Target] = {}
         self._trim_at = math.inf
-        # Records told to be applied since the last trim, about.
+        # The approximate number of records reported as applied since the last trim.
         self._applied_count = 0
         self.next_event_at = math.inf
-        # How old a record is to be, in milliseconds: `newest_ms` is the sender's wall clock less this.
+        # The minimum age of a record before it is sent. The caller's `newest_ms` is its wall clock minus this.
         self.delay_ms = math.inf
 
     # ------------------------------------------------------------------ sending
     def due(self, outbox: Outbox, now: float, newest_ms: int | None) -> list[FeedBatch]:
-        """What is to be sent now: records written up to `newest_ms` of wall time, None: whatever their age.
+        """Return the batches to send now, and set `next_event_at`. The caller must call `sent` for each batch.
 
-        Whoever sends a batch calls `sent`. Sets `next_event_at`, when time alone makes it worth to ask again.
+        Only records written up to the wall time `newest_ms` are included, or all records if it is None.
         """
         self.next_event_at = self._trim_at
         batches = []
@@ -118,8 +117,10 @@ class Feeder:
         return old
 
     def _future_records(self, state: _Target, waiting: deque[OutboxRecord], now: float, newest_ms: int) -> list[int]:
-        """Records by a wall clock that was ahead of this one, by hours perhaps: their age counts from when this leader
-        saw them first."""
+        """Return due records with future timestamps, which an earlier leader's clock may have set hours ahead.
+
+        Their delay counts from when this leader first saw them.
+        """
         first = next(dropwhile(lambda record: record.sequence <= state.applied, waiting))
         if first.written_ms - newest_ms <= self.delay_ms:
             state.ahead = None
@@ -135,7 +136,7 @@ class Feeder:
         return [record.sequence for record in unapplied[:BATCH_RECORDS_MAX] if record.sequence <= last]
 
     def sent(self, target: int, node: str, last: int, now: float) -> None:
-        """A batch is on its way whose last record has the sequence `last`."""
+        """Record that a batch ending with the sequence `last` was sent to `node`."""
         state = self._targets[target]
         state.in_flight = 1 if state.sent_at is None else state.in_flight + 1
         if state.sent_at is None:
@@ -144,7 +145,7 @@ class Feeder:
         self._wake_at(now + RESPONSE_TIMEOUT_S)
 
     def pause(self) -> None:
-        """The outbox is empty: time makes nothing due, and what is known of the targets stays."""
+        """Cancel the timers because the outbox is empty. The state of the targets is kept."""
         self._trim_at = self.next_event_at = math.inf
         self._applied_count = 0
 
@@ -158,14 +159,14 @@ class Feeder:
         replicas = self._replicas_of(target)
         return replicas[(replicas.index(node) + 1) % len(replicas)] if node in replicas else replicas[0]
 
-    # ------------------------------------------------------------------ answers
+    # ------------------------------------------------------------------ responses
     def applied_by(self, target: int) -> int:
-        """The last change that a target told of as applied."""
+        """Return the last sequence that a target has reported as applied."""
         state = self._targets.get(target)
         return state.applied if state is not None else 0
 
     def accepted(self, target: int, node: str, position: int, now: float) -> None:
-        """The target has applied everything of this outbox up to `position`."""
+        """Record that the target has applied all of its changes from this outbox up to `position`."""
         state = self._targets.setdefault(target, _Target())
         state.applied = max(state.applied, position)
         count = bisect_right(state.offered, position)
@@ -179,12 +180,12 @@ class Feeder:
             self._wake_at(self._trim_at)
 
     def refused(self, target: int, node: str, leader: str, now: float) -> None:
-        """`node` does not lead the target; `leader` does, as far as it knows (empty: it does not)."""
+        """Record that `node` rejected a batch, and back off. `leader` is its leader hint, or empty."""
         state = self._targets.get(target)
         if state is None or state.sent_at is None or state.node != node:
-            return  # of a batch that is not waited for any more
+            return  # a late response to an earlier batch
         state.sent_at = None
-        # It may name itself: elected, and not ready yet.
+        # The hint may be `node` itself, if it is elected but not ready yet.
         known = leader in self._replicas_of(target)
         state.node = leader if known else self._next_replica(target, node)
         wait_s = min(REFUSED_WAIT_MAX_S, REFUSED_WAIT_MIN_S * 2**state.refusals)
@@ -198,8 +199,8 @@ class Feeder:
             self._trim_at = 0.0
 
     def take_trims(self, outbox: Outbox, now: float) -> list[log_pb2.OutboxTrim]:
-        """What is to be proposed as applied now; empty while it is too little and too early."""
-        # Asked on every turn: it must not cost the walk each time.
+        """Return the trims to propose now. The list is empty until a trim is due by time or by number of records."""
+        # This is called in every turn, so avoid walking the outbox each time.
         if self._trim_at == math.inf or (now < self._trim_at and self._applied_count < TRIM_RECORDS_MAX):
             return []
         trims = []
@@ -217,11 +218,11 @@ class Feeder:
 
 
 def _may_pipeline(state: _Target, waiting: deque[OutboxRecord]) -> bool:
-    """Whether there is something new, and so little without an answer that all of it can be sent once more."""
+    """Whether there are new records, and so few unacknowledged ones that all of them can be sent again now."""
     if state.sent_at is None or waiting[-1].sequence <= state.newest:
         return False
     if state.sent_to < state.newest:
-        # A batch did not take all: the same would leave again in every turn, and fill the target's log.
+        # The last batch was cut short. Pipelining would resend it in every turn and fill the target's log.
         return False
     size = 0
     for count, record in enumerate(reversed(waiting)):

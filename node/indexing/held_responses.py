@@ -1,7 +1,7 @@
-"""Answers to writes that wait for their entries in global indexes, where somebody asked for that (index_wait_ms).
+"""Holds the response to a write until its global index changes are applied, if `index_wait_ms` is set.
 
-Owned by node.replica. Invariant: the write is committed and applied, so the answer is the same whenever it leaves:
-when the entries are there, when the time is over, or when this leader is none any more. As many wait as changes do.
+Invariant: the write is already committed and applied, so the response is the same whether it is released because the
+changes were applied, the wait timed out or the leadership ended. The outbox limits also bound the number held.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from node.machine.indexes import SEQUENCE_OFFSET_BITS, OutboxRecord
 
 @dataclass(slots=True)
 class _Held:
-    """The answers of one log entry."""
+    """The held responses of one log entry."""
 
     index: int
     respond: Callable[[], None]
-    # By target partition, the last of its changes.
+    # The sequence number of the entry's last change, by target partition.
     needed: dict[int, int]
     until: float = math.inf
 
@@ -34,11 +34,11 @@ class HeldResponses:
 
     @property
     def next_event_at(self) -> float:
-        """When the first one leaves whatever is there; infinite without any."""
+        """The time at which the oldest held response times out, or infinity."""
         return self._held[0].until if self._held else math.inf
 
     def hold(self, index: int, outbox: Mapping[int, deque[OutboxRecord]], respond: Callable[[], None]) -> bool:
-        """Keep the answers of the entry at `index`, just applied; false when it changes no global index."""
+        """Hold the responses of the just-applied entry at `index`. Returns False if it changes no global index."""
         needed = {
             target: waiting[-1].sequence
             for target, waiting in outbox.items()
@@ -49,7 +49,7 @@ class HeldResponses:
         return bool(needed)
 
     def readdress(self, outbox: Mapping[int, deque[OutboxRecord]]) -> None:
-        """A target has split, so some changes now wait for its children."""
+        """Recompute which targets each entry waits for, after a target has split."""
         needed: dict[int, dict[int, int]] = {one.index: {} for one in self._held}
         for target, waiting in outbox.items():
             for record in waiting:
@@ -59,7 +59,7 @@ class HeldResponses:
             one.needed = needed[one.index]
 
     def release(self, now: float, wait_s: float, applied_by: Callable[[int], int]) -> None:
-        """Let go what need not wait any more; `applied_by` tells up to which change a target has applied."""
+        """Send the responses that are ready or timed out. `applied_by` returns a target's last applied sequence."""
         held, self._held = self._held, deque()
         for one in held:
             one.until = min(one.until, now + wait_s)
@@ -69,7 +69,7 @@ class HeldResponses:
                 self._held.append(one)
 
     def release_all(self) -> None:
-        """Let all of them go: nobody here hears how far the targets are."""
+        """Send all held responses, because only a leader learns of the targets' progress."""
         held, self._held = self._held, deque()
         for one in held:
             one.respond()

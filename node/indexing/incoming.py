@@ -1,7 +1,7 @@
-"""Feeds that other partitions send to this one: each becomes a log entry here, and its sender is told.
+"""Receives the feeds of other partitions: proposes each as a log entry, and responds to its sender.
 
-Owned by node.replica. Invariant: what is applied is accepted whoever asks and whoever leads, for applied means
-committed; anything else is taken only by a leader that is ready, and answered when its entry has ended.
+Invariant: any replica may acknowledge a feed that it has already applied, because applied entries are committed. Any
+other feed is accepted only by a ready leader, which acknowledges it after its entry is committed.
 """
 
 from __future__ import annotations
@@ -28,27 +28,28 @@ class IncomingFeeds:
         self._state = state
         self._cluster = cluster
         self._propose_own = propose_own
-        # Those that wait here to be proposed or committed, by number: one of each partition, usually.
+        # The serialized feeds that wait to be proposed or committed, by number. There is usually one per source.
         self._feeds: dict[int, bytes] = {}
         self._feed_number = 0
-        # Source -> the last sequence that this leadership has proposed; nothing after an entry whose end is not known.
+        # The last sequence proposed, by source. It is removed when one of the source's entries may not have committed.
         self._proposed: dict[int, int] = {}
 
     def __bool__(self) -> bool:
-        """Whether any feed is on its way into this partition."""
+        """Whether any feed is waiting to be proposed or committed."""
         return bool(self._feeds)
 
     def arrived(self, sender: str, message: PartitionMessage, is_splitting: bool) -> None:
-        """A FEED of another partition's leader, or of this one's. The partition wants a turn.
+        """Handle a FEED from a partition's leader. The caller must schedule a turn.
 
-        While a Split entry is in flight (`is_splitting`), it is not known which range the feed would meet.
+        A new feed is rejected while a Split entry is in flight (`is_splitting`), because the range may be about to
+        shrink.
         """
         feed = log_pb2.IndexFeed.FromString(message.body)
         source, lineage = feed.source, self._state.lineage
         if feed.index_changes[-1].sequence <= self._state.feed_position(source):
             self._respond(sender, source, accepted=True)
         elif lineage.splits and any(lineage.has_moved(change.key) for change in feed.index_changes):
-            # All of it is refused: a position beyond a change that was left out would make the source drop that change.
+            # Reject the whole feed. Acknowledging a position beyond a skipped change would make the source drop it.
             moved = PartitionMessage(PartitionKind.FEED_MOVED, 0, partition=self._state.group_id, body=lineage.moved)
             self._cluster.send(sender, source, moved)
         elif self._group.is_ready_leader and not is_splitting:
@@ -64,14 +65,14 @@ class IncomingFeeds:
 
             entry = log_pb2.LogEntry(feeds=[feed])
             if not self._state.encryption.is_started and any(change.is_encrypted for change in feed.index_changes):
-                # This leader may have been deposed, and have missed the entry that started the encryption.
+                # This leader may have been deposed and missed the entry that started encryption.
                 entry.version = ENCRYPTION_ENTRY_VERSION
             self._propose_own(entry, ended)
         else:
             self._respond(sender, source, accepted=False)
 
     def _leave_out_proposed(self, feed: log_pb2.IndexFeed) -> None:
-        """What was sent again with newer changes need not be in the log twice: its entry comes before this one's."""
+        """Remove the changes that an earlier entry already contains, unless that would leave the feed empty."""
         last = feed.index_changes[-1].sequence
         proposed = self._proposed.get(feed.source, 0)
         if proposed < last:
@@ -80,13 +81,13 @@ class IncomingFeeds:
                 del feed.index_changes[0]
 
     def last_containing(self, part: bytes) -> int:
-        """The number of the last feed on its way into this partition that holds `part`; 0: none does."""
+        """Return the number of the last pending feed whose bytes contain `part`, or 0 if there is none."""
         if not part:
             return 0
         return next((number for number, feed in reversed(self._feeds.items()) if part in feed), 0)
 
     def has_ended(self, feed: int) -> bool:
-        """Whether the feed with this number is applied or given up."""
+        """Whether the feed with this number has been applied or abandoned."""
         return feed not in self._feeds
 
     def _respond(self, sender: str, source: int, *, accepted: bool) -> None:

@@ -1,8 +1,7 @@
-"""The leader's part in indexes besides judging writes: it sends its outbox and backfills.
+"""A leader's background work for indexes: sending the outbox and running backfills.
 
-Owned by node.leader.leadership, which gives it a moment at the end of each turn. Invariant: it acts on what is applied
-and written; everything that it decides becomes a log entry, and what it remembers between entries ends with the
-leadership: what was proposed last may not have come to be.
+Invariant: progress is taken only from applied state, and is recorded only through log entries. What is kept in memory
+is discarded when the term ends, because the last proposals may not have been committed.
 """
 
 from __future__ import annotations
@@ -28,26 +27,26 @@ from wire.partition_messages import PartitionKind, PartitionMessage
 
 log = get_logger()
 
-# Records in the outbox of one partition from which on writes to tables with global indexes are refused, as DynamoDB
-# throttles a table whose index does not keep up.
+# When a partition's outbox reaches either limit, writes to tables with global indexes are rejected, just as DynamoDB
+# throttles a table whose index cannot keep up.
 OUTBOX_RECORDS_MAX = 100_000
-# The same in bytes: records of large items take the disk long before they are many.
+# Records of large items would fill the disk long before they reach the limit on their number.
 OUTBOX_BYTES_MAX = 256 * 1024 * 1024
-# The same for backfills, which wait, so that writes find room.
+# Backfills pause at these lower limits, which leaves the rest of the outbox for client writes.
 BACKFILL_OUTBOX_RECORDS_MAX = 5_000
 BACKFILL_OUTBOX_BYTES_MAX = 32 * 1024 * 1024
-# How long an index is left alone whose step failed; doubled with each failure in a row.
+# The backoff after a failed backfill step. It doubles with each consecutive failure.
 STEP_RETRY_MIN_S, STEP_RETRY_MAX_S = 0.5, 60.0
 
-# Between two questions of a new partition to its parent; doubled each time.
+# The interval between a new partition's delivery queries to its parent. It doubles each time.
 ASK_PARENT_MIN_S, ASK_PARENT_MAX_S = 0.02, 0.32
 
-# Let an entry go with the partition's next turn.
+# Queues an entry for the partition's next turn.
 ProposeOwn = Callable[[log_pb2.LogEntry, EntryCallback | None], None]
 
 
 class IndexLeader:
-    """Feeds and backfills of one leadership."""
+    """Sends a partition's feeds and runs its backfills during one term."""
 
     def __init__(
         self,
@@ -64,39 +63,38 @@ class IndexLeader:
         self._wall_ms = wall_ms
         self._propose_own = propose_own
         self._pace = pace
-        # What `pace` has been told of this partition's outbox.
+        # The size of this partition's outbox as last reported to `pace`.
         self._counted_bytes = 0
-        # Whether a write that changes global indexes by megabytes must wait in this turn.
+        # Whether writes with very large global index changes are rejected in this turn.
         self.is_behind = False
         self._feeder: Feeder | None = None
         self._backfilling = False
-        # Index id -> the log index that must be applied before its first step of this leadership.
+        # By index id, the log index that must be applied before its first backfill step in this term.
         self._gates: dict[int, int] = {}
-        # Index id -> how often in a row its step failed.
+        # The number of consecutive failed steps, by index id.
         self._failures: dict[int, int] = {}
-        # Index id -> when its next step may be tried; infinite until the turn that postponed it ends.
+        # By index id, when its next step may be tried. Infinite until the end of the turn that postponed it.
         self._retry_at: dict[int, float] = {}
         self._debts = BackfillDebts(cluster.backfill_rate)
-        # When a new partition next asks its parent whether it may send its outbox.
+        # When a new partition next queries its parent for permission to send its own outbox.
         self._ask_parent_at = 0.0 if state.lineage.waits_for_parent else math.inf
         self._ask_parent_s = ASK_PARENT_MIN_S
         self._target_splits = state.feed_targets.splits
 
     @property
     def is_overloaded(self) -> bool:
-        """Whether a write that changes a global index must be refused."""
+        """Whether the outbox is full, so that writes to tables with global indexes must be rejected."""
         state = self._state
         return state.outbox_count >= OUTBOX_RECORDS_MAX or state.outbox_bytes >= OUTBOX_BYTES_MAX
 
     @property
     def next_event_at(self) -> float:
-        """When time alone makes this want a turn."""
+        """The time at which the next timer expires, or infinity."""
         feeder_at = self._feeder.next_event_at if self._feeder is not None else math.inf
         at = min(feeder_at, self._debts.next_event_at, self._ask_parent_at)
         return min([at, *self._retry_at.values()]) if self._retry_at else at
 
     def turn_begins(self, now: float) -> None:
-        """Writes are about to be judged."""
         self.is_behind = self._pace.is_behind(now)
 
     def trim_soon(self) -> None:
@@ -105,12 +103,12 @@ class IndexLeader:
             self._feeder.trim_soon()
 
     def close(self) -> None:
-        """The leadership is over: another node delivers the rest."""
+        """Remove this outbox from the node's backlog when the term ends. The next leader delivers it."""
         self._pace.forget(self._counted_bytes)
 
     # ------------------------------------------------------------------ sending the outbox
     def batch_written(self, now: float) -> bool:
-        """The end of a turn: what is applied can be read. Send what is due; true: the partition wants another turn."""
+        """At the end of a turn, send the feeds that are due. Returns whether the partition needs another turn."""
         if (outbox_bytes := self._state.outbox_bytes) != self._counted_bytes:
             self._pace.count(outbox_bytes - self._counted_bytes, now)
             self._counted_bytes = outbox_bytes
@@ -125,12 +123,12 @@ class IndexLeader:
         if self._state.outbox:
             return self._feed(now) or may_step
         if self._feeder is not None:
-            # It is kept for what it knows: who leads the targets.
+            # The feeder is kept because it caches the leaders of the targets.
             self._feeder.pause()
         return may_step
 
     def release_responses(self, responses: HeldResponses, now: float) -> None:
-        """Let go the answers whose changes are applied by their targets, or that waited long enough."""
+        """Send the held responses whose changes the targets have applied, or whose wait has timed out."""
         if self._target_splits != self._state.feed_targets.splits:
             self._target_splits = self._state.feed_targets.splits
             responses.readdress(self._state.outbox)
@@ -146,7 +144,7 @@ class IndexLeader:
             self._cluster.send(node_id, parent, query)
 
     def parent_delivered(self) -> None:
-        """The parent has delivered all changes from before the split."""
+        """Propose the entry which records that the parent has delivered all changes from before the split."""
         if self._ask_parent_at != math.inf:
             self._ask_parent_at = math.inf
             self._propose_own(log_pb2.LogEntry(parent_delivered=True), None)
@@ -156,7 +154,7 @@ class IndexLeader:
         if feeder is None:
             feeder = self._feeder = Feeder(self._cluster.replicas_of, self._cluster.leader_of)
         delay_ms = self._cluster.index_delay_ms
-        # Without a delay the age is not asked for: clocks differ.
+        # Without a delay, timestamps are ignored, so that clock skew cannot hold records back.
         newest_ms = self._wall_ms() - delay_ms if delay_ms else None
         feeder.delay_ms = delay_ms
         trims = feeder.take_trims(self._state.outbox, now)
@@ -164,7 +162,7 @@ class IndexLeader:
             self._propose_own(log_pb2.LogEntry(outbox_trims=trims), None)
         for batch in feeder.due(self._state.outbox, now, newest_ms):
             feed = self._feed_of(batch)
-            # First: a target that this node leads may answer at once.
+            # Record this before sending, because a target that this node leads may respond synchronously.
             feeder.sent(batch.target, batch.node, feed.index_changes[-1].sequence, now)
             message = PartitionMessage(PartitionKind.FEED, self._group.term, body=feed.SerializeToString())
             self._cluster.send(batch.node, batch.target, message)
@@ -182,7 +180,7 @@ class IndexLeader:
         return feed
 
     def handle_feed_response(self, sender: str, message: PartitionMessage, now: float) -> None:
-        """A FEED_DONE or FEED_MOVED from a replica of the target."""
+        """Handle a FEED_DONE or FEED_MOVED from a replica of the target."""
         if self._feeder is None:
             return
         if message.kind is PartitionKind.FEED_MOVED:
@@ -198,7 +196,7 @@ class IndexLeader:
 
     # ------------------------------------------------------------------ backfill
     def wants_step(self) -> bool:
-        """Whether a step of a backfill can be proposed now."""
+        """Whether a backfill step can be proposed now."""
         return bool(self._state.unfinished_backfills) and self._next_to_fill() is not None
 
     def _next_to_fill(self) -> int | None:
@@ -208,7 +206,7 @@ class IndexLeader:
         if state.outbox_count >= BACKFILL_OUTBOX_RECORDS_MAX or state.outbox_bytes >= BACKFILL_OUTBOX_BYTES_MAX:
             return None
         for index_id in sorted(self._state.unfinished_backfills):
-            # Writes that were judged before this leader knew the index carry no change for it: the scan must find them.
+            # Writes evaluated before the index began carry no change for it, so the scan waits until they are applied.
             gate = self._gates.setdefault(index_id, self._group.journal.last_index)
             if (
                 self._group.applied_index >= gate
@@ -221,9 +219,9 @@ class IndexLeader:
     def add_step(
         self, entry: log_pb2.LogEntry, newest: Callable[[bytes, bytes | None], bytes | None]
     ) -> EntryCallback | None:
-        """Put a step of a backfill into the last entry of a turn; returns what to call when the entry has ended.
+        """Add a backfill step to the turn's last entry. Returns the entry's callback, or None if no step was added.
 
-        `newest` gives what a logical key holds by now, given what the store holds.
+        `newest` maps a logical key and its stored value to its latest value.
         """
         index_id = self._next_to_fill() if self._state.unfinished_backfills else None
         if index_id is None:
@@ -233,7 +231,7 @@ class IndexLeader:
         except StoreError:
             raise
         except Exception as error:
-            # An item that no index can be made of must not end this process, and then that of every next leader.
+            # An item that cannot be indexed must not crash this node, and then every later leader.
             log.error("backfill_step_failed", partition=self._state.group_id, index=index_id, exc_info=error)
             self._failures[index_id] = self._failures.get(index_id, 0) + 1
             self._retry_at[index_id] = math.inf
@@ -263,7 +261,7 @@ class IndexLeader:
         )
 
     def _retry_steps(self, now: float) -> bool:
-        """Let indexes be tried again whose time has come; true: there is one."""
+        """Schedule the postponed steps, and release one whose backoff is over. Returns whether one was released."""
         for index_id, at in list(self._retry_at.items()):
             if at == math.inf:
                 doubled = STEP_RETRY_MIN_S * 2 ** min(self._failures.get(index_id, 1) - 1, 16)

@@ -1,16 +1,15 @@
-"""How much of a node's disk goes to writes that bring megabytes for indexes. Pure.
+"""Limits the share of a node's disk time that goes to writes with very large index changes. Pure.
 
-One for each node, shared by the partitions that lead there (node.leader.admission). Invariant: after every time in
-which such changes kept the disks busy comes as long a time for all other writes, so that one table with many indexes
-slows down itself and hardly anybody else.
+All partitions that a node leads share one instance. After each period with a large backlog, such writes are held off
+for an equally long cooldown, up to COOLDOWN_S_MAX. A table with many indexes thus slows mostly its own writes.
 """
 
 from __future__ import annotations
 
-# From here on the next write with megabytes for its indexes waits: they would come faster than disks take their copies,
-# until no write of any table is committed in time.
+# At this backlog, writes with large index changes are rejected. Otherwise they would arrive faster than the disks can
+# store their copies, until no write to any table commits in time.
 LARGE_BACKLOG_BYTES = 4 * 1024 * 1024
-# What waits long is held back on purpose (`trizone index delay`), or its partition has no leader: the disks were idle.
+# A longer backlog is due to `trizone index delay` or to a target without a leader, so the disks were idle.
 COOLDOWN_S_MAX = 1.0
 
 
@@ -18,13 +17,13 @@ class IndexPace:
     __slots__ = ("_backlog_bytes", "_behind_since", "_cooldown_until")
 
     def __init__(self) -> None:
-        # Of changes that wait to be delivered by the partitions that lead here.
+        # Bytes in the outboxes of all partitions that this node leads.
         self._backlog_bytes = 0
         self._behind_since: float | None = None
         self._cooldown_until = 0.0
 
     def count(self, size: int, now: float) -> None:
-        """So many bytes more wait to be delivered; fewer when negative."""
+        """Add `size` bytes, which may be negative, to the backlog. Starts a cooldown when a large backlog clears."""
         self._backlog_bytes += size
         if self._backlog_bytes >= LARGE_BACKLOG_BYTES:
             if self._behind_since is None:
@@ -34,11 +33,11 @@ class IndexPace:
             self._behind_since = None
 
     def forget(self, size: int) -> None:
-        """So many bytes are another node's to deliver."""
+        """Remove `size` bytes that another leader will deliver, without starting a cooldown."""
         self._backlog_bytes -= size
         if self._backlog_bytes < LARGE_BACKLOG_BYTES:
             self._behind_since = None
 
     def is_behind(self, now: float) -> bool:
-        """Whether a write that changes global indexes by megabytes has to wait."""
+        """Whether writes with very large global index changes must be rejected now."""
         return self._behind_since is not None or now < self._cooldown_until

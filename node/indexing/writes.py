@@ -1,8 +1,7 @@
-"""One write against one item of a table that has indexes: the decision and what it does to them.
+"""Evaluates a write to a table that has indexes, and computes its effects on them.
 
-Called by node.leader.handlers. Invariant: judged by the indexes that this partition's own log began, never by the
-catalog, so that a leader whose catalog is old misses no index; and whatever refuses the write does so before anything
-of it is in the log entry.
+Invariants: the indexes are those that this partition's log has started, never those in the catalog, so a leader with a
+stale catalog misses none. Any rejection happens before the write is added to the log entry.
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ from node.storage import keyspace
 from topology.catalog.capacity import key_range_of
 from wire import data_pb2
 
-# What a write may do to all global indexes together before it counts as large: twenty copies of an item of 400 KB keep
-# the disks of all nodes busy for as long as thousands of usual writes.
+# A write counts as large if its global index changes may reach this size. Twenty copies of a 400 KB item keep the disks
+# of all nodes as busy as thousands of ordinary writes.
 LARGE_CHANGES_BYTES = 4 * 1024 * 1024
 
-# The newest row at a logical key.
+# Returns the latest row at a logical key.
 ReadNewest = Callable[[bytes], bytes | None]
 
 
@@ -44,11 +43,11 @@ def evaluate_indexed(
     is_behind: bool = False,
     owner_of: Locate | None = None,
 ) -> tuple[Decision, Effects | None]:
-    """Judge a write against the item's record `old`; effects when there is something to store.
+    """Evaluate a write against the item's record `old`. The effects are None unless the write changes the item.
 
-    `is_overloaded`: the outbox takes no more, so that only writes without global indexes are possible. `is_behind`: it
-    holds so much that a write which adds megabytes has to wait until that is delivered. `locate` and `owner_of` are
-    those of node.indexing.cluster, and differ only after a split.
+    `is_overloaded` means that the outbox is full, and rejects all writes to tables with global indexes. `is_behind`
+    rejects only those with large index changes. `locate` and `owner_of` come from ClusterView, and differ only after a
+    split.
     """
     if is_overloaded or is_behind:
         copies = sum(index.kind is IndexKind.GLOBAL for index in indexes)
@@ -88,7 +87,7 @@ def evaluate_indexed(
 def _throttled_indexes(
     operation: data_pb2.Operation, effects: Effects, locate: Locate
 ) -> tuple[data_pb2.IndexUnits, ...]:
-    """The changes of global indexes that have no write capacity left, according to the router."""
+    """Return the write's units in those global indexes that the router has reported as out of write capacity."""
     return tuple(
         taken
         for index in operation.exhausted_indexes

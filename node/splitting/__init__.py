@@ -1,1 +1,1 @@
-"""Partition splits on a node: when they happen, what the leader does, and how the new group starts."""
+"""Partition splits on a node: when they happen, how the leader proposes them, and how the new group starts."""

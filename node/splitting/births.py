@@ -29,7 +29,7 @@ class ChildBirths:
         self._replicas = replicas
         self._open_group = open_group
         self.on_birth: Callable[[], None] = lambda: None
-        # Receives the seconds for which a child had no leader, on the node that becomes its first.
+        # Called with the seconds for which a child had no leader, on the node that becomes its first leader.
         self.on_pause: Callable[[float], None] = lambda _: None
 
     def begin(self, parent_id: int, split: log_pb2.Split) -> bool:
@@ -69,7 +69,7 @@ class ChildBirths:
         parent.apply_through(split.index, split.term)
         if parent.applied_index >= split.index or not can_create_group(store, split.child, journal, split.index):
             return False
-        # A mark from a disk that was lost long ago would keep the child's replica out of every majority at first.
+        # Otherwise the mark of a disk that was lost long ago would keep the child's replica out of quorums at first.
         inherit_mark(store, split.child, journal)
         follows_recovery = (
             snapshot_index - journal.last_index >= INDEXES_SKIPPED and parent.term - journal.last_term >= TERMS_SKIPPED
@@ -87,9 +87,10 @@ class ChildBirths:
         return True
 
     def apply_committed_splits(self) -> None:
-        """Apply the committed splits now, because a message has arrived for a group that is not here."""
+        """Apply the committed splits on followers now, because a message has arrived for an unknown group."""
         for group_id, replica in list(self._replicas.items()):
-            # A leader applies only in a turn: it would otherwise evaluate against a store that lacks what is applied.
+            # A leader may apply only during a turn, or it would evaluate writes against a store that lacks applied
+            # entries.
             if not replica.group.is_leader and replica.group.apply_now(SPLIT_ENTRY_START):
                 replica.state.flush()
                 self._parts.host.wake(group_id)

@@ -18,7 +18,7 @@ from wire import catalog_pb2, data_pb2, log_pb2
 def next_split(
     catalog: catalog_pb2.Catalog, partition: catalog_pb2.Partition, lineage: Lineage
 ) -> log_pb2.Split | None:
-    """The first split of a partition that the catalog has and its log lacks."""
+    """Return the first split of a partition that is in the catalog but not in the partition's log."""
     # The catalog has such a child only if all replicas have lost the end of their logs (replication.raft.recovery).
     wanted = [(one.id, one.first_hash) for one in catalog.partitions if one.parent == partition.id]
     for child, first_hash in [*wanted, (partition.split.child, partition.split.first_hash)]:
@@ -29,7 +29,7 @@ def next_split(
 
 
 def unrecorded(catalog: catalog_pb2.Catalog | None, partition_id: int, lineage: Lineage) -> list[catalog_pb2.SetSplit]:
-    """The splits of a partition that the catalog does not have yet."""
+    """Return the splits of a partition that the catalog has not recorded yet."""
     return [
         catalog_pb2.SetSplit(
             parent=partition_id,
@@ -46,7 +46,7 @@ def unrecorded(catalog: catalog_pb2.Catalog | None, partition_id: int, lineage: 
 def split_commands(
     catalog: catalog_pb2.Catalog, reports: Iterable[data_pb2.NodeReport]
 ) -> Iterator[catalog_pb2.CatalogCommand]:
-    """What the catalog's leader proposes for the splits that nodes have reported."""
+    """Yield the catalog commands that record the splits that nodes have reported."""
     reported = {split.child: split for report in reports for split in report.splits}
     for child, split in sorted(reported.items()):
         if find(catalog, child) is None:
@@ -54,9 +54,10 @@ def split_commands(
 
 
 def unconfirmed_child(host: NodeHost, parent_id: int) -> int:
-    """A child that is not known to have committed an entry, or 0. Until it has, its parent's members must not change.
+    """Return the id of a child that is not known to have committed an entry, or 0.
 
-    A voter that has not applied the split would otherwise delete the child's rows together with the parent.
+    The parent's members must not change while there is one. A voter that has not applied the split would otherwise
+    delete the child's rows together with the parent.
     """
     parent, catalog = host.replicas[parent_id], host.catalog or catalog_pb2.Catalog()
     leader = parent.leadership.split if parent.leadership is not None else None
@@ -65,7 +66,7 @@ def unconfirmed_child(host: NodeHost, parent_id: int) -> int:
     for split in parent.state.lineage.record.children:
         group, record = host.replicas.groups.get(split.child), find(catalog, split.child)
         is_confirmed = (
-            set(parent.group.membership.members) != set(split.voters)  # the first change checked this child
+            set(parent.group.membership.members) != set(split.voters)  # checked by an earlier membership change
             or (group is not None and group.commit_index > split.index)
             or (record is not None and record.generation > 1)  # it has committed a move of its own
         )

@@ -1,7 +1,7 @@
 """The leader's part in a split: it waits for the transactions in the moving range, then proposes the Split entry.
 
-Owned by node.leader.leadership. Invariants: no transaction that is open at the entry has an item or a token in the
-moving range. Nothing is proposed between the entry and its application, so later entries are judged by the new range.
+Invariants: no transaction that is open at the Split entry has an item or a token in the moving range. No other Proposal
+is appended until that entry has ended, so all later writes are evaluated against the new range.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from wire import log_pb2
 
 log = get_logger()
 
-# New transactions in the moving range wait this long at most. The time doubles with each attempt that fails.
+# New transactions in the moving range are held off for at most this long. It doubles with each failed attempt.
 DRAIN_S_MIN: Final = 0.2
 DRAIN_S_MAX: Final = 1.6
 
@@ -45,7 +45,7 @@ class SplitLeader:
         self._voters: set[str] = set()
 
     def start(self, split: log_pb2.Split, now: float) -> None:
-        """Start an attempt, unless it cannot succeed now. The partition wants a turn."""
+        """Start an attempt to split, unless it cannot succeed now. The caller must schedule a turn."""
         is_blocked = any(one in self._transactions.open for one in self._blocking)
         if self.wanted is None and not is_blocked and self._has_settled_members:
             self.wanted, self.next_event_at = split, now + self._drain_s
@@ -82,7 +82,7 @@ class SplitLeader:
         self._group.ship(to_all=True)
 
     def _ended(self, _is_committed: bool) -> None:
-        # This leader will not notice when the child changes these items.
+        # Invalidate the watches on the moved items, because this leader will not see the child's writes to them.
         self._transactions.locks.end_watches_from(self._transactions.closed_from)
         self._drain_s = DRAIN_S_MIN
         self._end_attempt()

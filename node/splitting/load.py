@@ -18,11 +18,11 @@ from topology.placement.split_policy import Sample
 from wire import data_pb2
 from wire.operation_kinds import KEYED
 
-# The average number of operations per sample, at least.
+# The minimum stride, which is the average number of operations per sample.
 STRIDE_MIN: Final = 4
-# The stride is chosen to give this many samples in a period, and doubles each time there are that many more.
+# The stride is chosen to give this many samples per period, and doubles after each such number of samples.
 SAMPLES_PER_PERIOD: Final = 256
-# Of each partition.
+# The number of samples kept per partition.
 SAMPLES_MAX: Final = 1024
 # Larger batches are not decoded, and count as one operation without a key.
 DECODED_BYTES_MAX: Final = 256 * 1024
@@ -33,7 +33,7 @@ OPERATION_CPU_S_MAX: Final = 0.002
 @dataclass(slots=True)
 class PartitionLoad:
     operations_per_s: float = 0.0
-    # Of one core.
+    # As a percentage of one core.
     cpu_percent: float = 0.0
     # How often the partition had split when this was measured.
     splits: int = 0
@@ -72,7 +72,7 @@ class LoadMeter:
             self.countdown += self._random.randrange(1, 2 * self._stride)
 
     def _describe(self, operation: data_pb2.Operation) -> tuple[int, bytes, int]:
-        """The partition and the key of one of an operation's items, and the number of its items."""
+        """Return the partition and key of a random item of an operation, and the number of its items."""
         kind, partition = operation.kind, operation.partition
         if kind in KEYED:
             return partition, operation.key, 1
@@ -91,7 +91,7 @@ class LoadMeter:
                 # The weight also stands for the second round, whose operations have no key.
                 return action.partition or partition, action.key, len(actions) + 1
         except DecodeError:
-            pass  # the host refuses it
+            pass  # the host rejects a malformed operation
         return partition, b"", 1
 
     def end_period(self, period_s: float, cpu_s: float, led: Mapping[int, int], followed_entries: int) -> None:

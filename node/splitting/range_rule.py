@@ -1,7 +1,7 @@
-"""Decides whether an operation concerns hashes that a split has given away. Pure.
+"""Decides whether an operation refers to hashes that a split has moved to a child. Pure.
 
-Invariant: an operation is checked when it is evaluated, not when it arrives, because it may wait across a split. Only
-a partition that has children needs the check. Operations that have a transaction id as their key are never refused.
+Invariant: an operation is checked when it is evaluated, not when it arrives, because it may wait across a split. Only a
+partition that has children needs the check. Operations whose key is a transaction id are never rejected.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from wire.operation_kinds import KEYED, PARTITION_WIDE
 
 
 def is_moved(lineage: Lineage, operation: data_pb2.Operation) -> bool:
-    """Whether the operation must be answered with MOVED. A TRANSACT is checked later, by `has_moved_part`."""
+    """Whether the response to the operation must be MOVED. A TRANSACT is checked later, by `has_moved_part`."""
     if not lineage.splits:
         return False
     kind = operation.kind

@@ -15,12 +15,12 @@ class SplitService:
     def __init__(
         self, host: NodeHost, commit: Callable[[catalog_pb2.CatalogCommand, Context], Awaitable[None]]
     ) -> None:
-        """`commit` has the catalog's group commit a command, or aborts the call."""
+        """`commit` commits a command in the catalog's group, or aborts the call."""
         self._host = host
         self._commit = commit
 
     async def split(self, request: data_pb2.SplitRequest, context: Context) -> data_pb2.SplitReply:
-        """Plan a split. A request can be repeated safely only if it has a `first_hash`."""
+        """Plan a split. A request can be retried safely only if it has a `first_hash`."""
         catalog, group = self._host.catalog, self._host.replicas.groups.get(CATALOG_PARTITION)
         if catalog is None or group is None or not group.is_ready_leader:
             return data_pb2.SplitReply(leader=(group.leader_id if group is not None else None) or "")

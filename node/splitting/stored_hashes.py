@@ -1,7 +1,7 @@
-"""Samples of the hashes that a partition stores, weighted by size. Pure.
+"""Samples the hashes that a partition stores, weighted by size. Pure.
 
-A large partition is described by the first and last keys of its table files. A small one is counted row by row, because
-most of it may be in a memtable, which says nothing about its contents.
+A large partition is estimated from the first and last keys of its table files. A small one is counted row by row,
+because most of it may be in a memtable, which exposes no key range.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ SAMPLES_MAX: Final = 2048
 
 
 def samples_of_spans(spans: Iterable[Span]) -> Iterator[Sample]:
-    """All samples of a file that holds only one item collection have the same hash."""
+    """Yield evenly spaced samples for each span. A file with only one item collection yields a single hash."""
     for first, end, size_bytes in spans:
         for place in range(SAMPLES_PER_SPAN):
             number = first + (end - first) * (2 * place + 1) // (2 * SAMPLES_PER_SPAN)
@@ -27,7 +27,7 @@ def samples_of_spans(spans: Iterable[Span]) -> Iterator[Sample]:
 
 
 class RowCount:
-    """Adds up rows, and keeps the hash at every so many bytes."""
+    """Adds up the sizes of rows, and samples their hashes at regular byte intervals."""
 
     def __init__(self) -> None:
         self.size_bytes = 0

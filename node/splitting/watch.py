@@ -1,7 +1,7 @@
-"""Watches the size and the CPU time of the partitions that a node leads, and asks the catalog's leader for splits.
+"""Watches the size and CPU time of the partitions that a node leads, and requests splits from the catalog's leader.
 
-Started by node.process. Invariants: a request is soft state, which the node's report repeats while it holds. A
-partition is measured again only after it has changed, so an idle node reads nothing.
+Invariants: a request is soft state, which every report of the node repeats while it is valid. A partition is measured
+again only after it has changed, so an idle node reads nothing.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ SIZE_INTERVAL_S_MAX: Final = 60.0
 # With a limit below this, a partition is counted row by row, unless its files have more bytes or rows.
 COUNTED_BYTES_MAX: Final = 64 << 20
 COUNTED_ROWS_MAX: Final = 500_000
-# A count pauses after so many rows or bytes.
+# A row count pauses each time it has read this many rows or bytes.
 STEP_ROWS: Final = 256
 STEP_BYTES: Final = 1 << 20
 STEP_PAUSE_S: Final = 0.005
@@ -75,7 +75,6 @@ class SplitWatch:
         self._shown_splits: dict[int, int] = {}
 
     async def run(self, machine: Machine, store: Store) -> None:
-        """Watch until cancelled."""
         self._machine_id = machine.id
         size_interval_s = min(SIZE_INTERVAL_S_MAX, self._settings.size_bytes / GROWTH_BYTES_PER_S)
         now, cpu_s = self._clock.monotonic(), machine.cpu_s()
@@ -93,13 +92,13 @@ class SplitWatch:
                 self._changed()
 
     def add_to(self, report: data_pb2.NodeReport) -> None:
-        """Add this node's load, and the splits that it asks for."""
+        """Add this node's load and its requested splits to `report`."""
         if self._host.level >= SPLITS_LEVEL:
             report.machine_id, report.cpu_percent = self._machine_id, self._cpu_percent
             report.wanted_splits.extend(self._wanted)
 
     def describe(self, replicas: Iterable[data_pb2.ReplicaStatus]) -> None:
-        """Add the size and the load of the partitions that this node leads."""
+        """Fill in the size and load of those `replicas` that this node leads."""
         now = self._clock.monotonic()
         current = {one: replica.state.lineage.splits for one, replica in self._host.replicas.items()}
         if now - self._shown_at >= PERIOD_S or current != self._shown_splits:
@@ -171,7 +170,7 @@ class SplitWatch:
                     sizes = None  # partitions may have split during the count
 
     async def _measure(self, store: Store, group_id: int, size: Size, memtable_bytes: int) -> bool:
-        """Returns whether the rows were counted."""
+        """Measure a partition, and plan a split if it is too large. Returns whether its rows were counted."""
         state, limit_bytes = self._host.replicas[group_id].state, self._settings.size_bytes
         measured = _Measured(state.applied_index, state.lineage.splits, None, None)
         size_bytes, file_bytes = size.row_bytes, size.row_bytes - size.memtable_bytes
@@ -200,7 +199,7 @@ async def count_rows(store: Store, lineage: Lineage) -> RowCount:
 
 
 def granted_splits(catalog: pb.Catalog, reports: Sequence[data_pb2.NodeReport]) -> Iterator[pb.CatalogCommand]:
-    """What the catalog's leader proposes for the splits that nodes ask for. A busy partition needs a node with room."""
+    """Yield the catalog commands for the requested splits. A split by load needs a node with spare capacity."""
     for plan in (plan for report in reports for plan in report.wanted_splits):
         command, partition = pb.CatalogCommand(split_partition=plan), find(catalog, plan.partition)
         if partition is None or partition.split.child or splits.refusal(catalog, command):
