@@ -1,1 +1,1 @@
-"""runtime: see OVERVIEW.md."""
+"""Time, logging, tasks, threads and operating system resources. See OVERVIEW.md."""

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import cbor2
 
-# By tag, a function of the tag's content and of whether the result must be hashable.
+# Maps each tag to its decoder, which takes the tag's content and whether the result must be hashable.
 Tags = Mapping[int, Callable[[Any, bool], Any]]
 
 # cbor2 decodes this many bytes within a few milliseconds, whatever they contain.
@@ -28,16 +28,16 @@ except TypeError:
 
 
 class _YieldingReader(io.BytesIO):
-    """Runs Python code for each piece that cbor2 reads. Otherwise it would hold the GIL, and stop the event loop."""
+    """Runs Python code on each read by cbor2, which would otherwise hold the GIL and block the event loop."""
 
     def read(self, size: int | None = -1, /) -> bytes:
         return super().read(size)
 
 
 def decode(data: bytes, tags: Tags, levels: int, *, keys_are_checked: bool = False) -> Any:
-    """The first item. `tags` must cover every tag in `data` except bignums. Raises cbor2.CBORDecodeError.
+    """Decode the first item in `data`. `tags` must cover every tag except bignums. Raises cbor2.CBORDecodeError.
 
-    Map keys whose hashes could be made to collide are refused, unless the caller has already checked them.
+    Map keys whose hashes could be made to collide are rejected, unless the caller has already checked them.
     """
     if not _IS_RECENT:
         return walk(data, tags, levels)
@@ -54,7 +54,7 @@ def decode(data: bytes, tags: Tags, levels: int, *, keys_are_checked: bool = Fal
 
 
 def walk(data: bytes, tags: Tags, levels: int) -> Any:
-    """`decode` for any version of cbor2. It is not recursive, because `levels` may exceed Python's recursion limit."""
+    """Decode with any version of cbor2. It is not recursive, because `levels` may exceed Python's recursion limit."""
     stream = io.BytesIO(data)
     # The major type, the argument (-1 for an indefinite length) and the items so far of each open container or tag.
     opened: list[tuple[int, int, list[Any]]] = [(_ARRAY, 1, [])]

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 KEY_BYTES: Final = 32
 NONCE_BYTES: Final = 12
 
-# Returns that many unpredictable bytes: os.urandom, or a seeded source in the simulation.
+# Returns the given number of unpredictable bytes: os.urandom, or a seeded source in the simulation.
 RandomBytes = Callable[[int], bytes]
 
 
@@ -27,21 +27,22 @@ class Aead(Protocol):
 
 
 def aes_gcm(key: bytes) -> Aead:
-    """The bare cipher, for hot paths. The caller must never repeat a nonce, and should treat any exception from
-    `decrypt` as NotAuthentic."""
+    """Return the raw cipher, for hot paths. The caller must never reuse a nonce, and should treat any exception from
+    `decrypt` as NotAuthentic.
+    """
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
     return AESGCM(key)
 
 
 def encrypt(key: bytes, plaintext: bytes, context: bytes, random_bytes: RandomBytes) -> bytes:
-    """A random nonce followed by the ciphertext. `context` is authenticated, and is needed to decrypt."""
+    """Return a random nonce followed by the ciphertext. `context` is authenticated, and is needed to decrypt."""
     nonce = random_bytes(NONCE_BYTES)
     return nonce + aes_gcm(key).encrypt(nonce, plaintext, context)
 
 
 def decrypt(key: bytes, encrypted: bytes, context: bytes) -> bytes:
-    """The reverse of `encrypt`. Raises NotAuthentic."""
+    """Decrypt the output of `encrypt`. Raises NotAuthentic."""
     from cryptography.exceptions import InvalidTag
 
     try:
@@ -51,5 +52,5 @@ def decrypt(key: bytes, encrypted: bytes, context: bytes) -> bytes:
 
 
 def derive_key(key: bytes, purpose: bytes) -> bytes:
-    """An independent key for one purpose (HMAC-SHA-256)."""
+    """Derive an independent key for one purpose, with HMAC-SHA-256."""
     return hmac.digest(key, purpose, "sha256")

@@ -1,8 +1,8 @@
-"""Which form of the hot modules a process runs: the C extensions that local.compiling made of them, or their sources.
+"""Selects whether a process runs the hot modules as C extensions (built by local.compiling) or from source.
 
-Called by trizone_server before any hot module is imported. Extensions lie in a folder of their own, where Python does
-not look by itself. Invariant: all of them are used or none, and only if they were made of exactly the sources that are
-here.
+trizone_server activates the extensions before any hot module is imported. They are stored in a separate folder that is
+not on the import path. Invariant: either all extensions are used or none, and only if they were built from exactly the
+current sources.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ from pathlib import Path
 from types import ModuleType
 
 ROOT = Path(__file__).parents[1]
-# 0: run the sources, whatever is compiled.
+# Set to 0 to run the sources even if extensions exist.
 VARIABLE = "TRIZONE_COMPILED"
 MANIFEST = "manifest.json"
-# Has the code of all modules, so that they call each other directly; their own extensions only point into it.
+# One library holds the code of all modules, so that they call each other directly. Each module's extension is a shim.
 LIBRARY = "trizone_hot"
 COMPILED, INTERPRETED = "compiled", "interpreted"
 
 
 def folder_of(root: Path) -> Path:
-    """Where the extensions for this Python and this kind of machine lie."""
+    """Return the folder of the extensions for this Python version and platform."""
     return root / "extensions" / EXTENSION_SUFFIXES[0].split(".")[1]
 
 
 def fingerprint(root: Path, modules: Sequence[str]) -> str:
-    """Of all sources in the packages of `modules`: compiled code holds types and constants of its neighbours."""
+    """Hash every source in the packages of `modules`: compiled code embeds types and constants of other modules."""
     digest = hashlib.sha256()
     for package in sorted({module.partition(".")[0] for module in modules}):
         for source in sorted((root / package).rglob("[!.]*.py")):
@@ -42,7 +42,7 @@ def fingerprint(root: Path, modules: Sequence[str]) -> str:
 
 
 def _read_manifest(root: Path) -> tuple[list[str], str]:
-    """The modules that were compiled, and the fingerprint of their sources at that time."""
+    """Return the compiled modules, and the fingerprint that their sources had when they were compiled."""
     try:
         manifest = json.loads((folder_of(root) / MANIFEST).read_bytes())
     except (OSError, ValueError):
@@ -51,13 +51,13 @@ def _read_manifest(root: Path) -> tuple[list[str], str]:
 
 
 def current_modules(root: Path) -> list[str]:
-    """The modules that have extensions; none if a source has changed since they were made."""
+    """Return the modules that have extensions, or an empty list if a source has changed since the build."""
     modules, expected = _read_manifest(root)
     return modules if expected == fingerprint(root, modules) else []
 
 
 class ExtensionFinder:
-    """For sys.meta_path: finds extensions before their sources are found, provided that they are current."""
+    """A finder for sys.meta_path that prefers extensions to their sources, provided that they are up to date."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -66,7 +66,9 @@ class ExtensionFinder:
 
     @cached_property
     def is_current(self) -> bool:
-        """Checked once, when first needed: it reads hundreds of files, and some commands import no hot module."""
+        """Whether the extensions match the sources. Evaluated lazily, because it reads hundreds of files and some
+        commands import no hot module.
+        """
         return self._fingerprint == fingerprint(self._root, self.modules)
 
     def find_spec(self, name: str, _path: Sequence[str] | None, _target: ModuleType | None = None) -> ModuleSpec | None:
@@ -84,7 +86,7 @@ def _active_finder() -> ExtensionFinder | None:
 
 
 def activate() -> None:
-    """From now on import extensions, if there are current ones and none of their sources is imported yet."""
+    """Import extensions from now on, provided that they are up to date and no hot module has been imported yet."""
     if _is_disabled() or _active_finder():
         return
     finder = ExtensionFinder(ROOT)
@@ -93,24 +95,24 @@ def activate() -> None:
 
 
 def form() -> str:
-    """COMPILED or INTERPRETED: what this process runs."""
+    """Return COMPILED if this process runs the extensions, and INTERPRETED otherwise."""
     finder = _active_finder()
     return COMPILED if finder and finder.is_current else INTERPRETED
 
 
 def form_of_children() -> str:
-    """The same for processes of ours that this one starts now."""
+    """Return COMPILED if a Trizone process started now would run the extensions, and INTERPRETED otherwise."""
     return COMPILED if not _is_disabled() and current_modules(ROOT) else INTERPRETED
 
 
 def could_be_faster() -> bool:
-    """Whether compiling would change the form of new processes."""
+    """Whether new processes would run from source although compiling would let them use extensions."""
     # If this process runs the extensions, it has checked them already.
     return not _is_disabled() and form() == INTERPRETED and not current_modules(ROOT)
 
 
 def describe(program: str = "trizone") -> str:
-    """That form for people, with the way to the faster one. `program` is how they run the `trizone` command."""
+    """Describe whether new processes run compiled and, if not, why. `program` is the user's `trizone` command."""
     if _is_disabled():
         return f"{INTERPRETED}, because {VARIABLE}=0 is set"
     if not could_be_faster():

@@ -20,11 +20,11 @@ class TooLarge(Exception):
 
 
 class Corrupt(Exception):
-    """The data is not valid in its format; the message says why."""
+    """The compressed data is invalid. The message gives the reason."""
 
 
 def gunzip(data: bytes, bytes_max: int, members_max: int = GZIP_MEMBERS_MAX) -> bytes:
-    """The concatenated content of all gzip members (RFC 1952, 2.2). Raises Corrupt and TooLarge."""
+    """Return the concatenated content of all gzip members (RFC 1952, 2.2). Raises Corrupt or TooLarge."""
     output, position = bytearray(), 0
     for _ in range(members_max):
         position = _append_stream(output, data, position, GZIP_FORMAT, bytes_max)
@@ -34,7 +34,7 @@ def gunzip(data: bytes, bytes_max: int, members_max: int = GZIP_MEMBERS_MAX) -> 
 
 
 def inflate(data: bytes, bytes_max: int) -> bytes:
-    """The content of one deflate stream. Raises Corrupt and TooLarge."""
+    """Return the content of one deflate stream. Raises Corrupt or TooLarge."""
     # "deflate" means the zlib format, but some clients leave out its header.
     has_header = len(data) > 1 and data[0] & 15 == zlib.DEFLATED and not (data[0] << 8 | data[1]) % 31
     output = bytearray()

@@ -1,7 +1,7 @@
-"""The secret of fault injection: who has it may break the nodes of a cluster.
+"""The secret token that authorizes fault injection into a cluster's nodes.
 
-Read at start by nodes, which compare it, and by routers, whose console sends it. Invariant: a file that only its owner
-can read, or an environment variable; never an argument, which every user of the machine sees.
+Nodes read it at startup to check callers, and routers read it so that the console can send it. Invariant: the token
+comes from an owner-only file or an environment variable, never from an argument, which every local user can see.
 """
 
 from __future__ import annotations
@@ -11,18 +11,16 @@ from pathlib import Path
 
 TOKEN_FILE = "fault-token"
 TOKEN_VARIABLE = "TRIZONE_FAULT_TOKEN"
-# Shorter ones can be guessed; `trizone up` makes 64 hex digits.
+# Shorter tokens could be guessed. `trizone up` generates 64 hex digits.
 TOKEN_CHARACTERS_MIN = 32
 
 
 class MissingFaultToken(Exception):
-    """Fault injection is on, but there is no token to know friends by."""
+    """Fault injection is enabled, but the token is missing or invalid."""
 
 
 def read_token(folder: Path) -> str:
-    """The token from TRIZONE_FAULT_TOKEN or the file `fault-token` in the cluster's folder. Raises
-    MissingFaultToken.
-    """
+    """Return the token from TRIZONE_FAULT_TOKEN, or else from the file in `folder`. Raises MissingFaultToken."""
     path = folder / TOKEN_FILE
     token = os.environ.get(TOKEN_VARIABLE, "").strip()
     source = TOKEN_VARIABLE

@@ -11,7 +11,7 @@ UNLIMITED_BYTES = 1 << 62
 
 
 def write_atomically(path: Path, text: str, mode: int = 0o644) -> None:
-    """Replace `path` with `text` so that a reader, or a power cut, sees the old file or the new one."""
+    """Replace `path` with `text`. Readers see either the old or the new content, even after a power failure."""
     # Each writer has its own temporary file, because several may replace `path` at once.
     temporary = path.with_name(f"{path.name}.new-{os.urandom(4).hex()}")
     # It is created with its final mode, so that a secret is never readable by others.
@@ -28,7 +28,7 @@ def write_atomically(path: Path, text: str, mode: int = 0o644) -> None:
 
 
 def is_finder_file(name: str) -> bool:
-    """Whether macOS creates files of this name on its own: Finder's view settings, or another file's attributes."""
+    """Whether macOS creates files of this name automatically: Finder's view settings or another file's attributes."""
     return name == ".DS_Store" or name.startswith("._")
 
 
@@ -41,7 +41,7 @@ def is_empty(directory: Path) -> bool:
 
 
 def total_bytes(folder: Path) -> int:
-    """The size of the file system of `folder`, or UNLIMITED_BYTES if that is unknown."""
+    """Return the size of the file system that holds `folder`, or UNLIMITED_BYTES if it is unknown."""
     try:
         found = os.statvfs(folder)
     except OSError:
@@ -50,7 +50,7 @@ def total_bytes(folder: Path) -> int:
 
 
 def free_bytes(folder: Path) -> int:
-    """The free space on the file system of `folder`, or UNLIMITED_BYTES if that is unknown."""
+    """Return the free space on the file system that holds `folder`, or UNLIMITED_BYTES if it is unknown."""
     try:
         found = os.statvfs(folder)
     except OSError:
@@ -58,5 +58,5 @@ def free_bytes(folder: Path) -> int:
     # Some network file systems, and a tmpfs without a limit, report no size at all.
     if not found.f_blocks:
         return UNLIMITED_BYTES
-    # A part is reserved for root.
+    # Some of the free blocks are reserved for root.
     return (found.f_bfree if os.geteuid() == 0 else found.f_bavail) * found.f_frsize

@@ -1,4 +1,4 @@
-"""What a server does about its garbage once it has started."""
+"""Tunes the garbage collector and the memory allocator of a server process."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ def tune_allocator_for_tls() -> None:
 
 
 def begin_start_up() -> None:
-    """Collect rarely until `end_start_up`. Imports leave little garbage, so looking for it only slows the start."""
+    """Collect garbage rarely until `end_start_up`. Imports leave little garbage, so collecting only slows startup."""
     gc.set_threshold(200_000)
     # A command that forks while it is importing has paused the collector.
     gc.enable()
 
 
 def end_start_up(thresholds: tuple[int, int, int]) -> None:
-    """Give back what starting left behind, and collect by `thresholds` from now on.
+    """Free the garbage left by startup, and use `thresholds` for later collections.
 
-    Modules, settings and validators live as long as the process: they are not to be scanned again and again.
+    Modules, settings and validators live as long as the process, so they are frozen to exclude them from future scans.
     """
     gc.collect()
     gc.freeze()
     gc.set_threshold(*thresholds)
-    # glibc keeps free pages between used ones until it is told; other C libraries have no such function.
+    # glibc keeps free pages between used ones unless it is trimmed explicitly. Other C libraries lack this function.
     call_glibc("malloc_trim", 0)

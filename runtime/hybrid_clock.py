@@ -1,4 +1,4 @@
-"""The hybrid logical clock that stamps log entries. One for each node; every entry on every replica passes it."""
+"""The hybrid logical clock that timestamps log entries. Each node has one, which observes all its replicas' entries."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ class HybridClock:
         self._last = 0
 
     def next(self) -> int:
-        """A timestamp later than all before."""
+        """Return a timestamp later than every timestamp returned or observed so far."""
         self._last = max(self._last + 1, self._clock.wall_ms() << 16)
         return self._last
 
     def reading(self) -> int:
-        """A timestamp that is earlier than every one that `next` will give, and not earlier than any before."""
+        """Return the current time: at least every earlier timestamp, and less than every future result of `next`."""
         self._last = max(self._last, self._clock.wall_ms() << 16)
         return self._last
 
     def observe(self, timestamp: int) -> None:
-        """Never stamp at or before `timestamp` again."""
+        """Ensure that all future timestamps are later than `timestamp`."""
         if timestamp > self._last:
             self._last = timestamp

@@ -1,7 +1,7 @@
-"""Which addresses a server binds for the host it is told: both families where a client may take either.
+"""Chooses the addresses that a server binds, using both IPv4 and IPv6 where a client might use either.
 
-Called by node, router and their admin ports. Invariants: `localhost` reaches a server of this machine, whether a client
-takes it for 127.0.0.1 or for ::1; a machine without IPv6 is no error.
+Invariants: `localhost` reaches a local server whether the client resolves it to 127.0.0.1 or to ::1, and a machine
+without IPv6 is not an error.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _LOCAL_V4, _LOCAL_V6 = "127.0.0.1", "::1"
 
 @cache
 def has_ipv6() -> bool:
-    """Whether this machine, or container, has IPv6 for its own processes."""
+    """Whether this machine or container has an IPv6 loopback address."""
     try:
         with socket.socket(socket.AF_INET6, socket.SOCK_STREAM) as probe:
             probe.bind((_LOCAL_V6, 0))
@@ -30,10 +30,10 @@ def has_ipv6() -> bool:
 
 
 def bind_hosts(host: str, *, ipv6: bool) -> tuple[str, ...]:
-    """What to bind for `host`: the first must succeed, the others are for clients that take the other family.
+    """Return the addresses to bind for `host`. The first is required, and the rest serve the other address family.
 
-    `ipv6`: whether the machine has it. A socket on `::` serves both families by itself, unless its maker says otherwise
-    (asyncio does).
+    `ipv6` is whether the machine supports IPv6. A socket on `::` serves both families unless it is created as
+    IPv6-only, as asyncio's sockets are.
     """
     if host == _ANY_V6 and not ipv6:
         return (_ANY_V4,)
@@ -48,7 +48,7 @@ def reachable_host(host: str) -> str:
 
 
 def bind_each(host: str, port: int, bind: Callable[[str], object]) -> None:
-    """`bind` for each of `bind_hosts`. Raises OSError when the first fails; the server serves without the others."""
+    """Call `bind` for each address of `host`. Raises OSError if the first fails; later failures are only logged."""
     first, *others = bind_hosts(host, ipv6=has_ipv6())
     bind(first)
     for other in others:

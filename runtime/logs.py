@@ -1,8 +1,7 @@
-"""Structured logs: one JSON object a line on standard error.
+"""Structured logging to standard error, one JSON object per line.
 
-Called once at process start by every entry point. Invariant: a log call never raises (a full disk or a reader that is
-gone costs lines, never the work that was to be logged) and never formats on the hot path; the event name is a constant,
-everything else is a field.
+Invariants: a log call never raises, so a full disk or a closed pipe loses lines but never fails the work being logged.
+Callers do not format messages: the event name is a constant, and everything else is a field.
 """
 
 from __future__ import annotations
@@ -24,26 +23,26 @@ def _to_json(value: Any, default: Any = None, **_: Any) -> str:
     try:
         return orjson.dumps(value, default=default or str, option=orjson.OPT_NON_STR_KEYS).decode()
     except TypeError:
-        # A lone surrogate, a whole number of more than 64 bits: the line is worth more than the field's exact form.
+        # orjson rejects lone surrogates and integers over 64 bits. Fall back to repr instead of losing the line.
         return json.dumps({str(name): repr(field) for name, field in value.items()})
 
 
 class LossyFile:
-    """What lines are written to: a text file whose errors are swallowed, for there is nobody left to tell them to.
+    """A text file for log lines that ignores write errors, because there is nowhere left to report them.
 
-    Lines go to the file descriptor at once where there is one. A line that a buffer kept because the disk was full
-    would be tried again when the interpreter ends, and turn the exit status into 120.
+    Lines are written directly to the file descriptor, if there is one. A buffered line that failed on a full disk would
+    be retried at interpreter exit, which would change the exit status to 120.
     """
 
     def __init__(self, file: TextIO | None) -> None:
-        """None: the process was started without this file."""
+        """`file` is None if the process was started with this stream closed."""
         self._file = file
         self._descriptor = _descriptor(file)
-        # Whether a write stopped in the middle of a line, which the next write must then end first.
+        # Whether a write stopped in the middle of a line. The next write then starts with a newline.
         self._is_line_cut = False
 
     def write(self, text: str) -> int:
-        """Write `text`, or what of it can be written. Never raises."""
+        """Write as much of `text` as possible. Never raises."""
         try:
             if self._descriptor is not None:
                 data = (f"\n{text}" if self._is_line_cut else text).encode("utf-8", "replace")
@@ -57,7 +56,6 @@ class LossyFile:
         return len(text)
 
     def flush(self) -> None:
-        """Never raises."""
         try:
             if self._descriptor is None and self._file is not None:
                 self._file.flush()
@@ -69,11 +67,11 @@ def _descriptor(file: TextIO | None) -> int | None:
     try:
         return file.fileno() if file is not None else None
     except (OSError, ValueError):
-        return None  # a file in memory
+        return None  # an in-memory file
 
 
 def _component_processor(component: str) -> structlog.typing.Processor:
-    """Put the process's name into every line. Not a context variable: those are empty in other threads' callbacks."""
+    """Add the process's name to every line. A context variable would be empty in callbacks from other threads."""
 
     def add(_logger: Any, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
         event["component"] = component
@@ -100,7 +98,7 @@ def configure(*, component: str, level: str = "info", json_lines: bool = True) -
             renderer,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(number),
-        # One write a line: lines of processes that share a terminal do not mix.
+        # One write per line, so that the lines of processes that share a terminal do not interleave.
         logger_factory=structlog.WriteLoggerFactory(file=cast(TextIO, LossyFile(sys.stderr))),
         cache_logger_on_first_use=True,
     )
@@ -123,5 +121,5 @@ class _DeferredLogger:
 
 
 def get_logger() -> structlog.typing.FilteringBoundLogger:
-    """A logger that takes an event name and fields: `log.info("leader_elected", partition=3, term=7)`."""
+    """Return a logger that takes an event name and fields: `log.info("leader_elected", partition=3, term=7)`."""
     return cast("structlog.typing.FilteringBoundLogger", _DeferredLogger())

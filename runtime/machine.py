@@ -1,4 +1,4 @@
-"""The machine that this process runs on, and the CPU time that it takes there."""
+"""Identifies the machine that this process runs on, and measures the process's CPU time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from runtime.system.machine import machine_name
 
 
 class Machine(NamedTuple):
-    """The defaults describe a process that takes no CPU time."""
+    """A machine's id and CPU clock. The defaults describe a process that uses no CPU time."""
 
     # Equal for processes that share cores.
     id: str = ""

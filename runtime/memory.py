@@ -1,4 +1,4 @@
-"""Counts the memory that requests make a process hold."""
+"""Tracks the memory that a process holds for requests in flight."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from typing import Final
 
 
 class MemoryBudget:
-    """Bytes that requests under way make a process hold, and how many it may hold.
+    """The number of bytes held for requests in flight, and the limits on that number.
 
-    Counted where bytes come in batches or are many. Beyond `large_bytes_max` nothing large is begun, so that what is
-    left is for small requests: a few that are large must not get all others refused.
+    Bytes are counted only where they arrive in batches or in large amounts. Above `large_bytes_max`, only small
+    requests are admitted, so that a few large requests cannot cause all others to be rejected.
     """
 
     __slots__ = ("bytes_max", "large_bytes_max", "peak_bytes", "pushed_back", "used_bytes")
@@ -19,19 +19,19 @@ class MemoryBudget:
         self.large_bytes_max = bytes_max * 3 // 4
         self.used_bytes = 0
         self.peak_bytes = 0
-        # Requests that were refused or had to wait because of it.
+        # The number of requests that were rejected or delayed by this budget.
         self.pushed_back = 0
 
     def take(self, size: int) -> None:
-        """So many bytes more are held; fewer when negative."""
+        """Add `size` to the bytes in use. A negative size releases bytes."""
         self.used_bytes = used = self.used_bytes + size
         if used > self.peak_bytes:
             self.peak_bytes = used
 
     def has_capacity(self, size: int) -> bool:
-        """Whether a request of `size` may begin. One of any size may when nothing is under way."""
+        """Whether a request of `size` bytes may start. A request of any size may start if no bytes are in use."""
         return self.used_bytes < (self.large_bytes_max if size >= LARGE_BYTES_MIN else self.bytes_max)
 
 
-# From here on a request is large.
+# A request of at least this size counts as large.
 LARGE_BYTES_MIN: Final = 16 * 1024

@@ -1,7 +1,7 @@
-"""A thread for work that would hold the event loop up: packing, unpacking, reading large bodies.
+"""A worker thread for work that would block the event loop, such as compressing or parsing large bodies.
 
-Called by router.http and router.operations on the event loop. Invariants: one thing is done at a time, in the order
-given; what waits is bounded; results come back on the loop, and an error is a result.
+Invariants: jobs run one at a time in the order of submission, the queue is bounded, and each result or exception is
+delivered on the event loop.
 """
 
 from __future__ import annotations
@@ -15,15 +15,13 @@ T = TypeVar("T")
 
 
 class Loop(Protocol):
-    """The event loop that results come back to."""
+    """The part of the event loop that delivers results."""
 
-    def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any) -> object:
-        """Run `callback` in the next turn."""
-        ...
+    def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any) -> object: ...
 
 
 class Offload:
-    """The thread begins with the first work: who needs none has none."""
+    """Runs jobs in one thread, which is started when the first job is submitted."""
 
     def __init__(self, loop: Loop, name: str, *, waiting_max: int) -> None:
         self._loop = loop
@@ -34,7 +32,7 @@ class Offload:
         self._thread: threading.Thread | None = None
 
     def run(self, work: Callable[[], T], on_done: Callable[[T | Exception], None], *, may_refuse: bool = True) -> bool:
-        """Do `work` in the thread, then call `on_done` on the loop with what it returned or raised.
+        """Run `work` in the thread, then call `on_done` on the loop with its result or exception.
 
         Returns False and does nothing if `waiting_max` jobs are waiting. Pass `may_refuse=False` only to finish work
         that was accepted earlier, so that the queue stays bounded.
@@ -63,11 +61,11 @@ class Offload:
 
     @property
     def is_current_thread(self) -> bool:
-        """Whether the caller runs in the thread."""
+        """Whether the caller is running in the worker thread."""
         return threading.current_thread() is self._thread
 
     def close(self) -> None:
-        """Wait for what is under way; nothing may be given any more."""
+        """Wait for the submitted jobs and stop the thread. No job may be submitted afterwards."""
         if self._thread is not None:
             self._work.put(None)
             self._thread.join()
@@ -75,5 +73,5 @@ class Offload:
     def _serve(self) -> None:
         while (job := self._work.get()) is not None:
             job()
-            # Or the last work, and all it holds, would live until the next.
+            # Otherwise the job and everything it references would stay alive until the next job arrives.
             del job

@@ -1,7 +1,4 @@
-"""How many files and connections this process may have open.
-
-Invariant: a process takes what its settings need as far as the system lets it, and says so when that is less.
-"""
+"""Raises the limit on open files and connections to what the settings need, as far as the system allows."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ log = get_logger()
 
 
 def allow_open_files(wanted: int) -> int:
-    """As `raise_open_files`, and log a warning if the limit stays lower. For servers: a command has no log."""
+    """Raise the open file limit to `wanted`, and log a warning if it stays lower. For servers; commands have no log."""
     if (limit := raise_open_files(wanted)) < wanted and limit != resource.RLIM_INFINITY:
         log.warning("few_open_files", limit=limit, wanted=wanted, reason="the hard limit of this process is lower")
     return limit

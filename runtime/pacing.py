@@ -1,9 +1,8 @@
-"""Pauses shorter than a millisecond on the event loop.
+"""Sub-millisecond pauses on the event loop.
 
-Used by a node's gRPC streams between two frames, when replication.pacing_us says so. uvloop's and asyncio's timers have
-millisecond resolution (uvloop turns 0.5 ms into none at all), which is too coarse: a Linux timerfd fires on time. One
-pacer serves all streams of the process: pauses that overlap end together. Invariant: a waiter is always woken, at the
-latest by `close`.
+A node's gRPC streams pause between frames if replication.pacing_us is set. The timers of uvloop and asyncio have
+millisecond resolution (uvloop rounds 0.5 ms down to zero), so the pacer uses a Linux timerfd. One pacer serves all
+streams of a process, and overlapping pauses end together. Invariant: every waiter is woken, at the latest by `close`.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from runtime.system.machine import open_timer
 
 
 class Pacer:
-    """`await pause()` takes at most `pause_us` microseconds; 0 means no pause."""
+    """Provides pauses of at most `pause_us` microseconds. With 0, there are no pauses."""
 
     def __init__(self, pause_us: int) -> None:
         self._pause_us = pause_us
@@ -28,11 +27,10 @@ class Pacer:
 
     @property
     def is_on(self) -> bool:
-        """Whether there are pauses at all."""
         return self._pause_us > 0
 
     async def pause(self) -> None:
-        """Wait until the current pause is over."""
+        """Wait until the current pause ends, starting one if necessary."""
         if not self._pause_us:
             return
         waiter: asyncio.Future[None] = self._loop.create_future()
@@ -40,7 +38,7 @@ class Pacer:
         await waiter
 
     def call_later(self, callback: Callable[[], None]) -> None:
-        """Call `callback` when the current pause is over."""
+        """Call `callback` when the current pause ends, starting one if necessary."""
         waiter: asyncio.Future[None] = self._loop.create_future()
         waiter.add_done_callback(lambda _: callback())
         self._add(waiter)
@@ -69,7 +67,7 @@ class Pacer:
                 waiter.set_result(None)
 
     def close(self) -> None:
-        """Wake everyone and release the timer."""
+        """Wake all waiters and release the timer."""
         self._wake()
         if self._timer is not None:
             self._loop.remove_reader(self._timer.handle)

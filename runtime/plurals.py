@@ -1,8 +1,8 @@
-"""Counts in messages, with the noun in the right number."""
+"""Formats a count with a singular or plural noun."""
 
 from __future__ import annotations
 
 
 def counted(count: int, noun: str, plural: str = "") -> str:
-    """`1 item`, `1,200 items`. Pass `plural` if it is not the noun with an s, as in `process`, `processes`."""
+    """Return text such as `1 item` or `1,200 items`. Pass `plural` if it is not `noun` plus "s"."""
     return f"{count:,} {noun if count == 1 else plural or noun + 's'}"

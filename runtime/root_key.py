@@ -24,25 +24,25 @@ class RootKeyUnavailable(Exception):
 
 
 def root_key_path(configured: str = "") -> Path:
-    """The file that `security.root_key_file` names, or else the environment, or else the user's default."""
+    """Return the path from `security.root_key_file`, or else from the environment, or else the user's default."""
     if given := configured or os.environ.get(VARIABLE):
         return Path(os.path.expanduser(given)).absolute()
     return Path(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "trizone", "root.key")
 
 
 def open_root_key(configured: str = "") -> RootKey:
-    """The root key of this machine. Nothing is read until it is used."""
+    """Return this machine's root key. The file is not read until the key is used."""
     kind = volumes.VolumeSecretFile if os.environ.get(volumes.VARIABLE) else DiskSecretFile
     return RootKey(kind(root_key_path(configured)))
 
 
 def version_of(wrapped: bytes) -> str:
-    """The id of the version that wrapped a key."""
+    """Return the id of the root key version that wrapped a key."""
     return wrapped[:_ID_BYTES].hex()
 
 
 class RootKey:
-    """Reads the file when it needs a version that it has not seen yet. All methods raise RootKeyUnavailable."""
+    """The root key, reread from its file when an unknown version is needed. All methods raise RootKeyUnavailable."""
 
     def __init__(self, file: SecretFile, random_bytes: ciphers.RandomBytes = os.urandom) -> None:
         self.file = file
@@ -50,7 +50,7 @@ class RootKey:
         self._versions: dict[str, bytes] = {}
 
     def versions(self) -> list[str]:
-        """The ids of the versions in the file, oldest first."""
+        """Read the file and return the ids of its versions, oldest first."""
         try:
             text = self.file.read()
         except OSError as error:
@@ -107,7 +107,7 @@ class RootKey:
             raise RootKeyUnavailable(f"cannot write the root key {self.file.name}: {error.strerror}") from error
 
     def derive(self, version: str, purpose: bytes) -> bytes:
-        """A key for one purpose, which is the same wherever this version is available."""
+        """Derive a key for one purpose. Every process that has this version derives the same key."""
         if version not in self._versions and version not in self.versions():
             raise RootKeyUnavailable(
                 f"the root key {self.file.name} is not the one that the data was encrypted with: "
@@ -116,9 +116,9 @@ class RootKey:
         return ciphers.derive_key(self._versions[version], b"derive " + purpose)
 
     def wrap(self, version: str, key: bytes, context: bytes) -> bytes:
-        """Encrypt a key. `context` says what the key is for, and is needed to unwrap it."""
+        """Encrypt a key. `context` identifies what the key is for, and is needed to unwrap it."""
         return bytes.fromhex(version) + ciphers.encrypt(self.derive(version, b"wrap"), key, context, self.random_bytes)
 
     def unwrap(self, wrapped: bytes, context: bytes) -> bytes:
-        """The reverse of `wrap`. Also raises ciphers.NotAuthentic."""
+        """Decrypt a key that `wrap` encrypted. Raises ciphers.NotAuthentic if it was altered or `context` differs."""
         return ciphers.decrypt(self.derive(version_of(wrapped), b"wrap"), wrapped[_ID_BYTES:], context)

@@ -1,4 +1,4 @@
-"""Small files that hold keys, and their in-memory twin for tests and the simulation."""
+"""Small files that hold keys, and an in-memory implementation for tests and the simulation."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from runtime.files import write_atomically
 class SecretFile(Protocol):
     @property
     def name(self) -> str:
-        """How messages refer to the file."""
+        """The file's name in error messages."""
         ...
 
     def read(self) -> str | None:
-        """The content, or None if the file does not exist. Raises OSError."""
+        """Return the content, or None if the file does not exist. Raises OSError."""
         ...
 
     def update(self, change: Callable[[str | None], str]) -> None:

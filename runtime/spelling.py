@@ -5,12 +5,12 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterable
 
-# No table name is longer, and comparing takes quadratic time.
+# Comparing takes quadratic time, and no table name is longer than this.
 _COMPARED_CHARACTERS_MAX = 255
 
 
 def did_you_mean(given: str, known: Iterable[str]) -> str:
-    """`; did you mean "Orders"?`, to be appended to an error message. Empty if no known name is similar.
+    """Return a suffix for an error message, such as `; did you mean "Orders"?`, or "" if no known name is similar.
 
     Case is ignored in the comparison.
     """

@@ -1,6 +1,6 @@
-"""The wall clock for decisions that delete data by its age.
+"""A wall clock for decisions that delete data by age.
 
-A clock that is ahead for a moment must not destroy anything for good. So a jump is believed only after it has lasted.
+A clock that is briefly ahead must not delete data permanently, so a jump is accepted only after it has persisted.
 """
 
 from __future__ import annotations
@@ -9,13 +9,13 @@ from typing import Final
 
 from runtime.clock import Clock
 
-# Smaller differences between two readings are drift, or the corrections of a time server.
+# A smaller change between two readings is drift or a time server's correction, not a jump.
 _JUMP_MS: Final = 10_000
 CONFIRM_JUMP_S: Final = 600.0
 
 
 class SteadyClock:
-    """Trusts the wall clock as it is when this object is made."""
+    """A wall clock that delays forward jumps. The wall time at construction is trusted."""
 
     def __init__(self, clock: Clock, confirm_jump_s: float = CONFIRM_JUMP_S) -> None:
         self._clock = clock
@@ -24,7 +24,7 @@ class SteadyClock:
         self._jumped_s: float | None = None
 
     def wall_ms(self) -> int:
-        """The wall clock, but for `confirm_jump_s` after a jump no later than it would be without the jump."""
+        """Return the wall time. For `confirm_jump_s` after a jump, it is capped at the time without the jump."""
         wall_ms, now_s = self._clock.wall_ms(), self._clock.monotonic()
         offset_ms = wall_ms - int(now_s * 1000)
         if abs(offset_ms - self._offset_ms) > _JUMP_MS:

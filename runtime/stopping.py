@@ -1,4 +1,4 @@
-"""Tells a server process when to stop: on SIGTERM, on SIGINT, or when one of its background tasks fails."""
+"""Stops a server process on SIGTERM, on SIGINT, or when one of its background tasks fails."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import signal
 
 
 class StopRequest:
-    """Handles the signals on the running loop from the moment it is created."""
+    """Waits for a reason to stop. Creating it installs the signal handlers on the running loop."""
 
     def __init__(self) -> None:
         self._requested = asyncio.Event()

@@ -1,7 +1,7 @@
-"""Background tasks with an owner: every task is named, its failure is logged, and closing waits for it.
+"""Owns background tasks: it names each task, logs its failure, and waits for it on shutdown.
 
-Called by the shells of node and router. Invariant: no task is started that nobody closes, and none dies silently: a
-failure that nobody expected stops the process through `on_failure`.
+Invariant: every task has an owner that closes it, and no task fails silently. In a node or a router, an unexpected
+failure stops the process through `on_failure`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ log = get_logger()
 
 
 class TaskOwner:
-    """Starts tasks and ends all of them in `close`."""
+    """Starts background tasks, and cancels all of them in `close`."""
 
     def __init__(self, on_failure: Callable[[BaseException], None] | None = None) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -24,7 +24,6 @@ class TaskOwner:
         self._closing = False
 
     def start(self, name: str, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-        """Run `work` until it ends or the owner closes."""
         task = asyncio.get_running_loop().create_task(work, name=name)
         self._tasks.add(task)
         task.add_done_callback(self._ended)
@@ -39,7 +38,8 @@ class TaskOwner:
             try:
                 log.error("task_failed", task=task.get_name(), exc_info=error)
             finally:
-                # Last, for it may end the process; and in any case, or a process would go on without this task.
+                # Called last, because it may end the process. Called even if logging fails, because the process must
+                # not continue without this task.
                 if self._on_failure is not None:
                     self._on_failure(error)
 

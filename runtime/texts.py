@@ -1,8 +1,7 @@
-"""Text files that people bring, in every encoding in which editors save them.
+"""Decodes users' text files, such as settings, workloads and scenarios, in any Unicode encoding.
 
-Called by whoever reads settings, workloads, scenarios, results and histories. Invariants: what a file says of itself (a
-byte-order mark, the zero bytes of UTF-16) decides; what is ambiguous, such as a code page, is refused with its line and
-never guessed.
+Invariants: the encoding is detected from a byte order mark or the zero bytes of UTF-16 and UTF-32, and is otherwise
+UTF-8. Anything ambiguous, such as a code page, is rejected with its line number and never guessed.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-# The longer marks first: UTF-32's little-endian one begins with UTF-16's.
+# Longer marks come first, because the little-endian mark of UTF-32 starts with that of UTF-16.
 _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF32_LE, "utf-32-le"),
     (codecs.BOM_UTF32_BE, "utf-32-be"),
@@ -22,7 +21,7 @@ _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
-# Without a mark: a text of ours begins with an ASCII character, and its zero bytes tell (YAML 1.2, section 5.2).
+# Without a mark, the zero bytes around the first character, which is ASCII, reveal the encoding (YAML 1.2, 5.2).
 _ZERO_BYTE_PATTERNS = (
     (re.compile(rb"[^\0]\0\0\0", re.DOTALL), "utf-32-le"),
     (re.compile(rb"\0\0\0[^\0]", re.DOTALL), "utf-32-be"),
@@ -31,13 +30,13 @@ _ZERO_BYTE_PATTERNS = (
 )
 _HEAD_BYTES = 4
 _NOT_FOR_FILES = frozenset({"idna", "punycode", "unicode-escape", "raw-unicode-escape", "charmap"})
-# How the error handler `surrogateescape` writes bytes from 0x80 on.
+# The `surrogateescape` error handler maps each undecodable byte (0x80 and above) to this code point plus the byte.
 _UNDECODED_FIRST = 0xDC00
 _UNDECODED = re.compile(r"[\udc80-\udcff]")
 
 
 class TextDecodeError(ValueError):
-    """Bytes that are no text in an encoding that can be told; `line` is where that shows, from 1."""
+    """The data is not valid text in the detected encoding. `line` is the 1-based line of the error."""
 
     def __init__(self, line: int, reason: str) -> None:
         super().__init__(f"line {line}: {reason}")
@@ -46,7 +45,10 @@ class TextDecodeError(ValueError):
 
 
 def decode(data: bytes) -> str:
-    """The text, without its mark. Line ends stay as they are: YAML and JSON take all kinds. Raises TextDecodeError."""
+    """Return the text without its byte order mark. Raises TextDecodeError.
+
+    Line endings are not translated, because YAML and JSON accept all kinds.
+    """
     encoding, mark_bytes = encoding_of(data[:_HEAD_BYTES])
     try:
         return data[mark_bytes:].decode(encoding)
@@ -57,19 +59,19 @@ def decode(data: bytes) -> str:
 
 
 def read(path: Path) -> str:
-    """The text of a file. Raises TextDecodeError, or OSError."""
+    """Return the text of a file. Raises TextDecodeError or OSError."""
     return decode(path.read_bytes())
 
 
 def lines(file: io.BufferedReader | gzip.GzipFile, characters_max: int) -> Iterator[str]:
-    r"""The lines of a text too long to be read at once, each with `\n` as its end; it is the caller who closes `file`.
+    r"""Yield the lines of a file that is too large to read at once. The caller closes `file`.
 
-    What has no end is the last line, or was longer than `characters_max`. Raises TextDecodeError, after the lines
-    before it.
+    Each line ends with `\n`, unless it is the last or is longer than `characters_max`. Raises TextDecodeError after
+    yielding the lines before the error.
     """
     encoding, mark_bytes = encoding_of(file.peek(_HEAD_BYTES)[:_HEAD_BYTES])
     file.read(mark_bytes)
-    # The decoder works in blocks of lines: lone surrogates stand for what it cannot decode until that line has come.
+    # The decoder reads ahead in blocks. Escaping invalid bytes defers the error until their own line is read.
     text = io.TextIOWrapper(file, encoding=encoding, errors="surrogateescape")
     number = 0
     try:
@@ -83,12 +85,12 @@ def lines(file: io.BufferedReader | gzip.GzipFile, characters_max: int) -> Itera
 
 
 def printable(text: str) -> str:
-    """The text with escapes in place of the control characters of a terminal."""
+    """Return the text with terminal control characters replaced by escape sequences."""
     return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
 
 
 def codec_name(name: str) -> str:
-    """Python's name of a character encoding such as `Windows-1252`; empty if there is no such encoding."""
+    """Return Python's name for a character encoding such as `Windows-1252`, or "" if there is no such encoding."""
     try:
         codec = codecs.lookup(name).name
         # Raises LookupError for codecs such as base64, which do not decode to text.
@@ -99,12 +101,12 @@ def codec_name(name: str) -> str:
 
 
 def undecoded_reason(encoding: str, byte: int) -> str:
-    """What people are told of a byte that does not belong to the encoding."""
+    """Return the error message for a byte that is invalid in `encoding`."""
     return f"not valid {encoding.upper()}: byte 0x{byte:02x}; save the file as UTF-8"
 
 
 def encoding_of(head: bytes) -> tuple[str, int]:
-    """The encoding of a text that begins so, and the length of its mark."""
+    """Return the encoding of a text that starts with `head`, and the length of its byte order mark."""
     for mark, encoding in _BYTE_ORDER_MARKS:
         if head.startswith(mark):
             return encoding, len(mark)

@@ -1,7 +1,6 @@
-"""Blocking work for coroutines: files and object stores.
+"""Lets coroutines make blocking calls to files and object stores.
 
-Invariant: a call that hangs holds up neither the end of the process, as one in an executor would, nor more than one
-thread.
+Invariant: a call that hangs occupies only one thread and, unlike a call in an executor, does not delay process exit.
 """
 
 from __future__ import annotations
@@ -19,11 +18,9 @@ WAIT_TIMEOUTS_MAX: Final = 4
 
 
 class RunBlocking(Protocol):
-    """`Threads.run`, or what a simulation has in its place."""
+    """The signature of `Threads.run`, which the simulation replaces."""
 
-    def __call__(self, work: Callable[..., T], /, *arguments: Any) -> Awaitable[T]:
-        """What `work` returns or raises."""
-        ...
+    def __call__(self, work: Callable[..., T], /, *arguments: Any) -> Awaitable[T]: ...
 
 
 async def run_within(offload: RunBlocking, timeout_s: float, work: Callable[..., T], /, *arguments: Any) -> T:
@@ -54,7 +51,7 @@ class Threads:
         self._free = asyncio.Semaphore(THREADS_MAX)
 
     async def run(self, work: Callable[..., T], /, *arguments: Any) -> T:
-        """What `work` returns or raises. It goes on when the caller is cancelled."""
+        """Run `work` in a thread and return its result. The work continues even if the caller is cancelled."""
         result: Future[T] = Future()
 
         def job() -> None:
@@ -71,5 +68,5 @@ class Threads:
 
     def _ended(self, ended: asyncio.Future[Any]) -> None:
         self._free.release()
-        # Or the loop would log the error of work whose caller was cancelled.
+        # Mark the exception as retrieved. Otherwise the loop would log it if the caller was cancelled.
         ended.exception()

@@ -17,7 +17,7 @@ _IN_MEMORY: Final = ("tmpfs", "ramfs")
 
 
 def _file_systems(mounts: str) -> dict[Path, str]:
-    """The type of each file system in a mount table, by its mount point. The table has octal escapes for spaces."""
+    """Map each mount point in a mount table to its file system type. The table uses octal escapes for spaces."""
     rows = (line.split(" ") for line in mounts.splitlines())
     return {Path(re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), row[1])): row[2] for row in rows}
 

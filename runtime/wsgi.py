@@ -28,7 +28,7 @@ KEEP_ALIVE: Final = "Keep-Alive"
 
 
 class Tls(Protocol):
-    """What the server needs of wire.tls.ServerTls."""
+    """The part of wire.tls.ServerTls that the server uses."""
 
     def context(self) -> ssl.SSLContext: ...
 
@@ -48,17 +48,17 @@ def requiring_role(application: Application) -> Application:
 
 
 class WaitingPeers:
-    """The connections whose threads wait for an unknown peer, so that one can make room for another. Thread-safe."""
+    """The connections whose threads are waiting for an unauthenticated peer, and may be evicted. Thread-safe."""
 
     def __init__(self, count_max: int) -> None:
-        """One more than `count_max` disconnects the one that has waited longest."""
+        """Beyond `count_max` connections, the one that has waited longest is disconnected."""
         self._count_max = count_max
         self._lock = threading.RLock()
         self._connections: dict[socket.socket, None] = {}
 
     @contextmanager
     def waiting_for(self, connection: socket.socket) -> Iterator[None]:
-        """The connection may be disconnected during this block, and must not be closed before its end."""
+        """Allow the connection to be evicted during this block. The caller must not close it before the block ends."""
         with self._lock:
             if len(self._connections) >= self._count_max:
                 self.disconnect_oldest()
@@ -70,7 +70,7 @@ class WaitingPeers:
                 self._connections.pop(connection, None)
 
     def disconnect_oldest(self) -> bool:
-        """End the wait that began first. False if no thread is waiting."""
+        """Disconnect the connection that has waited longest. Returns False if no connection is waiting."""
         with self._lock:
             if (oldest := next(iter(self._connections), None)) is None:
                 return False
@@ -90,7 +90,7 @@ class Exchange(ServerHandler):
     _unsent = b""
 
     def _write(self, data: bytes) -> None:
-        """The parent writes each part of the head on its own, which would take five packets."""
+        """Buffer the data. The base class writes each part of the response head separately, in five packets."""
         self._unsent += data
 
     def _flush(self) -> None:
@@ -122,7 +122,7 @@ class QuietHandler(WSGIRequestHandler):
             self.handle_one_request()
 
     def handle_one_request(self) -> None:
-        """As the parent's `handle`."""
+        """Serve one request, like `handle` of the base class, which serves only one per connection."""
         self.close_connection = True
         self.raw_requestline = self.rfile.readline(REQUEST_LINE_BYTES_MAX + 1)
         if len(self.raw_requestline) > REQUEST_LINE_BYTES_MAX:
@@ -136,10 +136,10 @@ class QuietHandler(WSGIRequestHandler):
             exchange.run(server.get_app())
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Log nothing: Prometheus and the console poll all the time."""
+        """Log nothing, because Prometheus and the console poll constantly."""
 
     def get_environ(self) -> dict[str, Any]:
-        """As the parent's, with the scheme and the client's role."""
+        """Return the WSGI environment, extended with the scheme and the client certificate's role and expiry."""
         server: Any = self.server
         if server.tls is None:
             return {**super().get_environ(), ROLE: ""}
@@ -177,7 +177,7 @@ class ThreadedServer(ThreadingMixIn, WSGIServer):
         self._thread = threading.Thread(target=self.serve_forever, name="http", daemon=True)
 
     def server_bind(self) -> None:
-        """Bind without the parent's reverse DNS lookup, which delays the start while a name server does not respond."""
+        """Bind without the base class's reverse DNS lookup, which delays startup if a name server is unresponsive."""
         TCPServer.server_bind(self)
         self.server_name, self.server_port = self.socket.getsockname()[:2]
         self.setup_environ()
@@ -187,7 +187,7 @@ class ThreadedServer(ThreadingMixIn, WSGIServer):
         if self.tls is None:
             super().finish_request(request, client_address)
             return
-        # A failed handshake, or a peer that is gone, is not an error of the server.
+        # A failed handshake or a disconnected peer is not a server error.
         with suppress(OSError), self._wrap(self.tls, request) as connection:
             with self._handshakes.waiting_for(connection):
                 connection.do_handshake()
@@ -200,11 +200,10 @@ class ThreadedServer(ThreadingMixIn, WSGIServer):
         return tls.context().wrap_socket(request, server_side=True, do_handshake_on_connect=False)
 
     def start(self) -> None:
-        """Start accepting connections."""
         self._thread.start()
 
     def stop(self) -> None:
-        """Stop accepting connections; those that are open end with the process."""
+        """Stop accepting connections. Open connections end when the process exits."""
         self.shutdown()
         self.server_close()
         self._thread.join()

@@ -1,1 +1,1 @@
-"""The one name that an installed server has: runs its modules under their own, whatever else is called so."""
+"""The server's only installed top-level package. It runs Trizone's modules without clashing with other projects."""

@@ -19,14 +19,17 @@ def main() -> None:
     gc.disable()
     _open_standard_streams()
     path.prepare()
-    # Only now: before, another project's `cli` may be found.
+    # Imported after `path.prepare`, because another project's `cli` could be found before that.
     from cli.main import main as run_command
 
     run_command()
 
 
 def _open_standard_streams() -> None:
-    """Replace closed ones with /dev/null. Otherwise a pipe or socket gets their number, and a fork overwrites it."""
+    """Replace closed standard streams with /dev/null.
+
+    Otherwise a pipe or socket would get the stream's descriptor number, and a forked child would overwrite it.
+    """
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:
             # A new file gets the lowest free number, which is this stream's.

@@ -1,8 +1,8 @@
-"""Where Python looks for modules, so that `cli`, `node` or `router` are those of Trizone.
+"""Orders the import path so that `cli`, `node` and `router` resolve to Trizone's modules.
 
-Used by trizone_server.__main__ and trizone_server.run before anything else is imported. Any project may have folders or
-files with these names: what is installed has them inside this package, and only processes of ours see them. Invariant:
-no module of the folder a person stands in, or of PYTHONPATH, comes before ours or before what we depend on.
+It runs before anything else is imported. Any project may use these names, so an installation nests them inside this
+package, where only Trizone's processes see them. Invariant: no module in the working directory or on PYTHONPATH shadows
+Trizone's modules or their dependencies.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 def root() -> str:
-    """The folder that holds `cli`, `node` and the others: this package, or in the repository the one around it."""
+    """Return the folder that holds `cli`, `node` and the rest: this package, or its parent in the repository."""
     return HERE if os.path.isdir(os.path.join(HERE, "runtime")) else os.path.dirname(HERE)
 
 
 def ordered(path: Sequence[str], first: str, pythonpath: Sequence[str], home: str) -> list[str]:
-    """`path` with `first` in front, and what PYTHONPATH asked for behind all else.
+    """Return `path` with `first` at the front and the entries of PYTHONPATH at the end.
 
-    It stays on the path: some systems name their installed packages there. For the same reason `home`, where this
-    package was found, keeps its place.
+    Those entries are kept because some systems list their installed packages there. For the same reason `home`, where
+    this package was found, keeps its position.
     """
     last = {os.path.abspath(entry) for entry in pythonpath} - {home}
     others = [entry for entry in path if entry != first]
@@ -31,12 +31,12 @@ def ordered(path: Sequence[str], first: str, pythonpath: Sequence[str], home: st
 
 
 def prepare() -> None:
-    """Put the path of this process in order, with compiled modules before their sources."""
-    # Python itself puts the folder of the script, or with -m the current one, in front, unless it was started with -P.
+    """Reorder this process's import path, and activate the compiled modules."""
+    # Unless started with -P, Python prepends the script's folder, or with -m the working directory.
     path = sys.path if sys.flags.safe_path else sys.path[1:]
     pythonpath = os.environ.get("PYTHONPATH")
     sys.path[:] = ordered(path, root(), pythonpath.split(os.pathsep) if pythonpath else [], os.path.dirname(HERE))
-    # Only now: before, another project's `runtime` may be found.
+    # Imported here, because another project's `runtime` could be found before the path is reordered.
     from runtime import compiled
 
     compiled.activate()

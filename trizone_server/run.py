@@ -1,7 +1,7 @@
-"""One module of the server as a process: `python -P -m trizone_server.run node --config DIR/cluster.yaml --id n1`.
+"""Runs a server module as a process: `python -P -m trizone_server.run node --config DIR/cluster.yaml --id n1`.
 
-What `python -m node` does in the repository, from any folder and wherever the server is installed. Used by whatever
-starts processes of ours (local.base.processes.module_command).
+This equals `python -m node` in the repository, but works from any folder and in any installation. Code that starts a
+Trizone process gets this command line from local.base.processes.module_command.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ SERVERS = ("node", "router", "services", "dax", "local.forking.server", "local.c
 
 
 def main() -> None:
-    """Become the module that the first argument names; the others are its own."""
+    """Run the module named by the first argument as `__main__`, passing it the remaining arguments."""
     if len(sys.argv) < 2:
         sys.exit("usage: python -P -m trizone_server.run MODULE ARGUMENTS...")
     module = sys.argv.pop(1)
@@ -28,7 +28,7 @@ def main() -> None:
         from runtime.garbage import begin_start_up
 
         begin_start_up()
-        # With None in its place a module counts as not installed.
+        # Importing a module whose entry is None fails as if it were not installed.
         sys.modules.update(dict.fromkeys(UNUSED_BY_SERVERS, cast(ModuleType, None)))
     runpy.run_module(module, run_name="__main__", alter_sys=True)
 

@@ -1,4 +1,4 @@
-"""Every difference between operating systems. No module outside this package asks which system it runs on.
+"""Hides the differences between operating systems. No module outside this package checks which system it runs on.
 
 Each function has a portable branch, and a Linux branch only where that is faster or safer.
 """

@@ -18,14 +18,14 @@ from typing import Final
 from runtime.system import USES_LINUX
 
 _FULL_SYNC: Final[int | None] = getattr(fcntl, "F_FULLFSYNC", None)
-# How network and FUSE file systems refuse F_FULLFSYNC. Any other error is a failed sync.
+# The errors with which network and FUSE file systems reject F_FULLFSYNC. Any other error is a failed sync.
 _UNSUPPORTED: Final = frozenset({errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY})
 
 
 def sync_file(
     handle: int, full_sync: int | None = _FULL_SYNC, control: Callable[[int, int], object] = fcntl.fcntl
 ) -> None:
-    """Make an open file or directory survive a power cut. Blocks without the interpreter lock. Raises OSError."""
+    """Make an open file or directory survive a power failure. Blocks, but releases the GIL. Raises OSError."""
     if full_sync is not None:
         try:
             control(handle, full_sync)
@@ -49,13 +49,13 @@ def sync_folder(folder: Path, *, flushes_drive: bool = True) -> None:
 
 
 def flush_drive(folder: Path) -> None:
-    """Complete all plain fsyncs, such as RocksDB's, on the drive that holds `folder`. Linux has nothing left to do."""
+    """Make earlier plain fsyncs, such as RocksDB's, durable on the drive that holds `folder`. A no-op on Linux."""
     if not USES_LINUX:
         sync_folder(folder)
 
 
 def locking_process(handle: int) -> int | None:
-    """The pid of another process that has a POSIX lock on the file (0 if it is not visible from here), or None."""
+    """Return the pid of another process that has a POSIX lock on the file (0 if its pid is hidden), or None."""
     # The kernel defines the layout of struct flock, so the portable mode cannot change it.
     if sys.platform == "linux":
         query = struct.pack("@hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)

@@ -1,7 +1,7 @@
-"""A child process that cannot outlive this one, even if it hangs or is stopped and this one is killed.
+"""A child process that cannot outlive its parent, even if the child is hung or stopped and the parent is killed.
 
-The lifeline is a pipe whose write end only this process holds. When it closes, the child's process group gets SIGKILL:
-on Linux from the kernel, and elsewhere from a shell that waits at the read end.
+The lifeline is a pipe whose write end only the parent holds. When it closes, the child's process group gets SIGKILL: on
+Linux from the kernel, and elsewhere from a shell that waits at the read end.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ _WATCH: Final = ("/bin/sh", "-c", 'trap "" HUP INT TERM; read -r line; kill -s K
 
 
 class TiedProcess(subprocess.Popen[bytes]):
-    """A process in a session of its own. Call `wait` after it has exited, which frees the lifeline."""
+    """A child process in its own session, killed when this process exits. Call `wait` to release its lifeline."""
 
     def __init__(self, command: Sequence[str], *, pass_fds: Sequence[int] = (), **options: Any) -> None:
-        """`options` are Popen's. Raises OSError."""
+        """`options` are passed to Popen. Raises OSError."""
         watched, held = os.pipe()
         self.lifeline = os.fdopen(held, "wb", buffering=0)
         self._watcher: subprocess.Popen[bytes] | None = None

@@ -1,4 +1,4 @@
-"""What only Linux and its C library offer. Each function says what happens on other systems."""
+"""Features of Linux and its C library, each with a fallback for other systems."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def call_glibc(name: str, *arguments: object) -> int | None:
 
 
 def machine_name() -> str:
-    """A text that is equal for all processes that share this machine's cores."""
+    """Return a string that is the same for all processes that share this machine's cores."""
     if USES_LINUX:
         with suppress(OSError):
             # Containers on one host have different host names, but the same kernel.
@@ -40,7 +40,7 @@ def machine_name() -> str:
 
 
 def is_clock_synchronised() -> bool | None:
-    """Whether a time service keeps the wall clock correct; None if the system does not say."""
+    """Whether a time service keeps the wall clock correct, or None if the system does not report it."""
     # A struct timex whose `modes` are 0 changes nothing.
     state = call_glibc("adjtimex", ctypes.create_string_buffer(_TIMEX_BYTES_MAX))
     return None if state is None else state != _TIME_ERROR
@@ -54,7 +54,7 @@ class Timer(NamedTuple):
 
 
 def open_timer(delay_us: int) -> Timer | None:
-    """A timer with microsecond resolution, or None if the system has none. The caller closes its descriptor."""
+    """Return a timer with microsecond resolution, or None if the system has none. The caller closes its descriptor."""
     handle = call_glibc("timerfd_create", _CLOCK_MONOTONIC, _TFD_NONBLOCK_CLOEXEC)
     if handle is None or handle < 0:
         return None

@@ -1,7 +1,6 @@
-"""How much memory this process may use.
+"""Determines how much memory this process may use.
 
-Invariant: the smallest of all limits on the process applies, because a process that exceeds it is killed in the middle
-of its work.
+Invariant: the smallest of all limits applies, because a process that exceeds it is killed in the middle of its work.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from typing import Final
 
 from runtime.system import USES_LINUX
 
-# The rest of a machine's memory is for its page cache and for others.
+# The rest of the machine's memory is left for the page cache and other programs.
 MACHINE_SHARE: Final = 0.75
 _MEMORY_TOTAL: Final = re.compile(r"^MemTotal:\s+(\d+) kB", re.MULTILINE)
 _PROC: Final = Path("/proc")
@@ -25,10 +24,10 @@ _CGROUPS: Final = Path("/sys/fs/cgroup")
 def process_memory_bytes(
     processes: int, *, proc: Path = _PROC, cgroups: Path = _CGROUPS, uses_linux: bool = USES_LINUX
 ) -> int:
-    """What this process may use on a machine where the cluster has so many processes.
+    """Return the memory that this process may use, given the number of cluster processes on its machine.
 
-    They share the machine's memory, and a control group that this process has from its parent. One of its own, as in a
-    container, is for it alone, and so are the limits of `ulimit`.
+    Those processes share the machine's memory, and the limit of a control group inherited from the parent. The limits
+    of `ulimit` and of a separate control group, as in a container, apply to this process alone.
     """
     if not uses_linux:
         # Imported here because it adds 20 ms to a start. macOS has no control groups and does not enforce `ulimit -v`.
@@ -56,12 +55,12 @@ def _resource_limits(proc: Path) -> Iterator[int]:
     space = resource.getrlimit(resource.RLIMIT_AS)[0]
     if space != resource.RLIM_INFINITY:
         mapped, resident = (proc / "self" / "statm").read_text().split()[:2]
-        # Libraries and stacks take addresses that are never memory.
+        # Libraries and stacks use address space that never becomes resident.
         yield max(0, space - (int(mapped) - int(resident)) * resource.getpagesize())
 
 
 def _groups_of(process: Path) -> dict[str, str]:
-    """The process's paths in the hierarchies that limit memory: "" is the unified one. Empty where nobody can tell."""
+    """Return the process's memory cgroup path for each hierarchy ("" is the unified one), or {} if unreadable."""
     try:
         lines = (process / "cgroup").read_text().splitlines()
     except OSError:
@@ -74,7 +73,7 @@ def _group_limits(groups: dict[str, str], cgroups: Path) -> Iterator[int]:
     for names, path in groups.items():
         mounts = (cgroups / names,) if names else (cgroups, cgroups / "unified")
         for mount in mounts:
-            # A container sees its own group as the root, though its path may still be that of the machine.
+            # A container sees its own group as the root, although the reported path may still be the host's.
             folder = mount / path.lstrip("/")
             for group in (folder, *folder.parents):
                 if group.is_relative_to(mount):

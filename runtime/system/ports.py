@@ -1,4 +1,4 @@
-"""Claims on TCP ports that all users of the machine respect, and facts about ports that depend on the system."""
+"""Machine-wide claims on TCP ports, and system-dependent port behavior."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ BIND_FINDS_ALL_LISTENERS: Final = USES_LINUX
 # Not TMPDIR, which on macOS differs for each user.
 _CLAIMS: Final = Path("/tmp")
 _PREFIX: Final = "trizone-port-"
-# A younger file may be about to be locked.
+# A newer claim file may have just been created by a process that is about to lock it.
 _STALE_AFTER_S: Final = 60.0
 
 
 def first_ephemeral_port() -> int | None:
-    """The first port that the kernel gives to outgoing connections, if it is known."""
+    """Return the first port that the kernel assigns to outgoing connections, or None if it is unknown."""
     if USES_LINUX:
         with suppress(OSError, ValueError, IndexError):
             return int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
@@ -31,7 +31,7 @@ def first_ephemeral_port() -> int | None:
 
 
 def claim_port(port: int, held: ExitStack) -> bool:
-    """Claim the port until `held` is closed or this process exits. False if somebody else has claimed it."""
+    """Claim the port until `held` is closed or this process exits. Returns False if it is already claimed."""
     if not USES_LINUX:
         return claim_file(_CLAIMS / f"{_PREFIX}{port}", held)
     # A name in the abstract namespace needs no file, and belongs to the same network namespace as the port.
@@ -46,14 +46,17 @@ def claim_port(port: int, held: ExitStack) -> bool:
 
 
 def claim_file(path: Path, held: ExitStack) -> bool:
-    """Lock an empty file, which closing `held` removes. Another user's file is only opened for reading."""
+    """Lock an empty file until `held` is closed, which also removes it. Returns False if it is already locked.
+
+    The file is opened read-only, because it may belong to another user.
+    """
     try:
         with open(path, "xb") as created:
             os.fchmod(created.fileno(), 0o444)
     except FileExistsError:
         pass
     except OSError:
-        # A sandbox may forbid the directory. The port is still probed.
+        # A sandbox may deny access to the directory. The caller still probes the port.
         return True
     with suppress(OSError), ExitStack() as opened:
         handle = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
@@ -75,7 +78,7 @@ def _remove_claim(path: Path, handle: int) -> None:
 
 
 def remove_stale_claims(directory: Path | None = None if USES_LINUX else _CLAIMS) -> None:
-    """Remove the files that killed processes have left behind."""
+    """Remove the claim files that killed processes have left behind."""
     for path in directory.glob(f"{_PREFIX}*") if directory else ():
         with suppress(OSError), ExitStack() as held:
             if path.name.removeprefix(_PREFIX).isdigit() and path.lstat().st_mtime < time.time() - _STALE_AFTER_S:

@@ -25,14 +25,14 @@ _OWN_START_S: Final = 0.0 if USES_LINUX else psutil.Process().create_time()
 
 
 def start_time(process: psutil.Process) -> float:
-    """When the process started, in seconds since the epoch. Raises psutil.Error."""
+    """Return the process's start time in seconds since the epoch. Raises psutil.Error."""
     # macOS reports a fixed time, but psutil shifts it by every correction of the clock since psutil was imported.
     shift_s = 0.0 if USES_LINUX else psutil.Process().create_time() - _OWN_START_S
     return process.create_time() - shift_s
 
 
 def exit_descriptor(pid: int) -> int | None:
-    """A new file descriptor that becomes readable when the process exits. With None, the caller has to poll."""
+    """Return a file descriptor that becomes readable when the process exits, or None if the caller must poll."""
     if sys.platform == "linux" and USES_LINUX:
         # Some builds of Python lack the function, and some containers forbid the call.
         with suppress(AttributeError, OSError):
@@ -41,7 +41,7 @@ def exit_descriptor(pid: int) -> int | None:
 
 
 def die_with(parent: int) -> None:
-    """In a fork, have the kernel kill this process when its parent, which has this pid, exits."""
+    """Have the kernel kill this forked process when its parent, whose pid is `parent`, exits."""
     import ctypes
 
     assert FORK_IS_SAFE, "only Linux has prctl"
@@ -52,7 +52,7 @@ def die_with(parent: int) -> None:
 
 
 def set_title(title: str) -> None:
-    """Replace the command line that `ps` shows for a fork. A new interpreter's own is accurate enough."""
+    """Set the command line that `ps` shows for a forked process. Where forks are not used, it is already accurate."""
     if FORK_IS_SAFE:
         from setproctitle import setproctitle
 
@@ -60,7 +60,7 @@ def set_title(title: str) -> None:
 
 
 def usable_cpus() -> set[int]:
-    """The numbers of the CPUs that this process and its children may use."""
+    """Return the ids of the CPUs that this process and its children may use."""
     if sys.platform == "linux" and USES_LINUX:
         return os.sched_getaffinity(0)
     return set(range(os.cpu_count() or 1))

@@ -27,7 +27,7 @@ class ReceivedSignal(NamedTuple):
 
 @contextmanager
 def receiving(numbers: Set[signal.Signals]) -> Iterator[Callable[[float], ReceivedSignal | None]]:
-    """Yield a function that waits at most so many seconds for one of these signals. Call it from the main thread."""
+    """Yield a function that waits for one of these signals, with a timeout in seconds. Call it in the main thread."""
     with ExitStack() as undo:
         if sys.platform == "linux" and USES_LINUX:
             undo.callback(signal.pthread_sigmask, signal.SIG_SETMASK, signal.pthread_sigmask(signal.SIG_BLOCK, numbers))
@@ -45,7 +45,7 @@ def receiving(numbers: Set[signal.Signals]) -> Iterator[Callable[[float], Receiv
         os.set_blocking(write_end, False)
         undo.callback(signal.set_wakeup_fd, signal.set_wakeup_fd(write_end, warn_on_full_buffer=False))
         for number in numbers:
-            # A child inherits that a signal is ignored, as under nohup, only as long as it has no handler.
+            # Leave ignored signals alone, as under nohup. With a handler, children would no longer inherit the ignore.
             if signal.getsignal(number) != signal.SIG_IGN:
                 undo.callback(signal.signal, number, signal.signal(number, lambda _number, _frame: None))
         yield partial(_wait_on_pipe, read_end, numbers)

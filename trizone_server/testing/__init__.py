@@ -1,7 +1,7 @@
 """The pytest plugin, for a project that has installed the server but perhaps not pytest-trizone.
 
-Invariant: whichever of the two are installed, a process has one `pytest_trizone`, so its classes are the same under
-both names.
+Invariant: whichever of the two is installed, a process loads `pytest_trizone` only once, so its classes are identical
+under both names.
 """
 
 import sys

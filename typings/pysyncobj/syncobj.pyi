@@ -6,7 +6,7 @@ createPoller: Callable[[Any], Any]
 createJournal: Callable[[Any], Any]
 
 class SyncObj:
-    # The engine's private state is reached under its mangled names, in replication.raft.engine only.
+    # The engine's private state is accessed through its mangled names, and only by the adapter in replication.
     def __init__(
         self, selfNode: Any, otherNodes: Any, conf: Any = ..., nodeClass: Any = ..., transportClass: Any = ...
     ) -> None: ...
