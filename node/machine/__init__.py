@@ -1,1 +1,1 @@
-"""Apply: what committed entries do to the store."""
+"""The replicated state machine, which applies committed log entries to the store."""

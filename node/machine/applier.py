@@ -36,7 +36,7 @@ class EntryApplier:
         self._history = history
         # The time of the entry that is being applied.
         self._hybrid_time = 0
-        # The last entry that had mutations. It is not stored.
+        # The index of the last entry that had mutations. It is not persisted.
         self.written_index = 0
 
     def apply(self, entry: log_pb2.LogEntry, index: int, hybrid_time: int, /) -> object:

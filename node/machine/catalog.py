@@ -20,7 +20,7 @@ from wire import catalog_pb2, log_pb2
 
 
 class CatalogPartitionState(PartitionState):
-    """One replica of the catalog."""
+    """The state machine of one replica of the catalog."""
 
     def __init__(self, store: Store, group_id: int, hybrid_clock: HybridClock, changed: Callable[[], None]) -> None:
         self.catalog = CatalogState()

@@ -1,11 +1,9 @@
-"""A stream for the archive whose newest rows lie in memory only, as the log entries that they are made of.
+"""An archive stream whose newest rows are deferred: kept only in memory, as the log entries that they come from.
 
-Owned by node.machine.history. Under load a row is shipped and trimmed within seconds, while its entry is still in the
-log: three replicas need not store its changes a second time (docs/decisions/0033).
-
-Invariants: behind `stored_index`, every deferrable entry of the log with a write of the table is one deferred row, so a
-restart finds them again. A row is stored no later than in the batch that cuts its entry from the log. When that is
-differs between replicas; what readers get does not.
+Under load, a row is shipped and trimmed within seconds, while its entry is still in the log, so the replicas need not
+store its changes a second time (docs/decisions/0033). Invariants: after `stored_index`, every deferrable log entry that
+writes to the table is one deferred row, so a restart can rebuild the rows from the log. A row is stored no later than
+in the batch that truncates its entry. Replicas store rows at different times, but readers get the same rows.
 """
 
 from __future__ import annotations
@@ -24,15 +22,15 @@ from wire.changes import encode_timed_write
 
 _HISTORY: Final = Family.HISTORY
 _HEAD: Final = keyspace.INDEXED_ROW_HEAD
-# Beyond these the oldest rows are stored, as new ones come. Both are less than a cut leaves of a log by default, so
-# that a cut seldom has any to store: it would stop the event loop for all of them.
+# Beyond these limits, the oldest rows are stored as new ones arrive. Both are below what a log truncation keeps by
+# default, so a truncation rarely has to store many rows at once, which would block the event loop.
 DEFERRED_ROWS_MAX: Final = 4096
 DEFERRED_BYTES_MAX: Final = 3 * 1024 * 1024
 _position_of: Final = attrgetter("position")
 
 
 def _writes_in(mutation: log_pb2.Mutation) -> Iterable[tuple[bytes, bytes]]:
-    """Keys and items, as node.machine.applier applies them; an empty item deletes."""
+    """Return the keys and items of a mutation, as node.machine.applier applies them. An empty item is a delete."""
     if mutation.deleted:
         return [(mutation.key, b"")]
     item = mutation.item
@@ -44,7 +42,7 @@ def _writes_in(mutation: log_pb2.Mutation) -> Iterable[tuple[bytes, bytes]]:
 
 
 class _Deferred:
-    """One row. It counts with the size of its entry: that of its changes is not known before they are read."""
+    """One deferred row. It counts with the size of its log entry, because its changes have not been decoded."""
 
     __slots__ = ("log_index", "payload", "position", "written_bytes")
 
@@ -56,16 +54,16 @@ class _Deferred:
 
 
 class DeferringRecords(StreamRecords):
-    """Its stored rows have a keyspace.INDEXED_ROW_HEAD, and are all older than the deferred ones."""
+    """A stream that defers its newest rows. Stored rows have an INDEXED_ROW_HEAD, and precede all deferred rows."""
 
     def __init__(self, store: Store, prefix: bytes, stream_id: int, stored: data_pb2.StreamShards) -> None:
         super().__init__(store, prefix, stream_id, stored)
         self._deferred: list[_Deferred] = []
-        # Position of the last row that was stored, and up to which entry the store has all.
+        # The position of the last stored row, and the log index up to which no rows are deferred.
         self._stored_position = self.newest
         row = store.get(_HISTORY, self._key(self.newest)) if self.newest else None
         self.stored_index: int = max(stored.stored_index, _HEAD.unpack_from(row)[3] if row else 0)
-        # Of an entry that is not deferred, so far.
+        # The changes collected so far for the current entry, if it is not deferred.
         self._changes: list[bytes] = []
 
     def _changes_of(self, payload: bytes, skipped: frozenset[int] = frozenset()) -> list[bytes]:
@@ -74,13 +72,13 @@ class DeferringRecords(StreamRecords):
         own = [one for at, one in enumerate(entry.mutations[:]) if one.table_id == table_id and at not in skipped]
         return [encode_timed_write(key, item, time) for one in own for key, item in _writes_in(one)]
 
-    # ------------------------------------------------------------------ effects of entries
+    # ------------------------------------------------------------------ applying entries
     def add_timed(self, key: bytes, item: bytes, commit_time: int, hybrid_time: int) -> None:  # noqa: ARG002
-        """Only noted: the deferred rows have to be stored first."""
+        """Buffer a change until `end_entry`, because the deferred rows must be stored before it."""
         self._changes.append(encode_timed_write(key, item, commit_time))
 
     def end_entry(self, hybrid_time: int, log_index: int, payload: bytes, skipped: frozenset[int]) -> None:
-        """Defer a row if the entry says it all; else store what is deferred, and then the entry's own rows."""
+        """Defer a row if the payload alone determines it. Otherwise store the deferred rows, then this entry's rows."""
         if payload and not self._changes and not skipped:
             self.defer(hybrid_time, log_index, payload)
             return
@@ -93,12 +91,12 @@ class DeferringRecords(StreamRecords):
         self.end_row(hybrid_time)
         self._stored_position = self.newest
         if not changes:
-            # No row tells a restart that this entry is dealt with.
+            # No stored row carries this log index, so save it. A restart would otherwise defer the entry again.
             self.stored.stored_index = log_index
             self.save()
 
     def defer(self, hybrid_time: int, log_index: int, payload: bytes) -> None:
-        """Take an entry with writes of the table as one row. Hot path."""
+        """Keep an entry that writes to the table as one deferred row. Hot path."""
         self._count_row(hybrid_time, len(payload))
         rows, written_bytes = self._deferred, self._written_bytes
         rows.append(_Deferred(self.newest, written_bytes, log_index, payload))
@@ -109,7 +107,7 @@ class DeferringRecords(StreamRecords):
         return _HEAD.pack(keyspace.INDEXED_ROW_VERSION, change_count, self._written_bytes, self.stored_index)
 
     def release_entries(self, last_index: int) -> None:
-        """Collect the deferred rows of entries up to this one."""
+        """Add the deferred rows of the entries up to `last_index` to the write batch."""
         count = 0
         for row in self._deferred:
             if row.log_index > last_index:
@@ -120,13 +118,13 @@ class DeferringRecords(StreamRecords):
         del self._deferred[:count]
 
     def trim(self, position: int) -> None:
-        """Also rows that were never stored. The end of the entry must follow."""
+        """Trim the stored and deferred rows up to `position`. The caller must call `end_entry` afterwards."""
         super().trim(position)
         del self._deferred[: self._count_up_to(self.stored.trimmed_position)]
 
     # ------------------------------------------------------------------ reading
     def deferred_pairs(self) -> Iterator[tuple[bytes, bytes]]:
-        """The rows that are deferred now, as they would be stored."""
+        """Return the currently deferred rows as the key-value pairs that they would be stored as."""
         return iter(map(self._pair_of, self._deferred[:]))
 
     def _pair_of(self, row: _Deferred) -> tuple[bytes, bytes]:
@@ -135,7 +133,7 @@ class DeferringRecords(StreamRecords):
         return self._key(row.position), head + b"".join(changes)
 
     def rows_from(self, position: int) -> Iterator[tuple[int, int, bytes]]:
-        """The stored ones, then the deferred ones."""
+        """Yield the stored rows from `position` on, followed by the deferred rows."""
         yield from self._stored_rows(position, self._stored_position, _HEAD.size)
         for row in self._deferred[self._count_up_to(position - 1) :]:
             changes = self._changes_of(row.payload)
@@ -164,7 +162,7 @@ def restore_deferred_rows(
     applied_index: int,
     is_deferrable: Callable[[int, bytes], bool],
 ) -> None:
-    """Find the rows in the log that were deferred when the process ended; `is_deferrable` gets version and payload."""
+    """Rebuild the deferred rows from the log after a restart. `is_deferrable` takes an entry's version and payload."""
     after = min([stream.stored_index for streams in by_table.values() for stream in streams], default=applied_index)
     for index, payload in stored_payloads(store, group_id, after + 1, applied_index):
         entry = log_pb2.LogEntry.FromString(payload)

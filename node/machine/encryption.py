@@ -1,8 +1,7 @@
-"""The marks that say which rows of a partition are encrypted. The store acts on them (node.encryption.store).
+"""The marks that identify the encrypted rows of a partition. node.encryption.store acts on them.
 
-Owned by node.machine.generation. Marks are replicated like all other state, and come first in a snapshot. Invariant:
-rows that contain partition keys are not in the batch when their mark is added. Either their id is new, or the entry
-that adds the mark has had the batch written first.
+Marks are replicated like all other state, and come first in a snapshot. Invariant: rows that contain partition keys are
+never in the write batch when their mark is added. Either their id is new, or the batch is written first.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ _OWN_RECORDS_ID: Final = 0
 
 
 class EncryptionMarks:
-    """A mark is `layout(1) is_final(1)`, under the id of a table, an index or the outbox of a global table."""
+    """A partition's marks. Each is `layout(1) is_final(1)`, under the id of a table, an index or a region outbox."""
 
     def __init__(self, store: Store, prefix: bytes, rows_prefix: bytes) -> None:
         self._store = store
@@ -31,7 +30,7 @@ class EncryptionMarks:
         self.to_purge: set[int] = set()
 
     def load(self, own: dict[bytes, bytes]) -> None:
-        """Take over the partition's own records, by logical key."""
+        """Load the marks from the partition's own records, which are keyed by logical key."""
         for key, value in own.items():
             if key.startswith(keyspace.ENCRYPTION_MARK):
                 marked = keyspace.last_number(key)
@@ -65,7 +64,7 @@ class EncryptionMarks:
             self._mark(rows_id, self._layouts[table_id], is_final=False)
 
     def mark_values(self, rows_id: int) -> None:
-        """Mark rows whose keys stay as they are."""
+        """Mark rows whose values are encrypted but whose keys are stored unchanged."""
         self._mark(rows_id, keyspace.OPAQUE_ROWS, is_final=False)
 
     def _mark(self, rows_id: int, layout: int, *, is_final: bool) -> None:
@@ -75,7 +74,7 @@ class EncryptionMarks:
             self._store.put(Family.DATA, self._prefix + keyspace.encryption_mark_key(rows_id), mark)
 
     def drop(self, rows_id: int) -> None:
-        """The rows with this id have been deleted."""
+        """Remove the mark for rows that have been deleted."""
         if self.tables.pop(rows_id, None) is not None:
             del self._layouts[rows_id]
             self._store.delete(Family.DATA, self._prefix + keyspace.encryption_mark_key(rows_id))

@@ -1,7 +1,7 @@
-"""The splits of other partitions that this one has logged, which decide where its index changes go. Pure.
+"""The splits of other partitions that this partition has logged, which determine where its index changes go. Pure.
 
-Owned by node.machine.indexes. A change is addressed to, and stored under, the founding partition of its key. Invariant:
-the waiting changes for one key are always in the same queue, whatever the catalog of the leader says.
+A change is addressed to, and stored under, the founding partition of its key. Invariant: the waiting changes for one
+key are always in the same queue, regardless of the leader's catalog.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ class FeedTargets:
         # The children of each target as (first hash, id), from the highest hash down.
         self._children: dict[int, list[tuple[bytes, int]]] = {}
         self._parents: dict[int, int] = {}
-        # How many splits are known.
+        # The number of known splits.
         self.splits = 0
 
     def has_new_children(self, split: log_pb2.TargetSplit) -> bool:
         return len(split.children) > len(self._children.get(split.target, []))
 
     def learn(self, split: log_pb2.TargetSplit) -> bool:
-        """Take note of a target's children. Returns whether there is a new one."""
+        """Record a target's children. Returns whether any of them is new."""
         if not self.has_new_children(split):
             return False
         self._children[split.target] = [(child.first_hash, child.partition) for child in split.children]
@@ -30,7 +30,7 @@ class FeedTargets:
         return True
 
     def owner(self, target: int, ring_hash: bytes) -> int:
-        """The target, or the descendant of it that has this hash."""
+        """Return the partition that owns `ring_hash`: `target` or one of its descendants."""
         for first_hash, child in self._children.get(target, []):
             if ring_hash >= first_hash:
                 return self.owner(child, ring_hash)

@@ -28,7 +28,7 @@ class Generation:
     """One complete copy of a partition's state. Its caches are empty until `load` or `load_stored` is called."""
 
     def __init__(self, store: Store, group_id: int, number: int, shared_prefix: bytes = b"") -> None:
-        """`shared_prefix`: as in node.storage.shared_prefixes."""
+        """`shared_prefix` is the prefix of the rows, if other partitions share it (node.storage.shared_prefixes)."""
         self.store = store
         self.group_id = group_id
         self.number = number
@@ -83,7 +83,7 @@ class Generation:
             yield key[len(self.prefix) :], value
 
     def snapshot(self, hybrid_time: int, deferred: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-        """The hybrid time, then all pairs by logical key. `deferred` are the stream rows that are not stored yet."""
+        """Yield the hybrid time, then all pairs by logical key. `deferred` holds the stream rows not stored yet."""
         start, end = keyspace.generation_range(self.group_id, self.number)
         # The scans are opened here, so they show this moment regardless of when they are read.
         items, history, outbox = [self.store.scan(family, start, end) for family in STATE_FAMILIES]
@@ -109,7 +109,9 @@ class Generation:
                 self.store.delete_range(family, prefix, keyspace.after(prefix))
 
     def delete_own_share(self) -> None:
-        """The same, if other partitions still use that prefix. The batch must not contain rows of this one."""
+        """Delete this generation but keep other partitions' rows under its prefix. The batch must hold none of its
+        rows.
+        """
         store, prefix, lineage = self.store, self.prefix, self.lineage
         delete_share(store, lineage.rows_prefix, lineage.first_hash, lineage.end)
         store.delete_range(Family.DATA, prefix, prefix + keyspace.after(keyspace.OWN_RECORDS))

@@ -1,11 +1,9 @@
-"""The change history of one partition: what applied writes did to the tables that have a stream.
+"""The change history of one partition: records the applied writes of tables that have a stream.
 
-Owned by node.machine.state. Every replica compares a write with the item that it replaces, so the log holds no old
-images, and a stream begins exactly at the entry that opens it (docs/decisions/0032).
-
-Invariant: a change is recorded in the batch that applies it, or deferred (node.machine.deferred_rows); a write that
-leaves its item as it was is no change. Streams for the archive and outboxes of global tables take every write
-uncompared (docs/decisions/0033 and 0034).
+Every replica compares a write with the item that it replaces, so the log holds no old images, and a stream begins
+exactly at the entry that opens it (docs/decisions/0032). Invariant: a change is recorded in the batch that applies it,
+or is deferred (node.machine.deferred_rows). A write that leaves its item unchanged is not recorded, except by archive
+streams and the outboxes of global tables, which do not compare (docs/decisions/0033 and 0034).
 """
 
 from __future__ import annotations
@@ -24,17 +22,17 @@ from replication.ports import Family, Store
 from wire import changes, data_pb2, log_pb2
 
 _DATA: Final = Family.DATA
-# A snapshot keeps a memtable alive, and those of a few seconds mostly the same one. Beyond so many a base is read from
-# the table as it is.
+# A store snapshot pins a memtable, and snapshots within one short window mostly pin the same one. If snapshots are held
+# for too many windows, a new archive stream reads its base copy from the live table instead.
 _SNAPSHOT_MOMENTS_MAX: Final = 4
 _SNAPSHOT_MOMENT_MS: Final = 10_000
 
-# Where a write comes from.
+# The origins of a write.
 BY_CLIENT: Final = 0
 BY_EXPIRY: Final = 1
-# Of another region, or the item as it is beside a verdict: nothing that other regions have to get from here.
+# A write from another region, or a logged result that leaves the item unchanged. It is not sent to other regions.
 BY_OTHERS: Final = 2
-# Of the copy that fills a new replica. A stream that held the whole table would take the room of all others for a day.
+# Part of the copy that fills a new replica table. A stream of the whole table would crowd out all others for a day.
 BY_LOAD: Final = 3
 
 
@@ -46,26 +44,27 @@ class History:
         self._lineage = lineage
         self._prefix = prefix
         self.streams: dict[int, StreamRecords] = {}
-        # By table id, those that are open and do not pause.
+        # The streams that are open and not paused, by table id.
         self.recording: dict[int, list[StreamRecords]] = {}
-        # Of those, the ones that take a deferrable entry as a whole, and the others.
+        # `recording`, divided into the streams that can defer a whole entry and those that cannot.
         self.deferring: dict[int, list[DeferringRecords]] = {}
         self._not_deferring: dict[int, list[StreamRecords]] = {}
-        # Those that are told of each write of the entry that is being applied, and that entry if it is deferrable.
+        # The streams that record each write of the current entry, and the entry's payload if it is deferrable.
         self.recording_each_write = self.recording
         self._payload = b""
-        # Of `recording` the outbox, by the id of a global table.
+        # The outbox in `recording` of each global table, by table id.
         self.outboxes: dict[int, RegionOutbox] = {}
-        # Tables that are written by their journals alone. A router that does not know yet has to ask again.
+        # Strong global tables, which only their journals write to. A router that is unaware of this must retry.
         self.strong_tables: set[int] = set()
-        # Those, and replicas that hand over their last writes: a leader takes none from clients.
+        # The strong tables, and replica tables that are shipping their last writes. A leader rejects client writes to
+        # them.
         self.closed_tables: set[int] = set()
         self._reading_old_items: set[int] = set()
-        # The time of the last entry that the store shows.
+        # The hybrid time of the last entry that is visible in the store.
         self.written_time = 0
-        # Not replicated: the leader takes no writes for them now (node.background.streams).
+        # Not replicated. While it is set, the leader rejects writes to tables with streams (node.background.streams).
         self.is_full = False
-        # Items of their tables that are in the batch, where the store does not show them yet. Empty: deleted.
+        # Items in the unwritten batch, for tables whose old items are read. An empty value is a delete.
         self._unwritten: dict[bytes, bytes] = {}
         self._changed: dict[int, StreamRecords] = {}
         start, end = prefix + keyspace.stream_row_key(0, 0), prefix + keyspace.stream_row_key(1, 0)
@@ -74,48 +73,48 @@ class History:
 
     @property
     def size_bytes(self) -> int:
-        """Of the records of all streams."""
+        """The total size of the records of all streams."""
         return sum([stream.size_bytes for stream in self.streams.values()])
 
     @property
     def outbox_bytes(self) -> int:
-        """The part of it that waits for other regions."""
+        """The total size of the records in the outboxes of global tables."""
         return sum([outbox.size_bytes for outbox in self.outboxes.values()])
 
     def refuses(self, table_id: int) -> bool:
-        """Whether a write of this table has to wait for room. An outbox has room of its own."""
+        """Whether writes to the table are rejected because the history is full. Region outboxes have their own
+        limit.
+        """
         return self.is_full and any(not isinstance(one, RegionOutbox) for one in self.recording.get(table_id, []))
 
     def reads_old_items(self, table_id: int) -> bool:
-        """Whether a write of this table reads what it replaces."""
+        """Whether applying a write to the table reads the item that it replaces."""
         return table_id in self._reading_old_items
 
     def open_outbox(self, stream_id: int) -> RegionOutbox | None:
-        """The outbox of this id, while it is its table's."""
+        """Return the outbox with this stream id if it is its table's current outbox, and otherwise None."""
         stream = self.streams.get(stream_id)
         outbox = None if stream is None else self.outboxes.get(stream.stored.table_id)
         return outbox if outbox is stream else None
 
     def describe(self, stream_id: int) -> bytes:
-        """The answer to STREAM_SHARDS."""
+        """Return the serialized response to STREAM_SHARDS, which is empty for an unknown stream."""
         stream = self.streams.get(stream_id)
         return b"" if stream is None else stream.describe().SerializeToString()
 
     def begin_entry(self, payload: bytes) -> None:
-        """Its writes follow. `payload`: the entry if it is deferrable, else empty."""
+        """Start applying an entry. `payload` is the serialized entry if it is deferrable, and otherwise empty."""
         self._payload = payload
         self.recording_each_write = self._not_deferring if payload else self.recording
 
     def note_table_write(self, table_id: int) -> None:
-        """The entry has writes of a table of `deferring`, with or without effect."""
+        """Note that the current entry writes to a table in `deferring`, whether or not the write takes effect."""
         if self._payload:
             for stream in self.deferring[table_id]:
                 self._changed[stream.stream_id] = stream
 
     def record(self, table_id: int, key: bytes, new: bytes, hybrid_time: int, commit_time: int, origin: int) -> None:
-        """The item at this key of the store, in a table of `recording_each_write`, becomes `new`; empty: it goes. Hot
-        path.
-        """
+        """Record a write of `new` (empty for a delete) at a physical key, for `recording_each_write`. Hot path."""
         item_key = key[keyspace.ITEM_HEAD_BYTES :]
         old = self._replace(key, new) if self.reads_old_items(table_id) else b""
         for stream in self.recording_each_write[table_id]:
@@ -124,7 +123,7 @@ class History:
                     stream.add_timed(item_key, old, commit_time, hybrid_time)
                 stream.add_timed(item_key, new, commit_time, hybrid_time)
             elif isinstance(stream, RegionOutbox):
-                # A write that was judged before its table became strong is part of the base, which has no versions.
+                # A write evaluated before its table became strong is part of the base copy, which has no versions.
                 if origin in (BY_OTHERS, BY_LOAD) or table_id in self.strong_tables:
                     continue
                 stream.add_write(item_key, new, hybrid_time)
@@ -142,36 +141,36 @@ class History:
         return (self._store.get(_DATA, key) or b"") if old is None else old
 
     def end_entry(self, hybrid_time: int, log_index: int, skipped: frozenset[int]) -> None:
-        """Collect what one entry has changed; `skipped` are the places of its mutations that had no effect."""
+        """Add the current entry's stream rows to the batch. `skipped` holds the positions of unapplied mutations."""
         if self._changed:
             for stream in self._changed.values():
                 stream.end_entry(hybrid_time, log_index, self._payload, skipped)
             self._changed.clear()
 
     def release_entries(self, last_index: int) -> None:
-        """Collect what is deferred of the log up to this entry."""
+        """Add the deferred rows of the entries up to `last_index` to the write batch."""
         for streams in self.deferring.values():
             for stream in streams:
                 stream.release_entries(last_index)
 
     def deferred_pairs(self) -> Iterator[tuple[bytes, bytes]]:
-        """What the store lacks now, in the order of the keys."""
+        """Return the deferred rows of all streams as key-value pairs, in key order."""
         by_id = {stream.stream_id: stream for streams in self.deferring.values() for stream in streams}
         return chain.from_iterable([by_id[stream_id].deferred_pairs() for stream_id in sorted(by_id)])
 
     def batch_written(self, hybrid_time: int) -> None:
-        """The store shows every item again, as of this time."""
+        """Note that the store now shows all entries up to `hybrid_time`."""
         self.written_time = hybrid_time
         if self._unwritten:
             self._unwritten.clear()
 
     def apply(self, command: log_pb2.StreamCommand, hybrid_time: int) -> None:
-        """Open, roll over, close, trim or drop a stream; twice does no harm. All that is applied must be written."""
+        """Apply a stream command, which is idempotent. All earlier entries must have been written to the store."""
         which, stream = command.WhichOneof("command"), self.streams.get(command.stream_id)
         if stream is None:
             if which not in ("open", "close"):
                 return
-            # Also to close it: an `open` of a leader with an older catalog may follow.
+            # Record a `close` of an unknown stream too, because a leader with a stale catalog may still log an `open`.
             stream = self._add(command.stream_id, data_pb2.StreamShards.FromString(command.open.SerializeToString()))
             if which == "open":
                 stream.open_shard(hybrid_time)
@@ -205,11 +204,11 @@ class History:
             stream.save()
 
     def split(self, partition: int, hybrid_time: int, log_index: int) -> dict[int, data_pb2.StreamShards]:
-        """This partition splits. Returns what its child starts with, by stream id."""
+        """Split all streams with the partition. Returns the child's initial records, by stream id."""
         return {one: stream.split(partition, hybrid_time, log_index) for one, stream in sorted(self.streams.items())}
 
     def release_snapshots(self) -> None:
-        """This history is no longer used. A snapshot keeps obsolete files, so it must not wait for the collector."""
+        """Release the store snapshots now, not at garbage collection, because they keep obsolete files on disk."""
         for stream in self.streams.values():
             stream.snapshot = None
 
@@ -228,7 +227,7 @@ class History:
         return self.streams[stream_id]
 
     def _update_lookups(self, stream: StreamRecords) -> None:
-        """Let `recording` have the stream exactly if it records."""
+        """Update `recording` and the collections derived from it after a stream's state has changed."""
         table_id = stream.stored.table_id
         streams = [other for other in self.recording.pop(table_id, []) if other is not stream]
         if stream.is_recording:
@@ -239,7 +238,7 @@ class History:
         self.outboxes.pop(table_id, None)
         for tables in (self._reading_old_items, self.strong_tables, self.closed_tables):
             tables.discard(table_id)
-        # A table that becomes global again may still have its old outbox.
+        # A table that becomes global again may still have its old outbox, so the highest stream id wins.
         for one in sorted(streams, key=lambda one: one.stream_id):
             if isinstance(one, RegionOutbox):
                 self.outboxes[table_id] = one

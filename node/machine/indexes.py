@@ -1,8 +1,7 @@
-"""What one replica knows of indexes: definitions, backfills, feed positions, the outbox. Applies their log entries.
+"""A replica's index state (definitions, backfills, feed positions and outbox), and the log records that change it.
 
-Owned by node.machine.generation; writes go to the shared batch. Small records are kept in memory too, of the
-outbox only which sequences it holds: its values are read when they are sent. Invariant: like all of apply, total and
-deterministic; the order within one entry is the order of the calls.
+The small records are cached in memory. For the outbox only metadata is cached, and the changes are read when they are
+sent. Invariant: applying is total and deterministic, and the effects of one entry follow the order of the calls.
 """
 
 from __future__ import annotations
@@ -25,46 +24,44 @@ from wire import catalog_pb2, log_pb2
 log = get_logger()
 
 _DATA, _OUTBOX = Family.DATA, Family.OUTBOX
-# A sequence is the log index of the entry and the place of the change in it.
+# A sequence number is the entry's log index, shifted by this many bits, plus the change's offset within the entry.
 SEQUENCE_OFFSET_BITS: Final = 24
 HYBRID_TIME_BYTES: Final = 8
 
 
 class OutboxRecord(NamedTuple):
-    """One record of the outbox."""
+    """The in-memory metadata of one index change in the outbox."""
 
     sequence: int
-    written_ms: int  # wall time that the leader stamped the entry with
-    size: int = 0  # of the stored record, in bytes
-    ring_hash: bytes = b""  # of the index entry
+    written_ms: int  # the wall time of the entry's hybrid timestamp
+    size: int = 0  # bytes of the stored record
+    ring_hash: bytes = b""  # the hash of the index entry's key
 
 
 class IndexRecords:
-    """The index side of a partition's state."""
-
     def __init__(self, store: Store, dropped: set[int], marks: EncryptionMarks, lineage: Lineage) -> None:
-        """`dropped`: ids of tables and indexes that are gone, kept by the owner."""
+        """`dropped` holds the ids of dropped tables and indexes. The caller keeps it up to date."""
         self._store = store
         self._dropped = dropped
         self._marks = marks
         self._lineage = lineage
         self.targets = FeedTargets()
         self._table_of: dict[int, int] = {}
-        # Table id -> the indexes that writes of it maintain.
+        # The indexes that writes maintain, by table id.
         self.definitions: dict[int, tuple[IndexDefinition, ...]] = {}
         self.backfills: dict[int, log_pb2.Backfill] = {}
-        # Ids of those that are not done.
+        # The ids of the indexes whose backfill is not done.
         self.unfinished: set[int] = set()
-        # Source partition -> the last sequence of its outbox applied here.
+        # The last sequence number applied here, by source partition.
         self.feed_positions: dict[int, int] = {}
-        # Target partition -> what waits for it, in ascending sequence.
+        # The undelivered changes by target partition, in ascending sequence order.
         self.outbox: dict[int, deque[OutboxRecord]] = {}
         self.outbox_count = 0
         self.outbox_bytes = 0
 
     # ------------------------------------------------------------------ loading
     def load(self, own: dict[bytes, bytes]) -> None:
-        """Take over own records, by logical key."""
+        """Load the index state from the partition's own records, which are keyed by logical key."""
         for key, value in own.items():
             if key.startswith(keyspace.INDEX):
                 self._define(log_pb2.BeginIndex.FromString(value))
@@ -76,7 +73,7 @@ class IndexRecords:
                 self.targets.learn(log_pb2.TargetSplit.FromString(value))
 
     def load_outbox(self, records: Iterable[tuple[int, OutboxRecord]]) -> None:
-        """Note what a stored outbox holds, in the order of its keys: targets and what waits for them."""
+        """Load the stored outbox from (target, record) pairs in key order."""
         for target, record in records:
             self._note_waiting(target, record)
 
@@ -94,22 +91,24 @@ class IndexRecords:
         waiting.append(record)
 
     def split_target(self, prefix: bytes, split: log_pb2.TargetSplit) -> None:
-        """Divide what waits for a target among it and its children. The stored records keep their keys."""
+        """Divide a target's queue among the target and its children. The stored records keep their keys."""
         if self.targets.learn(split):
             self._store.put(_DATA, prefix + keyspace.target_split_key(split.target), split.SerializeToString())
             for record in self.outbox.pop(split.target, deque()):
                 self._enqueue(split.target, record)
 
-    # ------------------------------------------------------------------ indexes coming and going
+    # ------------------------------------------------------------------ creating and dropping indexes
     def begin(self, prefix: bytes, begin: log_pb2.BeginIndex) -> None:
-        """From the next entry on writes carry changes for the index; once is enough."""
+        """Start maintaining an index, unless it exists or was dropped. Writes evaluated from now on carry its
+        changes.
+        """
         index_id = begin.index.index_id
         if index_id in self._table_of or index_id in self._dropped or begin.table_id in self._dropped:
             return
         try:
             self._marks.mark_index(begin.table_id, self._define(begin))
         except ValueError as error:
-            # Apply is total: an index that cannot be is ignored on every replica alike.
+            # Applying must not fail, so every replica ignores an invalid index in the same way.
             log.error("index_ignored", index=index_id, reason=str(error))
             return
         self._store.put(_DATA, prefix + keyspace.index_key(index_id), begin.SerializeToString())
@@ -122,13 +121,13 @@ class IndexRecords:
             table.sort_key.CopyFrom(begin.sort_key)
         definition = definition_of(begin.index, key_schema_of(table))
         known = (*self.definitions.get(begin.table_id, ()), definition)
-        # By id: records are loaded in this order too, and the order of changes must not depend on a restart.
+        # Sort by id, which is also the load order, so that the order of changes does not depend on restarts.
         self.definitions[begin.table_id] = tuple(sorted(known, key=lambda index: index.index_id))
         self._table_of[definition.index_id] = begin.table_id
         return definition
 
     def drop(self, prefix: bytes, dropped_id: int) -> None:
-        """A table or an index is gone: forget what was kept of it."""
+        """Delete the definition and backfill record of a dropped index, or those of all indexes of a dropped table."""
         table_id = self._table_of.get(dropped_id, dropped_id)
         kept: list[IndexDefinition] = []
         for definition in self.definitions.get(table_id, ()):
@@ -151,11 +150,11 @@ class IndexRecords:
         return index_id in self._table_of
 
     def table_of(self, index_id: int) -> int:
-        """The table of an index. Raises KeyError for one that is not maintained."""
+        """Return the id of an index's table. Raises KeyError if the index is not maintained."""
         return self._table_of[index_id]
 
     def is_backfilled(self, index_id: int) -> bool:
-        """Whether every item of this partition is in the index, as far as the partition can tell: nothing waits."""
+        """Whether the index is maintained, and any backfill of it from this partition is complete and delivered."""
         if index_id not in self._table_of:
             return False
         backfill = self.backfills.get(index_id)
@@ -164,14 +163,14 @@ class IndexRecords:
         return backfill.done and self.has_delivered(backfill.done_sequence)
 
     def has_delivered(self, sequence: int) -> bool:
-        """Whether all changes up to this one are in their indexes, including those from before this partition began."""
+        """Whether all changes up to `sequence` are delivered, including the parent's changes from before the split."""
         return not self._lineage.waits_for_parent and all(
             waiting[0].sequence > sequence for waiting in self.outbox.values()
         )
 
-    # ------------------------------------------------------------------ effects of entries
+    # ------------------------------------------------------------------ applying entries
     def write_rows(self, prefix: bytes, writes: Iterable[log_pb2.LocalWrite]) -> None:
-        """Rows beside an item: in the same batch as the item."""
+        """Add a write's local index entries and collection size to the batch that holds its item."""
         store, dropped = self._store, self._dropped
         for write in writes:
             index_id = write.index_id
@@ -186,7 +185,7 @@ class IndexRecords:
     def put_in_outbox(
         self, prefix: bytes, changes: Iterable[log_pb2.IndexChange], first_sequence: int, hybrid_time: int
     ) -> int:
-        """Let changes wait for their targets; returns the sequence after the last one."""
+        """Add changes to the outbox, numbered from `first_sequence`. Returns the next sequence number."""
         sequence = first_sequence
         stamp = hybrid_time.to_bytes(HYBRID_TIME_BYTES, "big")
         for change in changes:
@@ -203,7 +202,7 @@ class IndexRecords:
         return sequence
 
     def step_backfill(self, prefix: bytes, step: log_pb2.BackfillStep, last_sequence: int) -> None:
-        """The items up to the step's cursor are in the outbox, whose last change of this entry is `last_sequence`."""
+        """Advance a backfill to the step's cursor. `last_sequence` is the entry's last sequence number so far."""
         backfill = self.backfills.get(step.index_id)
         if backfill is None or backfill.done:
             return
@@ -224,7 +223,7 @@ class IndexRecords:
             self.unfinished.add(index_id)
 
     def trim(self, prefix: bytes, trim: log_pb2.OutboxTrim) -> None:
-        """The target has applied these. Point deletions: the shared batch cannot be scanned before it is written."""
+        """Delete the records that the target has applied, one by one, because the unwritten batch cannot be scanned."""
         target = trim.target
         waiting = self.outbox.get(target)
         if waiting is None:
@@ -239,7 +238,7 @@ class IndexRecords:
             del self.outbox[target]
 
     def feed(self, prefix: bytes, feed: log_pb2.IndexFeed) -> None:
-        """Apply what another partition's outbox sent: each change once, however often it is sent."""
+        """Apply the changes from another partition's outbox, skipping those that were already applied."""
         store, source = self._store, feed.source
         before = position = self.feed_positions.get(source, 0)
         for change in feed.index_changes:
@@ -261,7 +260,7 @@ class IndexRecords:
 
 
 def decode_outbox_record(logical_key: bytes, value: bytes) -> tuple[int, OutboxRecord]:
-    """The target of a record of the outbox, and what is kept of the record in memory."""
+    """Return the target partition and the in-memory metadata of a stored outbox record."""
     target, sequence = keyspace.decode_outbox_key(logical_key)
     hybrid_time = int.from_bytes(value[:HYBRID_TIME_BYTES], "big")
     ring_hash = log_pb2.IndexChange.FromString(change_in(value)).key[:HASH_BYTES]
@@ -269,5 +268,5 @@ def decode_outbox_record(logical_key: bytes, value: bytes) -> tuple[int, OutboxR
 
 
 def change_in(outbox_value: bytes) -> bytes:
-    """The serialized IndexChange in a record of the outbox."""
+    """Return the serialized IndexChange in a stored outbox record."""
     return outbox_value[HYBRID_TIME_BYTES:]

@@ -31,7 +31,7 @@ class Installer:
         staged.delete()
 
     def put(self, key: bytes, value: bytes) -> None:
-        """Stage one pair."""
+        """Stage one key-value pair of the snapshot. The empty key carries the hybrid time."""
         if not key:
             self._hybrid_time = int.from_bytes(value, "big")
             return

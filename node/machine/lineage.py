@@ -18,14 +18,14 @@ _TABLE_BYTES: Final[int] = keyspace.ITEM_HEAD_BYTES - keyspace.PREFIX_BYTES
 
 class Lineage:
     def __init__(self, store: Store, prefix: bytes, shared_prefix: bytes = b"") -> None:
-        """`shared_prefix` is that of the rows, if other partitions may have theirs under it too."""
+        """`shared_prefix` is the prefix of the partition's rows, if other partitions may store rows under it too."""
         self._store = store
         self._prefix = prefix
         # Not replicated.
         self.rows_prefix = shared_prefix or prefix
         self.is_shared = bool(shared_prefix)
         self.record = log_pb2.LineageRecord()
-        # The following repeat the record, which is slow to read.
+        # Copies of the record's fields, because protobuf access is slow.
         self.first_hash = self.end = b""
         self.parent = 0
         self.waits_for_parent = False
@@ -66,7 +66,7 @@ class Lineage:
         return self.splits > 0 and key >= self.end
 
     def clamp(self, start: bytes, end: bytes) -> tuple[bytes, bytes]:
-        """This partition's part of a range of logical keys within one table."""
+        """Restrict a range of logical keys within one table to this partition's hashes."""
         if not self.first_hash:
             return start, end
         low, high = span(start[:_TABLE_BYTES], self.first_hash, self.end)

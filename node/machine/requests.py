@@ -1,9 +1,9 @@
-"""The request ids of the writes that a partition applied: what lets a write whose outcome is not known be repeated.
+"""The request ids of the writes that a partition has applied, which make it safe to retry a write of unknown outcome.
 
-Owned by node.machine.generation; writes go to the batch. One record for each log entry, beside the outbox: what
-comes and goes must not lie in the way of scans of DATA. In memory are the ids alone; answers are read when they are
-asked for. Invariant: like all of apply, total and deterministic. What is forgotten follows from the log alone, goes by
-range, and leaves its time behind: of a write that may be among it nobody can say any more whether it was applied.
+There is one record per log entry. The records are in the OUTBOX column family, so that their tombstones do not slow
+down scans of DATA. The ids are cached in memory, and responses are read on demand. Invariants: applying is total and
+deterministic, so eviction depends only on the log. It deletes the oldest records as one range and advances
+`forgotten_time`. Whether a write issued up to that time was applied is unknown, unless its id is still here.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from wire import data_pb2, log_pb2
 
 REQUEST_ID_BYTES: Final = 16
 WINDOW_MS = REQUEST_MEMORY_MS
-# Of one partition. With its keys and objects an id takes about 200 bytes of memory.
+# Limit per partition. An id takes about 200 bytes of memory, including its keys and objects.
 REQUESTS_MAX = 1 << 16
-# Of the records: returned attributes make them large.
+# Limit on the stored records, which can be large if they contain returned attributes.
 RECORD_BYTES_MAX = 64 * 1024 * 1024
-# Beyond a limit an eighth more than what is too much goes at once, so that ranges are few.
+# Eviction frees an extra eighth of a limit at a time, so that there are few range deletions.
 SLACK_DIVISOR: Final = 8
 
 _OUTBOX: Final = Family.OUTBOX
 
 
-# A record: hybrid time of the entry, number of ids, the ids, a serialized RememberedAnswers if there are any.
+# A record is the entry's hybrid time, the number of ids, the ids, and optionally a serialized RememberedAnswers.
 _HEAD: Final = struct.Struct(">QI")
 
 
 class RequestRecord:
-    """What is kept in memory of one entry's record."""
+    """The in-memory part of one log entry's record of request ids."""
 
     __slots__ = ("has_responses", "hybrid_time", "log_index", "request_ids", "size")
 
@@ -44,7 +44,7 @@ class RequestRecord:
         self.hybrid_time = hybrid_time
         self.request_ids = request_ids
         self.has_responses = False
-        # Of the record, in bytes.
+        # The size of the stored record, in bytes.
         self.size = 0
 
 
@@ -56,14 +56,14 @@ class RequestMemory:
         self.applied: dict[bytes, RequestRecord] = {}
         self._entries: deque[RequestRecord] = deque()
         self._bytes = 0
-        # The time of the newest entry that is forgotten, 0 without any.
+        # The hybrid time up to which request ids may have been forgotten, or 0.
         self.forgotten_time = 0
 
     def __len__(self) -> int:
         return len(self.applied)
 
     def load(self, records: Iterable[RequestRecord | int]) -> None:
-        """Take over stored records in the order of their keys; a number is the time of what was forgotten."""
+        """Load the stored records in key order. An int is the stored `forgotten_time`."""
         for record in records:
             if isinstance(record, int):
                 self.forgotten_time = record
@@ -72,11 +72,11 @@ class RequestMemory:
                 self._bytes += record.size
                 self.applied.update(dict.fromkeys(record.request_ids, record))
 
-    # ------------------------------------------------------------------ effects of entries
+    # ------------------------------------------------------------------ applying entries
     def remember(self, prefix: bytes, entry: RequestRecord, answers: dict[bytes, data_pb2.Result]) -> None:
-        """Keep what one entry applied, whose ids are in `applied`, and forget what is too old or too much. Hot path.
+        """Store an entry's request ids, which must already be in `applied`, and evict old records. Hot path.
 
-        `answers`: by request id, of those that were answered more than OK.
+        `answers` holds the responses that contain more than a plain OK, by request id.
         """
         request_ids, hybrid_time = entry.request_ids, entry.hybrid_time
         record = _HEAD.pack(hybrid_time, len(request_ids)) + b"".join(request_ids)
@@ -121,15 +121,15 @@ class RequestMemory:
         self.set_forgotten_time(prefix, self.forgotten_time)
 
     def set_forgotten_time(self, prefix: bytes, hybrid_time: int) -> None:
-        """A write that was issued up to this time may have been applied, although it is not remembered."""
+        """Record that a write issued up to `hybrid_time` may have been applied even if its id is not here."""
         self.forgotten_time = hybrid_time
         self._store.put(_OUTBOX, prefix + keyspace.FORGOTTEN, hybrid_time.to_bytes(8, "big"))
 
-    # ------------------------------------------------------------------ answering again
+    # ------------------------------------------------------------------ responding to retries
     def answer(self, prefix: bytes, request_id: bytes) -> data_pb2.Result | None:
-        """What an applied write was answered, without id; None: it is not remembered as applied.
+        """Return the response to an applied write, without its operation id, or None if the request id is unknown.
 
-        Raises KeyError for an answer that is not written yet: its entry is of this turn.
+        Raises KeyError if the response is not in the store yet because its entry was applied in this turn.
         """
         entry = self.applied.get(request_id)
         if entry is None:
@@ -147,7 +147,7 @@ class RequestMemory:
 
 
 def decode_request_record(logical_key: bytes, value: bytes) -> RequestRecord | int:
-    """What is kept in memory of a stored record; of the mark of what was forgotten, its time."""
+    """Decode a stored record into its in-memory part, or the FORGOTTEN marker into its hybrid time."""
     index = keyspace.requests_index(logical_key)
     if not index:
         return int.from_bytes(value, "big")

@@ -1,8 +1,7 @@
 """Applies a Split entry: the partition keeps the lower part of its range, and its child starts with the upper part.
 
-Called by node.machine.state with an empty batch. No row is copied. The child gets a copy of the partition's own records
-(table 0) and of the description of each stream. What belongs to the log stays with the parent: request ids, votes, the
-index outbox and stream records.
+The write batch must be empty. No row is copied. The child gets a copy of the partition's own records (table 0) and of
+the description of each stream. Request ids, votes, the index outbox and stream records stay with the parent.
 """
 
 from __future__ import annotations

@@ -44,11 +44,11 @@ class Births(Protocol):
     """Creates the Raft groups of a partition's children on this node (node.splitting.births)."""
 
     def begin(self, parent_id: int, split: log_pb2.Split) -> bool:
-        """Add the start of the child's log to the batch. False: this node does not get the child in this way."""
+        """Add the start of the child's log to the batch. Returns False if this node does not create the child."""
         ...
 
     def finish(self, parent_id: int, split: log_pb2.Split) -> None:
-        """That batch has been written."""
+        """Start the child's replica, after the batch from `begin` has been written."""
         ...
 
     def catch_up(self, parent_id: int, split: log_pb2.Split, snapshot_index: int) -> bool:
@@ -95,7 +95,7 @@ class PartitionState:
         self._applier = self._new_applier()
 
     def _delete_leftovers(self, current: Generation) -> None:
-        """Delete the generations that nobody uses, such as a snapshot that was being staged when the node crashed."""
+        """Delete the unused generations, such as a snapshot that was being staged when the node crashed."""
         for start, end in ranges_around(self.group_id, [current.prefix, *self._shared.in_range_of(self.group_id)]):
             for family in STATE_FAMILIES:
                 if next(self._store.scan(family, start, end), None) is not None:
@@ -169,7 +169,9 @@ class PartitionState:
         return result
 
     def _finish_drop(self, table_id: int) -> None:
-        """The last user of a prefix deletes the table as a whole, so that an encrypting store forgets it too."""
+        """Delete a dropped table's whole range once all users of the prefix have dropped it, to end its encryption
+        area.
+        """
         prefix = self.lineage.rows_prefix
         done = {state.group_id for state in self.sharing_batch() if table_id in state.dropped_tables}
         if all(group_id in done for group_id, used in self._shared.by_group.items() if used == prefix):
@@ -185,7 +187,7 @@ class PartitionState:
             state.batch_written()
 
     def _split(self, split: log_pb2.Split) -> None:
-        """Reads must never see the new range with the old store, so this writes its own batch."""
+        """Apply a split and write the batch at once, so that reads never see the new range with the old store."""
         if not self.lineage.can_split_at(split.first_hash):
             return
         split.index, split.hybrid_time = self._index, self._hybrid_time
@@ -214,7 +216,7 @@ class PartitionState:
 
     @property
     def written_index(self) -> int:
-        """The last entry that wrote items, or 0 if none has since this state was loaded."""
+        """The index of the last entry with mutations, or 0 if there was none since this state was loaded."""
         return self._applier.written_index
 
     def recover_from_quorum_loss(self) -> int:
@@ -257,7 +259,7 @@ class PartitionState:
 
     def _delete_generation(self) -> None:
         if self.lineage.is_shared:
-            # A share is found by scanning the store.
+            # Deleting a share scans the store, so the batch must be written first.
             self.flush()
             self._write_batch()
             if self._shared.remove(self.group_id):
@@ -326,7 +328,6 @@ class PartitionState:
         return self._index_records.outbox_bytes
 
     def has_index(self, index_id: int) -> bool:
-        """Whether writes maintain the index."""
         return self._index_records.has(index_id)
 
     def table_of_index(self, index_id: int) -> int:
@@ -377,5 +378,5 @@ class PartitionState:
         return self.transactions.answer(self._read_prefix, transaction_id)
 
     def token(self, key: bytes, hybrid_time: int) -> log_pb2.TokenRow | None:
-        """The transaction that a token stands for at `hybrid_time`."""
+        """Return the committed transaction that holds this idempotency token at `hybrid_time`, if any."""
         return self.transactions.token(self._read_rows_prefix, key, hybrid_time)

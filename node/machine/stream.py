@@ -1,8 +1,7 @@
-"""One stream in one partition: its shards, and its changes in rows by position.
+"""One stream in one partition: its shards, and its changes, which are stored in rows ordered by position.
 
-Owned by node.machine.history. Invariants: like all of apply, total and deterministic; positions ascend strictly,
-whatever the times of entries are; nothing reads outside the rows that are left, for a scan is slow where it meets
-trimmed ones.
+Invariants: applying is total and deterministic. Positions increase strictly, regardless of the entries' timestamps.
+Reads stay within the remaining rows, because scanning the tombstones of trimmed rows is slow.
 """
 
 from __future__ import annotations
@@ -17,15 +16,15 @@ from wire import data_pb2
 from wire.changes import encode_change, encode_timed_write
 
 _HISTORY: Final = Family.HISTORY
-# A row ends with the change that reaches one of these: readers get whole rows.
+# A row ends with the change that reaches either limit. Rows are bounded because readers fetch them whole.
 ROW_CHANGES_MAX: Final = 100
 ROW_BYTES_MAX: Final = 128 * 1024
-# The end of a gap while it lasts.
+# The value of `gap_end` while the stream is paused.
 _NEVER: Final = 2**64 - 1
 
 
 class StreamRecords:
-    """As of what is applied. What reads the store needs the batch to be written."""
+    """The applied state of one stream. Methods that read the store require the batch to have been written."""
 
     def __init__(self, store: Store, prefix: bytes, stream_id: int, stored: data_pb2.StreamShards) -> None:
         self._store = store
@@ -36,18 +35,18 @@ class StreamRecords:
         self.needs_old_item = stored.view.old_image or not self.for_archive
         self._has_new = stored.view.new_image
         self._has_old = stored.view.old_image
-        # Not replicated: the items as they were when a stream for the archive was opened.
+        # Not replicated. For an archive stream, a view of the items at the time when it was opened.
         self.snapshot: FrozenScan | None = None
-        # Not replicated: the position and place of the last record of closed shards, by their start.
+        # Not replicated. The position and offset of the last record of each closed shard, by the shard's start.
         self._last_records: dict[int, tuple[int, int]] = {}
-        # Not replicated: when this replica last served a read (monotonic seconds). None: it has not.
+        # Not replicated. When this replica last served a read, in monotonic seconds, or None.
         self.read_at_s: float | None = None
         self._row: list[bytes] = []
         self._row_bytes = 0
-        # Positions of the first and the last row that are left; 0 without any.
+        # The positions of the first and last remaining rows, or 0 if there are none.
         self.oldest = self.newest = 0
         self._written_bytes = stored.trimmed_bytes
-        # A new stream has no row: to look for one would walk through all that its neighbour has trimmed.
+        # A new stream has no rows, and searching for one would scan all tombstones of the preceding stream.
         first_key = self._key(stored.trimmed_position + 1)
         last = next(store.scan_back(_HISTORY, first_key, self._end_key), None) if stored.shards else None
         if last is not None:
@@ -66,27 +65,26 @@ class StreamRecords:
 
     @property
     def is_open(self) -> bool:
-        """Whether it has begun and not ended."""
         shards = self.stored.shards
         return bool(shards) and not shards[-1].end
 
     @property
     def is_recording(self) -> bool:
-        """Whether it is open and does not pause."""
+        """Whether the stream is open and not paused."""
         return self.is_open and self.stored.gap_end != _NEVER
 
     @property
     def size_bytes(self) -> int:
-        """Of the rows that are left, with their keys."""
+        """The size of the remaining rows, including their keys."""
         return self._written_bytes - self.stored.trimmed_bytes
 
-    # ------------------------------------------------------------------ effects of entries
+    # ------------------------------------------------------------------ applying entries
     def add(self, kind: int, key: bytes, new: bytes, old: bytes, hybrid_time: int) -> None:
-        """Record a change; `end_entry` must follow before the next entry. Hot path."""
+        """Record a change. `end_entry` must be called before the next entry is applied. Hot path."""
         self._add(encode_change(kind, key, new if self._has_new else b"", old if self._has_old else b""), hybrid_time)
 
     def add_timed(self, key: bytes, item: bytes, commit_time: int, hybrid_time: int) -> None:
-        """The same for the archive."""
+        """Record a write with its commit time, in the format of archive streams."""
         self._add(encode_timed_write(key, item, commit_time), hybrid_time)
 
     def _add(self, change: bytes, hybrid_time: int) -> None:
@@ -96,11 +94,13 @@ class StreamRecords:
             self.end_row(hybrid_time)
 
     def end_entry(self, hybrid_time: int, log_index: int, payload: bytes, skipped: frozenset[int]) -> None:  # noqa: ARG002
-        """All changes of an entry are added. `payload`: the entry, if deferrable; `skipped`: its idle mutations."""
+        """Finish an entry's changes. `payload` (the entry, if deferrable) and `skipped` are used by
+        DeferringRecords.
+        """
         self.end_row(hybrid_time)
 
     def end_row(self, hybrid_time: int) -> None:
-        """Collect the changes added so far, if there are any."""
+        """Add the buffered changes, if any, to the write batch as one row."""
         if not self._row:
             return
         self._count_row(hybrid_time, self._row_bytes)
@@ -121,20 +121,19 @@ class StreamRecords:
         return self.last_position
 
     def open_shard(self, hybrid_time: int) -> None:
-        """Begin the first shard, or a child of the last one."""
+        """Close the open shard, if there is one, and start a new shard."""
         self.close_shard(hybrid_time)
         shards = self.stored.shards
-        # A shard is named by its millisecond.
+        # A shard's id is derived from its start in milliseconds, so two shards cannot start in the same one.
         earliest = ((shards[-1].start >> 16) + 1) << 16 if shards else 0
         shards.add(start=self._next_position(max(hybrid_time, earliest)))
 
     def close_shard(self, hybrid_time: int) -> None:
-        """End the open shard, if there is one."""
         if self.is_open:
             self.stored.shards[-1].end = self._next_position(hybrid_time)
 
     def split(self, partition: int, hybrid_time: int, log_index: int) -> data_pb2.StreamShards:
-        """This partition splits. Returns the record that its child starts with, which has no rows and no trim marks."""
+        """Split the stream with its partition. Returns the child's initial record, which has no rows or trim marks."""
         stored = self.stored
         child = data_pb2.StreamShards(table_id=stored.table_id, view=stored.view, rollovers=stored.rollovers)
         if not self.is_open:
@@ -146,7 +145,7 @@ class StreamRecords:
             self.save()
             child.shards.add(start=stored.shards[-1].start)
             return child
-        # These have a single shard, whose start is the time of their base.
+        # Archive streams and region outboxes have a single shard, which starts at the time of their base copy.
         child.shards.add(start=stored.shards[0].start)
         child.parent_position = self.newest or stored.trimmed_position
         # Positions can be ahead of the hybrid time, and the child's must be later than all of them.
@@ -158,16 +157,19 @@ class StreamRecords:
         return child
 
     def pause(self) -> None:
-        """Record nothing more. Once only: the late word of a deposed worker must not tear a second gap."""
+        """Stop recording. This works only once, so that a deposed worker's late request cannot open a second gap."""
         self.stored.gap_end = self.stored.gap_end or _NEVER
 
     def resume(self, hybrid_time: int) -> None:
-        """Record from now on, also if the word to pause is still on its way."""
+        """Resume recording. A pause request that arrives later has no effect."""
         if self.stored.gap_end in (0, _NEVER):
             self.stored.gap_end = hybrid_time
 
     def trim(self, position: int) -> None:
-        """Delete rows and closed shards up to `position`. The last shard stays: it tells lagging from trimmed."""
+        """Delete the rows and closed shards up to `position`.
+
+        The last shard is kept, so that a read can tell a trimmed shard from one that this replica has not applied yet.
+        """
         stored = self.stored
         while len(stored.shards) > 1 and stored.shards[0].end <= position:
             stored.trimmed_shard_start = stored.shards[0].start
@@ -175,7 +177,7 @@ class StreamRecords:
             del stored.shards[0]
         if not 0 < self.oldest <= position:
             return
-        # The last row and not `position`: who has read everything of a quiet shard has missed nothing.
+        # Use the last deleted row, not `position`, so that a reader at the end of an idle shard has missed nothing.
         last, stored.trimmed_changes, stored.trimmed_bytes = self._row_up_to(min(position, self.newest))
         stored.trimmed_position = last
         self._store.delete_range(_HISTORY, self._key(self.oldest), self._key(last + 1))
@@ -185,18 +187,18 @@ class StreamRecords:
             self.oldest = self._position_after(last)
 
     def save(self) -> None:
-        """Collect the record of the shards."""
+        """Add the stream's shard record to the write batch."""
         key = self._prefix + keyspace.stream_shards_key(self.stream_id)
         self._store.put(_HISTORY, key, self.stored.SerializeToString())
 
     def drop(self) -> None:
-        """Collect the deletion of everything."""
+        """Add the deletion of all rows and of the shard record to the write batch."""
         self._store.delete_range(_HISTORY, self._key(0), self._end_key)
         self._store.delete(_HISTORY, self._prefix + keyspace.stream_shards_key(self.stream_id))
 
     # ------------------------------------------------------------------ reading
     def describe(self) -> data_pb2.StreamShards:
-        """The stored shards, with the fields that only answers have."""
+        """Return the stored shard record, with the additional fields that only responses have."""
         described = data_pb2.StreamShards(last_position=self.last_position)
         described.MergeFrom(self.stored)
         for shard in described.shards:
@@ -215,11 +217,11 @@ class StreamRecords:
         return shard.start, 0
 
     def rows_from(self, position: int) -> Iterator[tuple[int, int, bytes]]:
-        """Position, number of changes and the changes of each row from `position` on."""
+        """Yield the position, the number of changes and the encoded changes of each row from `position` on."""
         return self._stored_rows(position, self.newest, keyspace.STREAM_ROW_HEAD.size)
 
     def _stored_rows(self, first: int, last: int, head_bytes: int) -> Iterator[tuple[int, int, bytes]]:
-        """`last`: the position of the last row that was stored."""
+        """Yield the stored rows from position `first` to `last`, which must be the position of the last stored row."""
         first = max(first, self.oldest)
         if not self.newest or first > last:
             return
@@ -230,20 +232,20 @@ class StreamRecords:
                 return
 
     def _position_after(self, position: int) -> int:
-        """Of the next row; there must be one."""
+        """Return the position of the first row after `position`. Such a row must exist."""
         return self._stored_position_after(position)
 
     def _stored_position_after(self, position: int) -> int:
         return keyspace.last_number(next(self._store.scan(_HISTORY, self._key(position + 1), self._end_key))[0])
 
     def position_freeing(self, size_bytes: int) -> int:
-        """Up to where a trim frees at least so many bytes, or all."""
+        """Return the position up to which a trim frees at least `size_bytes`, or else the last position."""
         wanted = self.stored.trimmed_bytes + size_bytes
         positions = range(self.oldest, self.newest)
         return self.oldest + bisect_left(positions, wanted, key=lambda position: self._row_up_to(position)[2])
 
     def _row_up_to(self, position: int) -> tuple[int, int, int]:
-        """Position, changes and bytes so far of the last row that is not behind `position`; there must be one."""
+        """Return position, change count and cumulative bytes of the last row up to `position`, which must exist."""
         key, row = next(self._store.scan_back(_HISTORY, self._key(self.oldest), self._key(position + 1)))
         _, changes, written_bytes = keyspace.STREAM_ROW_HEAD.unpack_from(row)
         return keyspace.last_number(key), changes, written_bytes

@@ -1,9 +1,9 @@
-"""What a partition keeps of transactions: its votes, and the tokens of those that it is the first partition of.
+"""A partition's replicated transaction state: its votes, and the tokens of transactions whose first partition it is.
 
-Owned by node.machine.generation; node.machine.applier performs the writes that it returns. Invariants: like all of
-apply, total and deterministic. A vote outlives every request that could vote again: what is forgotten follows from the
-log alone and leaves its time behind, and of a transaction begun by then only the rows that are left tell anything. A
-committed one is forgotten only when all its partitions have applied it, for until then one may ask.
+A transaction is closed once no other partition can need this vote. A committed transaction is therefore closed only
+after all of its partitions have applied it. Invariants: applying is total and deterministic, so eviction depends only
+on the log. Only closed transactions are evicted, and `forgotten_time` then moves past their start, so that a late
+request cannot cause a second vote.
 """
 
 from __future__ import annotations
@@ -25,31 +25,31 @@ from wire.fields import framed
 _OUTBOX: Final = Family.OUTBOX
 _VOTE_FIELD: Final[int] = log_pb2.TransactionRow.VOTE_FIELD_NUMBER
 WINDOW_MS = REQUEST_MEMORY_MS
-# Of one partition, beside those that are open. In memory each takes about 150 bytes.
+# The maximum number of closed transactions kept per partition. Each takes about 150 bytes of memory.
 ROWS_MAX = 1 << 15
-# Tokens go by whole buckets: as many as can hold one that is still good, and one that began later.
+# Tokens are deleted by time bucket. The buckets kept are the current one and those that can still hold a valid token.
 BUCKET_MS: Final = TOKEN_MS // 2
 _BUCKETS: Final = TOKEN_MS // BUCKET_MS + 1
 
 
-# One item of a transaction that is committed, and what tells what it does to indexes; None: nothing.
+# One write of a committed transaction, and the message that holds its index effects, if it has any.
 CommittedWrite = tuple[log_pb2.Mutation, log_pb2.Mutation | log_pb2.IndexEffects | None]
 
 
 class UnfinishedTransaction:
-    """What is kept in memory of a transaction that is not closed. Bytes take less time and memory than a message."""
+    """A transaction that is not closed. It is kept serialized, which takes less time and memory than a message."""
 
     __slots__ = ("is_applied", "stored")
 
     def __init__(self, stored: bytes, *, is_applied: bool) -> None:
         # A serialized TransactionRow.
         self.stored = stored
-        # Otherwise its vote is a yes.
+        # True once the transaction is committed and applied here. False while it is an open yes vote.
         self.is_applied = is_applied
 
     @property
     def vote(self) -> log_pb2.TransactionVote:
-        """A new copy of the vote, with the answer as it is now."""
+        """A decoded copy of the vote, with its current `answer`."""
         return log_pb2.TransactionRow.FromString(self.stored).vote
 
 
@@ -58,21 +58,21 @@ class TransactionRecords:
         self._store = store
         self._lineage = lineage
         self._group_id = group_id
-        # Ids of all that have a row in the store.
+        # The ids of all transactions that have a row in the store.
         self.known: set[bytes] = set()
-        # Ids of those that are not closed, in the order of their votes.
+        # The transactions that are not closed, by id, in the order of their votes.
         self.unfinished: dict[bytes, UnfinishedTransaction] = {}
-        # Those that are, by the entries that closed them.
+        # The ids of the closed transactions, grouped by the hybrid time of the entry that closed them.
         self._closed: deque[tuple[int, list[bytes]]] = deque()
-        # The time of the last entry that closed one, and the serialized field that says so in a row.
+        # The time of the last entry that closed a transaction, and the serialized `closed_at` field for it.
         self._closed_at = 0, b""
         # The buckets that got a token since this state was loaded, and have not been deleted.
         self._buckets: set[int] = set()
-        # Of transactions begun before this hybrid time nothing is known but what their rows say.
+        # A transaction that began before this hybrid time may have been voted on even if it has no row.
         self.forgotten_time = 0
 
     def load(self, records: Iterable[tuple[bytes, bytes]]) -> None:
-        """Take over stored rows, by logical key."""
+        """Load the stored rows from (logical key, value) pairs."""
         closed: dict[int, list[bytes]] = {}
         votes: list[tuple[int, bytes, UnfinishedTransaction]] = []
         for key, value in records:
@@ -96,9 +96,9 @@ class TransactionRecords:
         self.unfinished = {transaction_id: row for _, transaction_id, row in sorted(votes, key=lambda vote: vote[:2])}
         self._closed = deque(sorted(closed.items()))
 
-    # ------------------------------------------------------------------ effects of entries
+    # ------------------------------------------------------------------ applying entries
     def apply(self, prefix: bytes, mutation: log_pb2.Mutation, hybrid_time: int) -> list[CommittedWrite]:
-        """Take a record of a transaction; returns the writes of one that is committed by it."""
+        """Apply a transaction record. Returns the writes that it commits, for the caller to perform."""
         if mutation.HasField("vote"):
             return self._vote(prefix, mutation.vote, hybrid_time)
         if mutation.HasField("end"):
@@ -110,7 +110,7 @@ class TransactionRecords:
         return []
 
     def _vote(self, prefix: bytes, vote: log_pb2.TransactionVote, hybrid_time: int) -> list[CommittedWrite]:
-        """Leaders see to it that a partition votes once; a second vote is none."""
+        """Record a vote, and return the writes that it commits. Leaders never log a second vote, and it is ignored."""
         transaction_id, choice = vote.id, vote.answer.vote
         if transaction_id in self.known:
             return []
@@ -133,7 +133,7 @@ class TransactionRecords:
         transaction_id, time = end.id, end.time
         row = self.unfinished.get(transaction_id)
         if row is None or row.is_applied:
-            return []  # it has ended before
+            return []  # the transaction has already ended
         stored = log_pb2.TransactionRow.FromString(row.stored)
         vote = stored.vote
         answer, writes = vote.answer, vote.writes[:]
@@ -152,12 +152,14 @@ class TransactionRecords:
 
     @staticmethod
     def _strip(vote: log_pb2.TransactionVote) -> None:
-        """Keep of a transaction that has ended only what somebody may ask for."""
+        """Remove the writes and checks from the vote of a transaction that has ended. No request needs them any
+        more.
+        """
         vote.ClearField("writes")
         vote.ClearField("checks")
 
     def _close(self, prefix: bytes, transaction_id: bytes, stored: bytes, hybrid_time: int) -> None:
-        """No partition will need to know of it; who sent a request may still send it again."""
+        """Close a transaction. No partition needs its row now, but it is kept for a while to serve retries."""
         self.unfinished.pop(transaction_id, None)
         if self._closed_at[0] != hybrid_time:
             self._closed_at = hybrid_time, log_pb2.TransactionRow(closed_at=hybrid_time).SerializeToString()
@@ -173,7 +175,7 @@ class TransactionRecords:
         self._store.put(_OUTBOX, prefix + keyspace.transaction_key(transaction_id), stored)
 
     def _forget(self, prefix: bytes, oldest_kept: int) -> None:
-        """By whole entries: in which order one closed its transactions is not known after a restart."""
+        """Evict the oldest closed transactions by whole entries, as the order within an entry is lost at a restart."""
         while self._closed and (self._closed[0][0] < oldest_kept or len(self.known) - len(self.unfinished) > ROWS_MAX):
             for transaction_id in self._closed.popleft()[1]:
                 self.known.remove(transaction_id)
@@ -205,7 +207,7 @@ class TransactionRecords:
 
     # ------------------------------------------------------------------ reading, as of the last write_batch
     def token(self, prefix: bytes, key: bytes, hybrid_time: int) -> log_pb2.TokenRow | None:
-        """The transaction that a token stands for at `hybrid_time`."""
+        """Return the committed transaction that holds this idempotency token at `hybrid_time`, if any."""
         bucket = (hybrid_time >> 16) // BUCKET_MS
         for one in range(bucket, max(-1, bucket - _BUCKETS), -1):
             stored = self._store.get(_OUTBOX, prefix + keyspace.token_key(one, key))
@@ -215,7 +217,7 @@ class TransactionRecords:
         return None
 
     def answer(self, prefix: bytes, transaction_id: bytes) -> data_pb2.TransactionAnswer | None:
-        """What this partition says of a transaction now; None: it has not voted, or has forgotten."""
+        """Return this partition's current response for a transaction, or None if it has no record of a vote."""
         if transaction_id not in self.known:
             return None
         row = self.unfinished.get(transaction_id)

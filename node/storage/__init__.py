@@ -1,1 +1,1 @@
-"""The node's store: RocksDB and its in-memory twin, and the layout of keys."""
+"""The node's store: RocksDB, an in-memory equivalent for tests, and the layout of keys."""

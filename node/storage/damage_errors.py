@@ -1,10 +1,8 @@
-"""Which errors are damage, by what RocksDB's texts and the system's error numbers say. Pure.
+"""Classifies errors as damage or not, from RocksDB's status text and the system's error numbers. Pure.
 
-Called by node.storage.rocks and node.damage, for rocksdict hands a status over as its text alone. Invariants: a store
-whose data cannot be had any more is damaged, whatever the error is called, or its node would end at each start for
-ever; one that merely cannot be reached now is not, or a whole store would be set aside for a full disk.
-
-A text: `Corruption: ...`, `IO error: <what was done>: <file>: <the system's words>`, also one within the other.
+rocksdict exposes a status only as text: `Corruption: ...` or `IO error: <operation>: <file>: <system message>`,
+possibly nested. Invariants: a store whose data is permanently unreadable counts as damaged, or its node would crash at
+every start. A store that is only temporarily inaccessible does not, or a full disk would cause it to be set aside.
 """
 
 from __future__ import annotations
@@ -14,14 +12,14 @@ import os
 
 from node.storage.errors import StoreDamaged, StoreError
 
-# What the system says of a sector, a checksum or a file system's block that is bad. A disk's medium error is ENODATA
-# where it passes the page cache by, EIO elsewhere.
+# Errors for a bad sector, checksum or file system block. A medium error is ENODATA if the read bypasses the page cache,
+# and EIO otherwise.
 _BAD_MEDIUM = tuple(
     getattr(errno, name)
     for name in ("EIO", "ENODATA", "EILSEQ", "EBADMSG", "EUCLEAN", "EREMOTEIO")
     if hasattr(errno, name)
 )
-# What may be well at the next start. RocksDB calls also these "Corruption" where it meets them while opening a table.
+# Errors that may be gone at the next start. RocksDB reports even these as "Corruption" while it opens a table file.
 _TRANSIENT = tuple(
     getattr(errno, name)
     for name in (
@@ -34,7 +32,7 @@ _TRANSIENT = tuple(
 _BAD_MEDIUM_MESSAGES = tuple(os.strerror(number) for number in _BAD_MEDIUM)
 _TRANSIENT_MESSAGES = tuple(os.strerror(number) for number in _TRANSIENT)
 _NOT_FOUND_MESSAGE = os.strerror(errno.ENOENT)
-# What RocksDB was doing when it could not have what lies in a file. A write that fails loses nothing that is there.
+# The operations in RocksDB's messages that read a file. A failed write loses no existing data.
 _READ_OPERATIONS = (
     "While pread",
     "While reading",
@@ -49,12 +47,12 @@ _READ_OPERATIONS = (
 
 
 def is_bad_medium(error: OSError) -> bool:
-    """Whether the system says that what lies there cannot be read."""
+    """Whether the error means that the data on the disk is unreadable."""
     return error.errno in _BAD_MEDIUM
 
 
 def indicates_damage(text: str) -> bool:
-    """Whether a status of RocksDB says that what was written cannot be had any more."""
+    """Whether a RocksDB status text means that written data is permanently unreadable."""
     if any(message in text for message in _TRANSIENT_MESSAGES):
         return False
     if "Corruption" in text:
@@ -65,6 +63,6 @@ def indicates_damage(text: str) -> bool:
 
 
 def store_error(error: Exception, what: str) -> StoreError:
-    """The exception for a failure of RocksDB or the system while doing `what`."""
+    """Return StoreDamaged or StoreError for a RocksDB or system error. `what` is the start of the message."""
     is_damage = is_bad_medium(error) if isinstance(error, OSError) else indicates_damage(str(error))
     return (StoreDamaged if is_damage else StoreError)(f"{what}: {error}")

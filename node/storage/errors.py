@@ -1,15 +1,14 @@
-"""What every store raises. Pure.
+"""The exceptions of all store implementations. Pure.
 
-Raised by node.storage.rocks and node.storage.memory. Invariant: a store that raised is not used any more: what it holds
-is known again only after it was opened anew.
+Invariant: a store that has raised one is not used any more. Its contents are unknown until it is reopened.
 """
 
 from __future__ import annotations
 
 
 class StoreError(Exception):
-    """The store cannot be opened, written or synced; the message says which folder and why."""
+    """The store cannot be opened, read, written or synced. The message names the directory and the reason."""
 
 
 class StoreDamaged(StoreError):
-    """What lies on the disk is not what was written, or acknowledged writes are gone: the replicas must be rebuilt."""
+    """The data on disk is corrupt, or acknowledged writes are missing. The node's replicas must be rebuilt."""

@@ -103,7 +103,7 @@ def _largest_values(manifest: Path) -> dict[int, int]:
 
 
 def _records(path: Path) -> Iterator[bytes]:
-    """The complete records of a manifest or a log, up to its end or to what is left of a recycled file's last use."""
+    """Yield the complete records of a manifest or log, up to its end or the leftovers of a recycled file's last use."""
     record, is_recyclable = b"", False
     with path.open("rb") as file:
         while block := file.read(_BLOCK_BYTES):
@@ -128,7 +128,7 @@ def _records(path: Path) -> Iterator[bytes]:
 
 
 def _varint(record: bytes, position: int) -> tuple[int, int]:
-    """The number at `position`, and the position after it."""
+    """Decode the varint at `position`. Returns its value and the position after it."""
     value = shift = 0
     while True:
         byte = record[position]

@@ -11,7 +11,7 @@ Unreadable = Callable[[Exception], StoreError]
 
 
 def walk(iterator: Any, end: bytes, unreadable: Unreadable) -> Iterator[tuple[bytes, bytes]]:
-    # Bound once: a page of a Query takes each of these a hundred times.
+    # Bind the methods once, because a Query page calls each of them hundreds of times.
     valid, key_of, value_of, advance = iterator.valid, iterator.key, iterator.value, iterator.next
     try:
         while valid():
@@ -29,7 +29,7 @@ def walk(iterator: Any, end: bytes, unreadable: Unreadable) -> Iterator[tuple[by
 def walk_back(iterator: Any, start: bytes, end: bytes, unreadable: Unreadable) -> Iterator[tuple[bytes, bytes]]:
     valid, key_of, value_of, retreat = iterator.valid, iterator.key, iterator.value, iterator.prev
     try:
-        # seek_for_prev stands at `end` itself when there is such a key.
+        # seek_for_prev stops at `end` itself if that key exists, but the range excludes it.
         if valid() and key_of() >= end:
             retreat()
         while valid():

@@ -1,8 +1,7 @@
-"""A store's files under other names, so that reading it changes nothing where it lies; and who holds a store.
+"""Opens a store's files through symlinks, so that inspecting it changes nothing, and finds the holder of its lock.
 
-Used by node.storage.rocks.RocksView and by whoever looks at a stopped node's folder. Invariant: the folder itself is
-only read: what RocksDB or rocksdict write meanwhile (a configuration, a log, a repaired manifest) is written beside the
-links and goes with them.
+Invariant: the store's directory is only read. Whatever RocksDB or rocksdict writes (a configuration, a log or a
+repaired manifest) goes into the temporary directory, and is deleted with the links.
 """
 
 from __future__ import annotations
@@ -17,16 +16,16 @@ from node.storage.sync_mark import kept_logs
 from runtime.system.files import locking_process
 
 _LOCK = "LOCK"
-# What makes a database; the rest (LOCK, LOG, SYNCED, marks) would be written to, or says nothing about data.
+# The files that make up a database. The others (LOCK, LOG, SYNCED and markers) would be written to, or hold no data.
 _PATTERNS = ("CURRENT", "IDENTITY", "MANIFEST-*", "OPTIONS-*", "*.sst", "*.log")
 _CONFIGURATION = "rocksdict-config.json"
 
 
 class LinkedFolder:
-    """A temporary folder with links to all files of a store; close it."""
+    """A temporary directory with symlinks to the data files of a store. The caller must close it."""
 
     def __init__(self, store: Path) -> None:
-        """Raises StoreError when there is no store."""
+        """Raises StoreError if the directory contains no store."""
         self._store = store.resolve()
         files = {path.name: path for pattern in _PATTERNS for path in self._store.glob(pattern)}
         if not any(name.startswith("MANIFEST") or name.endswith((".sst", ".log")) for name in files):
@@ -39,7 +38,7 @@ class LinkedFolder:
             shutil.copyfile(configuration, self.path / _CONFIGURATION)
 
     def use_kept_logs(self) -> bool:
-        """Take the log files as they were before a node opened the store and found it damaged; False: none are kept."""
+        """Link the log files that were kept when a node found the store damaged. Returns False if there are none."""
         logs = kept_logs(self._store)
         for log in logs:
             link = self.path / log.name
@@ -48,18 +47,17 @@ class LinkedFolder:
         return bool(logs)
 
     def with_real_paths(self, text: str) -> str:
-        """A message of RocksDB with the real folder in it."""
+        """Replace the temporary directory in a RocksDB message with the store's real directory."""
         return text.replace(str(self.path), str(self._store))
 
     def close(self) -> None:
-        """Remove the links and what was written beside them."""
         shutil.rmtree(self.path, ignore_errors=True)
 
 
 def lock_holder(store: Path) -> int | None:
-    """The pid of the process that has the store open (0: one that this process cannot see), or None.
+    """Return the pid of the process that has the store open, 0 if that process is not visible, or None.
 
-    Only asks: a lock taken for a moment could keep a node from starting.
+    This only queries the lock. Taking it even briefly could keep a node from starting.
     """
     try:
         handle = os.open(store / _LOCK, os.O_RDONLY | os.O_CLOEXEC)

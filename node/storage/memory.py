@@ -1,8 +1,7 @@
-"""The in-memory twin of node.storage.rocks: the same contract, with a journal that power loss tears.
+"""An in-memory store for tests and the simulation, which passes the same contract tests as node.storage.rocks.
 
-Used by tests and the simulation, never by a real node. Invariant: passes the same contract tests as the real store;
-what it does beyond them (crash, tear, run full) is what a disk under RocksDB does: batches are appended to one journal,
-a journal is lost from some byte on, and a batch that lost a byte is dropped whole.
+It also models RocksDB's behavior on a full disk and at power loss: batches are appended to one journal, a crash loses
+the journal from some byte on, and a batch that has lost any byte is dropped completely.
 """
 
 from __future__ import annotations
@@ -16,38 +15,38 @@ from node.storage.errors import StoreError
 from node.storage.keyspace import may_be_deferred
 from replication.ports import Family, FrozenScan
 
-_Operation = tuple[Family, bytes, bytes | None, bytes | None]  # family, key, value or None, end of a range or None
+_Operation = tuple[Family, bytes, bytes | None, bytes | None]  # family, key, value, end of a range
 _Families = dict[Family, SortedDict[bytes, bytes]]
-# What a batch and an operation in it take in the journal beside keys and values.
+# The journal overhead of a batch and of each operation, in addition to keys and values.
 _BATCH_BYTES = 20
 _OPERATION_BYTES = 6
 
 
 @dataclass(frozen=True, slots=True)
 class _UnsyncedBatch:
-    """A batch that no sync covers yet."""
+    """A batch that is written but not synced, with the data needed to undo it."""
 
-    # Family, key and the value before, in the order of the writes.
+    # The family, key and previous value of each write, in order.
     before: list[tuple[Family, bytes, bytes | None]]
     journal_bytes: int
 
 
 class StateSums:
-    """For each prefix of keys a sum over all its pairs in some families, kept up to date by every write.
+    """A checksum of the pairs under each key prefix in some column families, updated by every write.
 
-    Two states are equal if and only if (but for a chance in 2^64) their sums are; keys count without their prefix.
-    Rows that may be deferred do not count: replicas store them at different times.
+    Two states have the same checksum exactly if they are equal, except for a 2^-64 chance of collision. Keys are hashed
+    without their prefix. Rows that may be deferred are excluded, because replicas store them at different times.
     """
 
     def __init__(self, families: tuple[Family, ...], prefix_bytes: int, sums: dict[bytes, int] | None = None) -> None:
         self.families = frozenset(families)
         self.prefix_bytes = prefix_bytes
         self.sums = sums if sums is not None else {}
-        # Turns a stored pair into what replicas have in common: each node encrypts with its own keys.
+        # Decrypts a stored pair, so that replicas can be compared although each node has its own keys.
         self.decode: Callable[[bytes, bytes], tuple[bytes, bytes]] = lambda key, value: (key, value)
 
     def count(self, family: Family, key: bytes, value: bytes) -> None:
-        """A pair comes or goes: the sum is its own inverse."""
+        """Add a pair to the checksum or remove it. With XOR, both are the same operation."""
         key, value = self.decode(key, value)
         length = self.prefix_bytes
         prefix = key[:length]
@@ -56,60 +55,52 @@ class StateSums:
         self.sums[prefix] = self.sums.get(prefix, 0) ^ hash((int(family), key[length:], value))
 
     def of(self, prefix: bytes) -> int:
-        """The sum of all pairs whose keys begin with `prefix`."""
+        """Return the checksum of the pairs under `prefix`."""
         return self.sums.get(prefix, 0)
 
     def copy(self) -> StateSums:
-        """The same sums for another store."""
         copy = StateSums(tuple(self.families), self.prefix_bytes, dict(self.sums))
         copy.decode = self.decode
         return copy
 
 
 class MemoryStore:
-    """An ordered byte store; `crash` keeps what was synced, as a machine that loses power does."""
+    """Implements replication.ports.Store in memory. `crash` simulates a power loss."""
 
     def __init__(self, sums: StateSums | None = None) -> None:
-        """With `sums`, those are kept up to date."""
+        """If `sums` is given, every write updates it."""
         self.sums = sums
-        # No write succeeds while it is set.
+        # Simulates a full disk: every write fails while this is set.
         self.is_full = False
         self._families: _Families = {family: SortedDict() for family in Family}
         self._batch: list[_Operation] = []
         self._unsynced: list[_UnsyncedBatch] = []
 
     def get(self, family: Family, key: bytes) -> bytes | None:
-        """The value as of the last write_batch."""
         return self._families[family].get(key)
 
     def scan(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Keys in [start, end) in byte order, a consistent view as of the call."""
         data = self._families[family]
         return iter([(key, data[key]) for key in data.irange(start, end, inclusive=(True, False))])
 
     def scan_back(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """The same keys from the last one down."""
         return reversed(list(self.scan(family, start, end)))
 
     def freeze(self, family: Family) -> FrozenScan:
-        """Scans that show a family as it is now."""
         pairs = list(self._families[family].items())
         return lambda start, end: iter([pair for pair in pairs if start <= pair[0] < end])
 
     def put(self, family: Family, key: bytes, value: bytes) -> None:
-        """Collect a write."""
         self._batch.append((family, key, value, None))
 
     def delete(self, family: Family, key: bytes) -> None:
-        """Collect a deletion."""
         self._batch.append((family, key, None, None))
 
     def delete_range(self, family: Family, start: bytes, end: bytes) -> None:
-        """Collect the deletion of [start, end)."""
         self._batch.append((family, start, None, end))
 
     def write_batch(self) -> bool:
-        """Write what was collected, all or nothing; false when there was nothing. Raises StoreError when full."""
+        """Write the batch atomically. Returns False if it was empty. Raises StoreError if the store is full."""
         if not self._batch:
             return False
         batch, self._batch = self._batch, []
@@ -127,7 +118,7 @@ class MemoryStore:
         return True
 
     def _set(self, family: Family, key: bytes, value: bytes | None) -> bytes | None:
-        """Returns the value before; None: there was, or is to be, none."""
+        """Set a key, or delete it if `value` is None. Returns the previous value, or None."""
         data = self._families[family]
         old = data.get(key)
         if value is not None:
@@ -147,21 +138,23 @@ class MemoryStore:
         self.sync_first(len(self._unsynced))
 
     def sync_first(self, batches: int) -> None:
-        """Make the first `batches` unsynced batches durable, as a sync that began then does."""
+        """Make the oldest `batches` unsynced batches durable, like a sync that started right after they were
+        written.
+        """
         del self._unsynced[:batches]
 
     @property
     def unsynced_batches(self) -> int:
-        """How many written batches a power loss may take away."""
+        """The number of written batches that a power loss could lose."""
         return len(self._unsynced)
 
     @property
     def unsynced_bytes(self) -> int:
-        """How long the part of the journal is that a power loss may take away."""
+        """The number of journal bytes that a power loss could lose."""
         return sum(written.journal_bytes for written in self._unsynced)
 
     def batches_within(self, journal_bytes: int) -> int:
-        """How many unsynced batches are whole when only the first `journal_bytes` of their journal are left."""
+        """Return how many unsynced batches are intact if only the first `journal_bytes` of them survive."""
         for count, written in enumerate(self._unsynced):
             journal_bytes -= written.journal_bytes
             if journal_bytes < 0:
@@ -169,7 +162,7 @@ class MemoryStore:
         return len(self._unsynced)
 
     def crash(self, batches_kept: int = 0) -> MemoryStore:
-        """The store after power loss: what was synced and the first `batches_kept` of what was only written."""
+        """Return the store after a power loss, with the synced batches and the first `batches_kept` unsynced ones."""
         survivor = MemoryStore(self.sums.copy() if self.sums is not None else None)
         survivor.is_full = self.is_full
         survivor._families = {family: SortedDict(data) for family, data in self._families.items()}
@@ -179,7 +172,7 @@ class MemoryStore:
         return survivor
 
     def close(self) -> None:
-        """Nothing to release."""
+        """Do nothing, because an in-memory store holds no resources."""
 
 
 def _journal_bytes(operation: _Operation) -> int:

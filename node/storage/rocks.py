@@ -1,16 +1,14 @@
-"""The only place that knows RocksDB: one database a node, five column families, one shared write batch.
+"""The RocksDB store: one database per node, with five column families and one shared write batch.
 
-Opened by node.startup, used by node.host on the event loop; syncs, flushes and compactions run in threads (rocksdict
-releases the interpreter lock for them, but not in get, put and write). Invariant: everything goes through the
-write-ahead log in batch order, and all families are flushed together, so that what survives a crash is always a prefix
-of the batches.
+It is used on the event loop. Syncs, flushes and compactions run in threads, because rocksdict releases the GIL for
+them, though not for get, put and write. Invariant: every write goes through the write-ahead log in batch order, and all
+families are flushed together, so the state after a crash is always a prefix of the batches.
 
-What RocksDB does not notice by itself is a log that ends too early: a damaged record in the middle of the write-ahead
-log is taken for its end, and what was synced behind it is gone without a word. So each sync notes how far it covers
-(node.storage.sync_mark), and a store that opens with less is damaged.
+RocksDB treats a damaged record in the middle of the write-ahead log as its end, and silently drops the synced writes
+after it. So each sync records its position (node.storage.sync_mark), and a store that opens with less is damaged.
 
-Known faults of rocksdict 0.3.29 that shape this module: snapshots are ignored by its iterators, the lower bound sets
-the upper one, and the upper bound dangles. A plain iterator without bounds is a consistent view from its creation.
+This module works around bugs in rocksdict 0.3.29: its iterators ignore snapshots, the lower bound sets the upper one,
+and the upper bound dangles. A plain iterator without bounds is a consistent view as of its creation.
 """
 
 from __future__ import annotations
@@ -36,7 +34,7 @@ from replication.ports import Family, FrozenScan
 from runtime.clock import SystemClock
 from runtime.system.files import flush_drive
 
-# HISTORY takes the family that every database has: programs of earlier levels can open no store with another one.
+# HISTORY uses the default column family, because earlier releases cannot open a store that has an additional one.
 _NAMES: Final = {
     Family.LOG: "log",
     Family.DATA: "data",
@@ -45,21 +43,21 @@ _NAMES: Final = {
     Family.HISTORY: "default",
 }
 
-# Items that leave the memtable go into the block cache at once. Else the first read of each block after a load takes it
-# from a file, on the event loop: from the disk, should the system have dropped the file's pages. Not for the log, which
-# is hardly read and would push the items out. rocksdict has no such option but by name, on an open family.
+# Put flushed items into the block cache. Otherwise the first read of each block after a load would block the event loop
+# on a file, and on the disk if the page cache has dropped it. The log is excluded, because it is rarely read and would
+# evict the items. rocksdict can set this option only by name, on an open family.
 _CACHE_WHAT_IS_FLUSHED: Final = {"block_based_table_factory": "{prepopulate_block_cache=kFlushOnly;}"}
 
-# So many flushed files of a family wait for a compaction; that of items keeps RocksDB's four. Most rows of these are
-# deleted within seconds, and each compaction rewrites all that is left: after four small flushes, that is ten times
-# what they brought. A scan looks into every such file, so the fewer the more a family is read.
+# The number of flushed files that trigger a compaction. DATA keeps RocksDB's default of four. Most rows of these
+# families are deleted within seconds, and a compaction rewrites all that remain, which is ten times the size of four
+# small flushes. A scan reads every such file, so the families that are read more often get lower numbers.
 _FILES_BEFORE_COMPACTION: Final = {"log": 32, "meta": 32, "outbox": 16, "default": 12}
 
-# Once the items are this many times the size of a memtable, as many of their flushed files wait for a compaction, which
-# saves a quarter of its work. In a smaller store compactions are cheap, and more files would only slow down reads.
+# Once DATA is this many times the size of a memtable, its compaction trigger is raised to this many files, which saves
+# a quarter of the work. In a smaller store compactions are cheap, and more files would only slow down reads.
 _FILES_OF_LARGE_STORE: Final = 8
 
-# RocksDB starts a new manifest when the current one has reached this size. node.encryption.purge has to get it there.
+# RocksDB starts a new manifest at this size. node.encryption.purge fills the manifest up to it, to force a new one.
 MANIFEST_BYTES_MAX: Final = 1024 * 1024
 
 
@@ -68,20 +66,20 @@ def _options(name: str, memtable_bytes: int, cache: rocksdict.Cache, wal_recycle
     options.create_if_missing(True)
     options.create_missing_column_families(True)
     options.set_write_buffer_size(memtable_bytes)
-    # All families at one batch: what lies in table files is a state that there was, should the log be lost.
+    # Flush all families at the same batch, so that the table files are a consistent state even if the log is lost.
     options.set_atomic_flush(True)
-    # Two more memtables than the default: a write that waits for a flush would hold up the whole event loop.
+    # Two more memtables than the default, because a write that waits for a flush blocks the whole event loop.
     options.set_max_write_buffer_number(4)
-    # The event loop is the only writer: nothing is needed that lets several write at once.
+    # The event loop is the only writer.
     options.set_allow_concurrent_memtable_write(False)
     options.set_recycle_log_file_num(wal_recycle_files)
-    # Bounds both the log files on disk and the time of a restart, should flushes come late (see _begin_flush).
+    # This bounds both the log files on disk and the restart time if flushes are late (see _begin_flush).
     options.set_max_total_wal_size(memtable_bytes * 4)
     options.set_keep_log_file_num(5)
     options.set_max_manifest_file_size(MANIFEST_BYTES_MAX)
     blocks = rocksdict.BlockBasedOptions()
     blocks.set_block_cache(cache)
-    if name in ("data", "outbox"):  # the others are scanned, or read at start only
+    if name in ("data", "outbox"):  # the others are only scanned, or read at startup
         blocks.set_bloom_filter(10, False)
     blocks.set_cache_index_and_filter_blocks(True)
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(True)
@@ -94,26 +92,25 @@ def _options(name: str, memtable_bytes: int, cache: rocksdict.Cache, wal_recycle
 def _tune_for_short_lived_rows(options: rocksdict.Options, name: str, memtable_bytes: int) -> None:
     files = _FILES_BEFORE_COMPACTION[name]
     options.set_level_zero_file_num_compaction_trigger(files)
-    # As far behind it as RocksDB has them by default.
+    # Keep RocksDB's default distances from the compaction trigger.
     options.set_level_zero_slowdown_writes_trigger(files + 16)
     options.set_level_zero_stop_writes_trigger(files + 32)
-    # So many bytes begin a compaction too: large flushes must not keep gigabytes of deleted rows.
+    # This size also triggers a compaction, so that large flushes do not keep gigabytes of deleted rows.
     options.set_max_bytes_for_level_base(2 * memtable_bytes)
     options.set_compression_type(rocksdict.DBCompressionType.none())
-    if name == "default":  # records of streams that stay for a day
+    if name == "default":  # stream records are kept for a day
         options.set_bottommost_compression_type(rocksdict.DBCompressionType.lz4())
 
 
 class _RocksReader:
-    """What can be asked of an opened database, whoever opened it."""
+    """The read methods that RocksStore and RocksView share (replication.ports.StoreReader)."""
 
     _folder: Path
     _families: list[rocksdict.Rdict]
-    # Called before a read raises StoreDamaged: no caller may take damage for a fault of one request.
+    # Called before a read raises StoreDamaged, so that damage is handled even if the caller catches the exception.
     on_damage: Callable[[StoreDamaged], None]
 
     def get(self, family: Family, key: bytes) -> bytes | None:
-        """The value as of the last write_batch."""
         try:
             value: bytes | None = self._families[family].get(key)
         except Exception as error:
@@ -121,14 +118,12 @@ class _RocksReader:
         return value
 
     def scan(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Keys in [start, end) in byte order, a consistent view as of the call."""
         iterator = self._families[family].iter()
-        # The view is fixed when the iterator is made: do it now, not at the generator's first step.
+        # The view is fixed when the iterator is created, so create it now and not at the generator's first step.
         iterator.seek(start)
         return walk(iterator, end, self._unreadable)
 
     def scan_back(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """The same keys from the last one down."""
         iterator = self._families[family].iter()
         iterator.seek_for_prev(end)
         return walk_back(iterator, start, end, self._unreadable)
@@ -141,7 +136,7 @@ class _RocksReader:
 
 
 class RocksStore(_RocksReader):
-    """RocksDB behind replication.ports.Store."""
+    """Implements replication.ports.Store with RocksDB."""
 
     def __init__(
         self,
@@ -155,9 +150,7 @@ class RocksStore(_RocksReader):
         wall_ms: Callable[[], int] = SystemClock.wall_ms,
         flush_drive: Callable[[Path], None] = flush_drive,
     ) -> None:
-        """Raises StoreError, or StoreDamaged; with `allows_truncated_log` not for a log that merely ends too early: see
-        `cut`.
-        """
+        """Raises StoreError or StoreDamaged. With `allows_truncated_log`, a log that ends early only sets `cut`."""
         try:
             folder.mkdir(parents=True, exist_ok=True)
         except OSError as refusal:
@@ -166,14 +159,14 @@ class RocksStore(_RocksReader):
         self.on_damage = lambda _: None
         self._largest_slots = slots or FlushSlots(memtable_bytes)
         self._wall_ms, self._flush_drive = wall_ms, flush_drive
-        # Bytes of the log since all families were flushed, and since the store was opened.
+        # Bytes written to the log since the last flush, and since the store was opened.
         self._unflushed_bytes = self.written_bytes = 0
         self._flush: threading.Thread | None = None
         self._large_from_bytes, self._is_large = _FILES_OF_LARGE_STORE * memtable_bytes, False
         if damage := _silent_damage(folder):
             raise StoreDamaged(damage)
         cache = rocksdict.Cache(block_cache_bytes)
-        # Opening a store ends with the log being rewritten: what a damaged one held would be gone as evidence.
+        # Opening a store rewrites its log, which would destroy the evidence in a damaged one.
         logs = KeptLogs(folder)
         try:
             self._mark = SyncedMark(folder)
@@ -192,7 +185,7 @@ class RocksStore(_RocksReader):
             self._mark.close()
             raise store_error(error, f"cannot open the store in {folder}") from error
         recovered = self._db.latest_sequence_number()
-        # What is wrong with a store that has all that it had up to some moment, and forgot what was synced behind it.
+        # Describes the loss if the store is consistent but lacks its last synced writes. Otherwise empty.
         self.cut = ""
         if recovered < self._mark.sequence:
             self.cut = (
@@ -217,9 +210,9 @@ class RocksStore(_RocksReader):
             raise store_error(error, f"cannot open the store in {folder}") from error
 
     def freeze(self, family: Family) -> FrozenScan:
-        """Scans that show a family as it is now."""
-        options: Any = rocksdict.ReadOptions()  # its stub lacks the argument below
-        # A whole table passes: it must not push out what clients read.
+        """Return a function that scans the family as it is now, unaffected by later writes."""
+        options: Any = rocksdict.ReadOptions()  # the type stub lacks the argument below
+        # These scans read whole tables, and must not evict the blocks that clients read.
         options.fill_cache(False)
         iterator = self._families[family].iter(options)
 
@@ -230,22 +223,19 @@ class RocksStore(_RocksReader):
         return scan
 
     def put(self, family: Family, key: bytes, value: bytes) -> None:
-        """Collect a write."""
         self._batch.put(key, value, self._handles[family])
 
     def delete(self, family: Family, key: bytes) -> None:
-        """Collect a deletion."""
         self._batch.delete(key, self._handles[family])
 
     def delete_range(self, family: Family, start: bytes, end: bytes) -> None:
-        """Collect the deletion of [start, end)."""
         self._batch.delete_range(start, end, self._handles[family])
 
     def write_batch(self) -> bool:
-        """Write what was collected, all or nothing; false when there was nothing. Raises StoreError."""
+        """Write the batch atomically. Returns False if it was empty. Raises StoreError."""
         if self._batch.is_empty():
             return False
-        # A WriteBatch of rocksdict can be written once only.
+        # A rocksdict WriteBatch can be written only once.
         batch, self._batch = self._batch, rocksdict.WriteBatch(raw_mode=True)
         size_bytes: int = batch.size_in_bytes()
         self._unflushed_bytes += size_bytes
@@ -259,7 +249,7 @@ class RocksStore(_RocksReader):
         return True
 
     def write_now(self, family: Family, key: bytes, value: bytes | None) -> None:
-        """Write or delete one pair, apart from the shared batch. Call it on the event loop. Raises StoreError."""
+        """Write or delete one pair, bypassing the shared batch. Call it on the event loop. Raises StoreError."""
         try:
             if value is None:
                 self._families[family].delete(key)
@@ -269,9 +259,9 @@ class RocksStore(_RocksReader):
             raise store_error(error, f"cannot write to {self._folder}") from error
 
     def _begin_flush(self) -> None:
-        """Flush all families in the background, unless the disk is still busy with the last flush.
+        """Flush all families in the background, unless the previous flush is still running.
 
-        Families that are hardly written to would else keep every log file since their own last flush.
+        Otherwise a rarely written family would retain every log file since its own last flush.
         """
         if self.is_flushing:
             return
@@ -310,15 +300,15 @@ class RocksStore(_RocksReader):
             self._flush_drive(self._folder)
 
     def _size_flushes(self) -> None:
-        # What a compaction would rewrite, without the deleted rows that wait for it. Not the log, which waits longest.
+        # Estimate what a compaction would rewrite. Deleted rows are excluded, and so is LOG, which is compacted least.
         sizes = [self.property_text(family, "estimate-live-data-size") for family in Family if family is not Family.LOG]
         self._slots = self._largest_slots.sized_for(sum([int(size or 0) for size in sizes]))
         self._flush_from = IN_SLOT_FROM * self._slots.memtable_bytes
 
     def sync(self) -> None:
-        """Make everything written so far durable. Blocks without the interpreter lock. Raises StoreError."""
+        """Make everything written so far durable. Blocks, but releases the GIL. Raises StoreError."""
         try:
-            # Before the sync: what is written meanwhile may not be covered.
+            # Read the sequence first, because the sync may not cover concurrent writes.
             sequence = self._db.latest_sequence_number()
             self._db.flush_wal(True)
             self._flush_drive(self._folder)
@@ -327,9 +317,9 @@ class RocksStore(_RocksReader):
             raise store_error(error, f"cannot sync {self._folder}") from error
 
     def compact(self, family: Family, start: bytes, end: bytes, *, rewrites_all: bool = False) -> None:
-        """Give back the space of what is deleted. Blocks without the interpreter lock. Raises StoreError.
+        """Reclaim the space of deleted rows in a range. Blocks, but releases the GIL. Raises StoreError.
 
-        Without `rewrites_all` a file that overlaps no other is only moved, with the marks of its deleted rows.
+        Without `rewrites_all`, a file that overlaps no other is only moved, and keeps its tombstones.
         """
         options = rocksdict.CompactOptions()
         if rewrites_all:
@@ -340,10 +330,7 @@ class RocksStore(_RocksReader):
             raise store_error(error, f"cannot compact {self._folder}") from error
 
     def property_text(self, family: Family, name: str) -> str:
-        """What RocksDB says of itself under `name` (without its `rocksdb.`); empty for a name that it does not know.
-
-        Costs microseconds, and any thread may ask.
-        """
+        """Return the property `rocksdb.<name>`, or an empty string if unknown. Thread-safe, and takes microseconds."""
         return self._families[family].property_value(f"rocksdb.{name}") or ""
 
     def table_files(self) -> list[dict[str, Any]]:
@@ -351,7 +338,7 @@ class RocksStore(_RocksReader):
         return self._db.live_files()
 
     def log_bytes(self) -> int:
-        """The size of the files of the write-ahead log, those kept for reuse included."""
+        """Return the size of the write-ahead log files, including those kept for recycling."""
         with os.scandir(self._folder) as entries:
             return sum(_size(entry) for entry in entries if entry.name.endswith(".log"))
 
@@ -371,18 +358,18 @@ def _size(entry: os.DirEntry[str]) -> int:
     try:
         return entry.stat().st_size
     except FileNotFoundError:
-        return 0  # its data was flushed a moment ago
+        return 0  # a flush has just deleted the file
 
 
 class RocksView(_RocksReader):
-    """A store that is looked at and not touched: for reading what a stopped node, or a damaged one, left.
+    """A read-only view of the store of a stopped node, which may be damaged.
 
-    Opened through node.storage.linked_folder, because rocksdict writes a file even in read-only mode. It shows as much
-    as can be read, and `findings` describes the damage.
+    It is opened through node.storage.linked_folder, because rocksdict writes a file even in read-only mode. It shows as
+    much data as can be read, and `findings` describes the damage.
     """
 
     def __init__(self, folder: Path) -> None:
-        """Raises StoreError when there is no store, or nothing of it can be read."""
+        """Raises StoreError if there is no store, or if none of it can be read."""
         self._folder = folder
         self.on_damage = lambda _: None
         self.findings: list[str] = []
@@ -398,7 +385,7 @@ class RocksView(_RocksReader):
         self.sequence: int = self._db.latest_sequence_number()
 
     def _open_best(self, synced: int) -> None:
-        """As a node would; with damaged log records left out; from what single files still say."""
+        """Try to open the store normally, then by skipping damaged log records, and finally by repairing it."""
         error = self._try_open(rocksdict.DBRecoveryMode.point_in_time())
         if error is None:
             recovered = self._db.latest_sequence_number()
@@ -413,7 +400,7 @@ class RocksView(_RocksReader):
             self.findings.append(self._links.with_real_paths(str(error)))
         skipping = rocksdict.DBRecoveryMode.skip_any_corrupted_record()
         if not self._links.use_kept_logs() and self._try_open(skipping, is_strict=False) is None:
-            # A repair drops every table file with a bad block: it gives more only where neither log nor items open.
+            # A repair drops every table file with a bad block, so it helps only if neither LOG nor DATA is readable.
             if any(_is_partly_readable(self._families[family]) for family in (Family.LOG, Family.DATA)):
                 return
             self._families.clear()
@@ -429,7 +416,7 @@ class RocksView(_RocksReader):
     def _try_open(
         self, mode: rocksdict.DBRecoveryMode, *, is_strict: bool = True, is_repaired: bool = False
     ) -> Exception | None:
-        """Open the linked files; what stands in the way, or None."""
+        """Open the linked files. Returns the error, or None on success."""
         options = rocksdict.Options(raw_mode=True)
         options.set_wal_recovery_mode(mode)
         options.set_paranoid_checks(is_strict)
@@ -453,23 +440,19 @@ class RocksView(_RocksReader):
         return None
 
     def get(self, family: Family, key: bytes) -> bytes | None:
-        """The value; none in a family that is lost."""
         return None if family in self._lost else super().get(family, key)
 
     def scan(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Keys in [start, end) in byte order."""
         return iter(()) if family in self._lost else super().scan(family, start, end)
 
     def scan_back(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """The same keys from the last one down."""
         return iter(()) if family in self._lost else super().scan_back(family, start, end)
 
     def _unreadable(self, error: Exception) -> StoreError:
-        # The user knows the store's folder, not the links.
+        # Show the store's real directory in the message, not that of the links.
         return super()._unreadable(Exception(self._links.with_real_paths(str(error))))
 
     def close(self) -> None:
-        """Close the database and remove the links."""
         self._families.clear()
         self._db.close()
         self._links.close()
@@ -485,7 +468,7 @@ def _silent_damage(folder: Path) -> str:
 
 
 def _is_partly_readable(family: rocksdict.Rdict) -> bool:
-    """Whether one of its ends can be read, or it is empty."""
+    """Whether the column family is empty, or its first or last key can be read."""
     for go in ("seek_to_first", "seek_to_last"):
         iterator = family.iter()
         getattr(iterator, go)()

@@ -22,7 +22,7 @@ def stored_prefixes(store: StoreReader) -> dict[int, bytes]:
 
 
 class SharedPrefixes:
-    """One for each store. It reflects changes at once, before their batch is written."""
+    """The shared prefixes of one store. Changes are visible here at once, before their batch is written."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -33,7 +33,7 @@ class SharedPrefixes:
         self._store.put(Family.META, _key(group_id), prefix)
 
     def remove(self, group_id: int) -> bool:
-        """The group no longer uses its shared prefix. Returns whether another one still does."""
+        """Remove a group from the users of its shared prefix. Returns whether another group still uses the prefix."""
         prefix = self.by_group.pop(group_id)
         self._store.delete(Family.META, _key(group_id))
         return prefix in self.by_group.values()

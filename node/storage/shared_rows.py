@@ -24,7 +24,7 @@ class Section(NamedTuple):
 
 
 def tables_section(prefix: bytes) -> Section:
-    """Items, index entries, collection sizes and versions."""
+    """Return the section that holds items, index entries, collection sizes and item versions."""
     return Section(Family.DATA, prefix + keyspace.item_key(1, b""), keyspace.after(prefix), keyspace.ITEM_HEAD_BYTES)
 
 

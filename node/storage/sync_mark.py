@@ -1,10 +1,10 @@
-"""How far the write-ahead log was synced, noted beside it: the one thing the log cannot say about its own end.
+"""Records in a separate file how far the write-ahead log is synced, so that a truncated log can be detected.
 
-Used by node.storage.rocks: noted in the sync's thread after each sync, compared when the store is opened. Invariants:
-the mark never claims more than a finished sync covers, so a torn tail is never taken for damage; it is not synced
-itself, so after a power cut it may claim less: damage that hides only writes of the last seconds before goes unnoticed.
+node.storage.rocks updates the mark after each sync, and checks it when the store is opened. Invariant: the mark never
+exceeds what a completed sync covers, so a torn tail is never mistaken for damage. The mark itself is synced only on
+close, so it may lag after a power loss. Damage that hides only the last seconds of writes then goes undetected.
 
-File `SYNCED`: `magic(8) sequence(8) crc(4)`, written in place with one write.
+The file `SYNCED` is `magic(8) sequence(8) crc(4)`, and is overwritten in place with a single write.
 """
 
 from __future__ import annotations
@@ -25,22 +25,22 @@ _LOGS = "logs-before-open"
 
 
 class SyncedMark:
-    """The mark of one open store. Raises OSError where the file cannot be opened or written."""
+    """The sync mark of one open store. Raises OSError if the file cannot be opened or written."""
 
     def __init__(self, folder: Path) -> None:
         self._handle = os.open(folder / _FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
-        # 0: nothing is known to be synced.
+        # The mark's value when the store was opened, or 0 if nothing is known to be synced.
         self.sequence = _read(os.pread(self._handle, _RECORD.size, 0))
 
     def note(self, sequence: int) -> None:
-        """A sync has ended that covers everything up to `sequence`."""
+        """Record that a completed sync covers all writes up to `sequence`."""
         body = _RECORD.pack(_MAGIC, sequence, 0)[:-4]
         os.pwrite(self._handle, body + struct.pack("<I", zlib.crc32(body)), 0)
 
     def close(self) -> None:
-        """Make the mark durable and close the file. Twice does no harm."""
+        """Sync and close the file. Idempotent."""
         if self._handle >= 0:
-            # A disk that refuses this has refused the log too; the mark then claims less.
+            # A disk that fails this sync has failed the log's too, and a mark that lags is safe.
             with contextlib.suppress(OSError):
                 sync_file(self._handle)
             os.close(self._handle)
@@ -48,7 +48,7 @@ class SyncedMark:
 
 
 def synced_sequence(folder: Path) -> int:
-    """What the mark in a folder says, without opening it for writing; 0: nothing, or there is none."""
+    """Read the sync mark in `folder` without opening it for writing. Returns 0 if it is missing or invalid."""
     try:
         return _read((folder / _FILE).read_bytes())
     except FileNotFoundError:
@@ -64,20 +64,20 @@ def _read(record: bytes) -> int:
 
 
 def kept_logs(folder: Path) -> list[Path]:
-    """The log files of a store as they were before an opening that did not end well."""
+    """Return the log files that were kept from before a failed attempt to open the store."""
     return sorted((folder / _LOGS).glob("*.log"))
 
 
 class KeptLogs:
-    """Second names of the log files, from before a store is opened until it has proven whole."""
+    """Hard links that preserve a store's log files as evidence while it is opened, until it is known to be intact."""
 
     def __init__(self, folder: Path) -> None:
         self._store = folder
         self.folder = folder / _LOGS
 
     def keep(self) -> None:
-        """Link every log file. Where links cannot be made the evidence is lost, nothing else."""
-        # Of an opening that did not end: the files are the store's own still.
+        """Link every log file. A failure to link is ignored, because it only loses evidence."""
+        # Links may remain from an open that did not finish. The store still has those files itself.
         self.drop()
         self.folder.mkdir()
         for log in self._store.glob("*.log"):
@@ -85,5 +85,4 @@ class KeptLogs:
                 os.link(log, self.folder / log.name)
 
     def drop(self) -> None:
-        """The store is whole."""
         shutil.rmtree(self.folder, ignore_errors=True)
