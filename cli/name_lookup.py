@@ -15,6 +15,7 @@ from local.base.invocation import TRIZONE
 from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
 from local.data_dir.folder import ClusterFolder
 from router.http.authorization import DEFAULT_REGION
+from runtime.pages import Pages
 from runtime.spelling import did_you_mean
 
 ANSWER_S_MAX = 5.0
@@ -70,8 +71,5 @@ def _table_names(api: ConsoleApi, region: str) -> list[str]:
 
 def table_names(list_tables: Callable[[Json], Json]) -> Iterator[str]:
     """The names on all pages. `list_tables` sends one ListTables request."""
-    page = list_tables({})
-    yield from page["TableNames"]
-    while "LastEvaluatedTableName" in page:
-        page = list_tables({"ExclusiveStartTableName": page["LastEvaluatedTableName"]})
+    for page in Pages(lambda **start: list_tables(start), "LastEvaluatedTableName"):
         yield from page["TableNames"]

@@ -11,12 +11,14 @@ import itertools
 import time
 from collections import Counter
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from chaos.clients.session import TABLE, Session
 from chaos.result import Verdict
 from chaos.workloads.base import Unreadable, verdict
 from chaos.workloads.transfers import OPENING_BALANCE, Transfers
+from runtime.pages import Pages
 from runtime.plurals import counted
 from testbed.histories.features.table import Restored
 from testbed.histories.records import Outcome
@@ -144,14 +146,8 @@ class Backups:
             await asyncio.sleep(POLL_S)
 
     async def _items(self, table: str) -> list[dict[str, Any]]:
-        found = []
-        start: Json = {}
-        while True:
-            page = await self._ask("Scan", TableName=table, ConsistentRead=True, **start)
-            found += page["Items"]
-            if "LastEvaluatedKey" not in page:
-                return found
-            start = {"ExclusiveStartKey": page["LastEvaluatedKey"]}
+        pages = Pages(partial(self._ask, "Scan", TableName=table, ConsistentRead=True))
+        return [item async for page in pages for item in page["Items"]]
 
     async def _ask(self, operation: str, if_done: tuple[str, ...] = (), /, **request: object) -> Json:
         """Through the routers in turn until one answers. `if_done`: errors of a repeat whose first attempt worked."""

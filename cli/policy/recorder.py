@@ -19,8 +19,9 @@ from access.least_privilege import needs_of
 from cli.console import note
 from local.base.errors import CommandError
 from local.base.signals import STOP_SIGNALS
+from local.clients.router_client import JsonReply, RouterClient
 from local.data_dir.folder import ClusterFolder
-from local.security.credentials import RouterClient, client_environment
+from local.security.credentials import client_environment
 from local.temporary.environment import redirected
 from runtime.system.signals import is_in_foreground
 from topology.settings.cluster import RouterSettings
@@ -106,15 +107,14 @@ class Recorder:
         return recorded
 
     def _call(self, client: RouterClient, operation: str) -> dict[str, Any]:
-        headers = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": f"Trizone.{operation}"}
-        response = client.request("POST", "/", json.dumps({"AccessKeyId": self._access_key}).encode(), headers)
+        response = client.call("trizone", operation, json.dumps({"AccessKeyId": self._access_key}).encode())
         try:
-            body = dict(json.loads(response.body))
-        except (ValueError, TypeError):
+            members, _, message = JsonReply.parse(response.body)
+        except ValueError:
             raise _Refused(str(response)) from None
         if response.status != 200:
-            raise _Refused(body.get("message") or body.get("Message") or str(response))
-        return body
+            raise _Refused(message or str(response))
+        return members
 
     def _environment(self, inherited: Mapping[str, str], credentials: Mapping[str, str]) -> dict[str, str]:
         router = self._started[0][0]

@@ -50,10 +50,4 @@ class TableClient(DynamoClient):
 
     def scan(self) -> Iterator[list[Json]]:
         """All items, page by page, with strongly consistent reads."""
-        request: Json = {"TableName": self.table, "ConsistentRead": True}
-        while True:
-            page = self.call("Scan", **request)
-            yield page["Items"]
-            if "LastEvaluatedKey" not in page:
-                return
-            request["ExclusiveStartKey"] = page["LastEvaluatedKey"]
+        return (page["Items"] for page in self.pages("Scan", TableName=self.table, ConsistentRead=True))

@@ -15,9 +15,9 @@ from cli.name_lookup import require_table
 from dynamo.arns import use_account
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
+from local.clients.router_client import JsonReply, RouterClient
 from local.clients.status_probe import ask_routers, no_router_text
 from local.data_dir.folder import ClusterFolder
-from local.security.credentials import RouterClient
 from runtime.clock import SystemClock
 from runtime.files import write_atomically
 from runtime.spelling import did_you_mean
@@ -63,16 +63,16 @@ class TriggerOperator:
 
     def call(self, method: str, path: str, region: str, body: Json | None = None, operation: str = "") -> Json:
         """A call of Lambda, or with `operation` one of DynamoDB."""
-        headers = {"X-Amz-Target": f"DynamoDB_20120810.{operation}"} if operation else {}
+        data = orjson.dumps(body) if body else b""
         service = "lambda" if path.startswith(MAPPINGS_PATH) else "dynamodb"
         try:
-            response = self._client.request(
-                method, path, orjson.dumps(body) if body else b"", headers, region=region, service=service
-            )
-            answer: Json = orjson.loads(response.body)
+            if operation:
+                response = self._client.call(service, operation, data, region)
+            else:
+                response = self._client.request(method, path, data, region=region, service=service)
+            members, _, text = JsonReply.parse(response.body)
         except (HttpError, ValueError) as error:
             raise CommandError(f"the router is not responding: {error}", hint=self.folder.commands.status) from error
-        text = str(answer.get("message") or answer.get("Message"))
         if response.status >= 500:
             raise CommandError(text, hint=self.folder.commands.status)
         if response.status >= 400:
@@ -80,7 +80,7 @@ class TriggerOperator:
                 "check the table name and --region" if operation else f"fix the error and try again; {self._list_hint}"
             )
             raise CommandError(text, hint=hint, exit_code=EXIT_USAGE)
-        return answer
+        return members
 
     def load(self, function: FunctionSettings, region: str) -> tuple[Failure | None, str]:
         """Import a Python function once, as a worker would. Returns the failure, if any, and what it printed."""

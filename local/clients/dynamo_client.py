@@ -7,6 +7,7 @@ callers send only requests that do no harm when they are sent twice.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from threading import Event
 from typing import Any, Final
 
@@ -16,8 +17,10 @@ from dynamo.records import record_json
 from dynamo.throttling import THROTTLING_CODES
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE, Commands
-from local.security.credentials import DENIAL_HINT, DENIALS, RouterClient
+from local.clients.router_client import JsonReply, RouterClient
+from local.security.credentials import DENIAL_HINT, DENIALS
 from runtime.clock import SystemClock
+from runtime.pages import Pages
 from runtime.texts import printable
 from topology.settings.cluster import ClusterSettings, RouterSettings
 from topology.settings.regions import REGION_NAME
@@ -31,12 +34,6 @@ RESPONSE_S_MAX: Final = 15.0
 RETRY_S_MAX: Final = 30.0
 # How long requests wait for a throttled table that accepts none of them. One page of a Scan can cost 256 units.
 THROTTLED_S_MAX: Final = 600.0
-# The prefixes of X-Amz-Target.
-_TARGETS: Final = {
-    "dynamodb": "DynamoDB_20120810",
-    "kms": "TrentService",
-    "application-autoscaling": "AnyScaleFrontendService",
-}
 _PAUSE_S_MIN: Final = 0.005
 _PAUSE_S_MAX: Final = 1.0
 
@@ -82,33 +79,27 @@ class DynamoClient:
     def call(self, operation: str, service: str = "dynamodb", /, **request: object) -> Json:
         """The response. Raises Rejected for an error that a retry would not fix."""
         body, reason = orjson.dumps(request), ""
-        headers = {"X-Amz-Target": f"{_TARGETS[service]}.{operation}", "Content-Type": "application/x-amz-json-1.0"}
         for _ in self.attempts():
             routers = self._routers
             try:
-                response = routers[0].request("POST", "/", body, headers, region=self.region, service=service)
-                members: Json = orjson.loads(response.body or b"{}")
+                response = routers[0].call(service, operation, body, self.region)
+                members, code, message = JsonReply.parse(response.body or b"{}")
             except (HttpError, ValueError) as error:
                 self._routers, reason = [*routers[1:], routers[0]], str(error)
                 continue
             if response.status == 200:
                 self._served_at_s = self._now_s()
                 return members
-            code = members.get("__type", "").rpartition("#")[2]
-            reason = members.get("message") or members.get("Message") or code
+            reason = message or code
             if response.status < 500 and code not in THROTTLING_CODES:
                 raise Rejected(code, reason)
             if "ThrottlingReasons" in members or "throttlingReasons" in members:
                 self._wait_for_capacity(operation, reason)
         raise CommandError(printable(f"{operation} keeps failing: {reason}"), hint=self._commands.status)
 
-    def pages(self, operation: str, last: str, start: str, /, **request: object) -> Iterator[Json]:
-        """The responses of a paginated operation. Each one's member `last` is the next request's member `start`."""
-        while True:
-            yield (page := self.call(operation, **request))
-            if not page.get(last):
-                return
-            request[start] = page[last]
+    def pages(self, operation: str, last: str = "LastEvaluatedKey", /, **request: object) -> Pages:
+        """Return the responses of a paginated operation, whose token is in the member `last`."""
+        return Pages(partial(self.call, operation, **request), last)
 
     def _wait_for_capacity(self, operation: str, reason: str) -> None:
         self.on_throttled()

@@ -8,77 +8,71 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import Any
+from contextlib import suppress
+from functools import partial
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE, Commands
-from local.security.credentials import DENIAL_HINT, DENIALS, RouterClient
-from topology.settings.cluster import ClusterSettings, RouterSettings
+from local.clients.router_client import JsonReply, RouterClient
+from local.security.credentials import DENIAL_HINT, DENIALS
+from runtime.json_type import Json
+from runtime.pages import Pages
+from topology.settings.cluster import ClusterSettings
 from wire.http_client import HttpError
 
 CALL_TIMEOUT_S = 10.0
+
+
+class _NotFound(Exception):
+    """The router responded with ResourceNotFoundException."""
 
 
 class StreamsApi:
     """The streams of one region. Every method raises CommandError when no router can answer."""
 
     def __init__(self, settings: ClusterSettings, region: str, commands: Commands) -> None:
-        self._routers = list(settings.routers)
         self._commands = commands
         self._region = region
-        self._clients = {router.id: RouterClient(settings, router, CALL_TIMEOUT_S) for router in settings.routers}
+        self._routers = [(one.id, RouterClient(settings, one, CALL_TIMEOUT_S)) for one in settings.routers]
 
-    def streams(self, table: str | None = None) -> Iterator[dict[str, Any]]:
+    def streams(self, table: str | None = None) -> Iterator[Json]:
         """The description of each stream, or of each that a table has had."""
         request = {} if table is None else {"TableName": table}
-        while page := self._call("ListStreams", request):
-            yield from filter(None, (self.describe(stream["StreamArn"]) for stream in page["Streams"]))
-            if "LastEvaluatedStreamArn" not in page:
-                return
-            request["ExclusiveStartStreamArn"] = page["LastEvaluatedStreamArn"]
+        with suppress(_NotFound):
+            for page in Pages(partial(self._call, "ListStreams", **request), "LastEvaluatedStreamArn"):
+                yield from filter(None, (self.describe(stream["StreamArn"]) for stream in page["Streams"]))
 
-    def describe(self, arn: str) -> dict[str, Any] | None:
+    def describe(self, arn: str) -> Json | None:
         """With all its shards; None when it is gone."""
-        request, shards = {"StreamArn": arn}, []
-        while answer := self._call("DescribeStream", request):
-            page: dict[str, Any] = answer["StreamDescription"]
-            shards += page["Shards"]
-            if "LastEvaluatedShardId" not in page:
-                return page | {"Shards": shards}
-            request["ExclusiveStartShardId"] = page["LastEvaluatedShardId"]
-        return None
+        describe = partial(self._call, "DescribeStream", StreamArn=arn)
+        try:
+            pages = list(Pages(describe, "LastEvaluatedShardId", "StreamDescription"))
+        except _NotFound:
+            return None
+        return pages[-1] | {"Shards": [shard for page in pages for shard in page["Shards"]]}
 
-    def _call(self, operation: str, request: dict[str, str]) -> dict[str, Any] | None:
-        """The answer; None for ResourceNotFoundException."""
+    def _call(self, operation: str, **request: str) -> Json:
+        """Try each router once, without pauses."""
         reasons = []
         for _ in range(len(self._routers)):
-            router = self._routers[0]
+            router_id, client = self._routers[0]
             try:
-                status, answer = self._post(router, operation, request)
+                response = client.call("streams", operation, json.dumps(request).encode(), self._region)
+                members, code, message = JsonReply.parse(response.body)
+                if response.status == 200:
+                    return members
             except (HttpError, ValueError) as error:
-                status, answer = 0, {"message": str(error)}
-            if status == 200:
-                return answer
-            code, message = answer.get("__type", "").rpartition("#")[2], answer.get("message", answer.get("Message"))
+                code, message = "", str(error)
             if code == "ResourceNotFoundException":
-                return None
+                raise _NotFound
             if code == "ValidationException":
-                raise CommandError(str(message), hint=f"{TRIZONE} stream --help", exit_code=EXIT_USAGE)
+                raise CommandError(message, hint=f"{TRIZONE} stream --help", exit_code=EXIT_USAGE)
             if code == "UnknownOperationException":
                 # The cluster's upgrade is not finished: every router would give the same answer.
-                raise CommandError(str(message), hint=self._commands.finish_upgrade)
+                raise CommandError(message, hint=self._commands.finish_upgrade)
             if code in DENIALS:
-                raise CommandError(str(message), hint=DENIAL_HINT)
-            reasons.append(f"{router.id}: {message or code}")
+                raise CommandError(message, hint=DENIAL_HINT)
+            reasons.append(f"{router_id}: {message or code}")
             # Later calls do not wait for it again.
             self._routers.append(self._routers.pop(0))
         raise CommandError(f"{operation} failed on every router: {', '.join(reasons)}", hint=self._commands.status)
-
-    def _post(self, router: RouterSettings, operation: str, request: dict[str, str]) -> tuple[int, dict[str, Any]]:
-        headers = {
-            "Content-Type": "application/x-amz-json-1.0",
-            "X-Amz-Target": f"DynamoDBStreams_20120810.{operation}",
-        }
-        body = json.dumps(request).encode()
-        response = self._clients[router.id].request("POST", "/", body, headers, region=self._region)
-        return response.status, json.loads(response.body)

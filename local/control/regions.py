@@ -16,6 +16,7 @@ from local.control.cluster import ControlledCluster
 from local.control.faults import Link
 from local.control.waiting import Waiter
 from runtime.clock import SystemClock
+from runtime.pages import Pages
 
 # A worker reports its lag every second.
 LAG_AGE_S_MAX: Final = 2.0
@@ -98,11 +99,6 @@ class Regions:
         self._waiter.until(lambda: "" if self._items(table, first) == self._items(table, second) else difference)
 
     def _items(self, table: str, region: str) -> set[str]:
-        api, items = self._cluster_of(region).api(), set[str]()
-        request: Json = {"TableName": table, "ConsistentRead": True}
-        while True:
-            page = api.post("dynamodb/Scan", request, region)
-            items.update(json.dumps(item, sort_keys=True) for item in page["Items"])
-            if "LastEvaluatedKey" not in page:
-                return items
-            request["ExclusiveStartKey"] = page["LastEvaluatedKey"]
+        api, request = self._cluster_of(region).api(), {"TableName": table, "ConsistentRead": True}
+        pages = Pages(lambda **start: api.post("dynamodb/Scan", request | start, region))
+        return {json.dumps(item, sort_keys=True) for page in pages for item in page["Items"]}

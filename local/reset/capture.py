@@ -46,7 +46,7 @@ def read_contents(
         for region in sorted(regions if settings.regions.others else {seed_region, *regions}):
             with closing(DynamoClient(settings, settings.routers, region, folder.commands)) as client:
                 contents.others.update(_keys_and_targets(client))
-                names = _all(client, "ListTables", "TableNames", "LastEvaluatedTableName", "ExclusiveStartTableName")
+                names = _all(client, "ListTables", "TableNames", "LastEvaluatedTableName")
                 for table in filter(None, (_settled(client, name) for name in names)):
                     place, own = (region, table["TableName"]), _settings(client, table, contents.others)
                     items = known[place] if place in known else _items(client, own.request, budget)
@@ -55,8 +55,8 @@ def read_contents(
     return contents
 
 
-def _all(client: DynamoClient, operation: str, member: str, last: str, start: str, **request: object) -> Iterator[Any]:
-    for page in client.pages(operation, last, start, **request):
+def _all(client: DynamoClient, operation: str, member: str, last: str, **request: object) -> Iterator[Any]:
+    for page in client.pages(operation, last, **request):
         yield from page.get(member, ())
 
 
@@ -89,7 +89,7 @@ def _settings(client: DynamoClient, table: Json, others: set[str]) -> TableSetti
         initial = initial_warm(own.get("ProvisionedThroughput"))
         if (warm := {unit: shown["WarmThroughput"][unit] for unit in initial}) != initial:
             own["WarmThroughput"] = warm
-    if tags := list(_all(client, "ListTagsOfResource", "Tags", "NextToken", "NextToken", ResourceArn=arn)):
+    if tags := list(_all(client, "ListTagsOfResource", "Tags", "NextToken", ResourceArn=arn)):
         request["Tags"] = tags
     if policy := _policy(client, arn):
         request["ResourcePolicy"] = policy
@@ -116,8 +116,7 @@ def _policy(client: DynamoClient, arn: str) -> str:
 
 def _items(client: DynamoClient, request: Json, budget: Budget) -> Items:
     name, items = request["TableName"], Items()
-    scan = _all(client, "Scan", "Items", "LastEvaluatedKey", "ExclusiveStartKey", TableName=name, ConsistentRead=True)
-    for item in scan:
+    for item in _all(client, "Scan", "Items", "LastEvaluatedKey", TableName=name, ConsistentRead=True):
         ((key, text),) = by_key(request, [item]).items()
         budget.take(text, lambda: f"table {name}")
         items[key] = text

@@ -17,11 +17,8 @@ from access.signing import Credentials, sign
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
 from runtime.clock import SystemClock
 from topology.settings.certificates import operator_certificates
-from topology.settings.cluster import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings
 from topology.settings.yaml_lines import InvalidFile
-from wire.callers import CALLER_HEADER, OWN_CALLER
-from wire.http_client import HttpClient, Response, http_url
-from wire.tls_roles import ROUTER
 
 DEFAULT_REGION: Final = "us-east-1"
 # A cluster without an access file accepts any key.
@@ -137,53 +134,3 @@ def signed_headers(
     """All headers of a request to the server at `url`, signed now."""
     headers, now_ms = {"Host": urlsplit(url).netloc, **headers}, SystemClock().wall_ms()
     return sign(credentials, method, path, headers, body, region=quote(region), service=service, now_ms=now_ms)
-
-
-class RouterClient:
-    """A thread-safe client that signs requests to a router's HTTP port. Creating it raises CommandError."""
-
-    def __init__(
-        self,
-        settings: ClusterSettings,
-        router: RouterSettings,
-        timeout_s: float,
-        *,
-        credentials: Credentials | None = None,
-        connect_timeout_s: float | None = None,
-        bytes_max: int | None = None,
-        idle_max: int = 0,
-    ) -> None:
-        """The limits are those of HttpClient."""
-        self._credentials = credentials or credentials_of(settings)
-        self._region = settings.regions.own or DEFAULT_REGION
-        self._url = http_url(router.http_host, router.http_port, settings.scheme)
-        self._client = HttpClient(
-            self._url,
-            timeout_s,
-            connect_timeout_s=connect_timeout_s,
-            bytes_max=bytes_max,
-            idle_max=idle_max,
-            tls=client_tls(settings),
-            role=ROUTER,
-        )
-
-    def request(
-        self,
-        method: str,
-        path: str,
-        body: bytes = b"",
-        headers: Mapping[str, str] | None = None,
-        *,
-        region: str = "",
-        service: str = "dynamodb",
-    ) -> Response:
-        """Send one request, by default for the cluster's own region. Raises HttpError."""
-        region = region or self._region
-        signed = signed_headers(
-            self._credentials, self._url, method, path, body, headers or {}, region=region, service=service
-        )
-        return self._client.request(method, path, body, signed | {CALLER_HEADER: OWN_CALLER})
-
-    def close(self) -> None:
-        """Close the idle connections."""
-        self._client.close()

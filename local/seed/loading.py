@@ -204,7 +204,7 @@ class _Load:
             self._throttler.set("default", region=self._client.region, table=table)
 
     def _tag_keys(self, arn: str) -> list[str]:
-        pages = self._client.pages("ListTagsOfResource", "NextToken", "NextToken", ResourceArn=arn)
+        pages = self._client.pages("ListTagsOfResource", "NextToken", ResourceArn=arn)
         return [tag["Key"] for page in pages for tag in page.get("Tags", ())]
 
     def _fill(self, table: SeedTable, regions: list[str]) -> None:
@@ -230,8 +230,7 @@ class _Load:
             self._wait_for_index(table, index, count)
 
     def _count(self, **request: object) -> int:
-        pages = self._client.pages("Scan", "LastEvaluatedKey", "ExclusiveStartKey", Select="COUNT", **request)
-        return sum(page["Count"] for page in pages)
+        return sum(page["Count"] for page in self._client.pages("Scan", Select="COUNT", **request))
 
     def _wait_for_index(self, table: SeedTable, index: str, count: int) -> None:
         """Global indexes are written in the background, and a test may query one at once."""

@@ -18,8 +18,9 @@ from in_process_cli import run_trizone
 
 from access.accounts import new_access_file
 from access.signing import Credentials
+from local.clients.router_client import RouterClient
 from local.data_dir.folder import ClusterFolder
-from local.security.credentials import RouterClient, ca_file_of, client_tls, credentials_of, read_accounts
+from local.security.credentials import ca_file_of, client_tls, credentials_of, read_accounts
 from server.admin import routes
 from testbed.harness.clients import client_of
 from testbed.harness.settings import free_http_port, settings_text

@@ -12,8 +12,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cli.background import access_warnings
+from local.clients.router_client import RouterClient
 from local.data_dir.folder import ClusterFolder
-from local.security.credentials import RouterClient
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.waiting import wait_until

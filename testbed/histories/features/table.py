@@ -8,8 +8,10 @@ from __future__ import annotations
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple, Protocol
 
+from runtime.pages import Pages
 from testbed.histories.records import Outcome
 from testbed.histories.stream_consumer import Gather, StreamConsumer
 from testbed.histories.stream_records import item_text
@@ -104,13 +106,8 @@ class SharedTable:
     async def scan(self, region: str, index: str = "") -> list[Json]:
         """All items of the table, by a consistent scan, or all entries of one of its indexes. Raises GaveUp."""
         members: Json = {"IndexName": index} if index else {"ConsistentRead": True}
-        items: list[Json] = []
-        while True:
-            page = await self.request(region, "Scan", **members)
-            items += page["Items"]
-            if "LastEvaluatedKey" not in page:
-                return items
-            members["ExclusiveStartKey"] = page["LastEvaluatedKey"]
+        pages = Pages(partial(self.request, region, "Scan", **members))
+        return [item async for page in pages for item in page["Items"]]
 
     def texts(self, items: Sequence[Json]) -> dict[str, str]:
         """The text of each item by the text of its key."""
