@@ -1,1 +1,1 @@
-"""wire: see OVERVIEW.md."""
+"""The messages between processes, and the calls that carry them. See OVERVIEW.md."""

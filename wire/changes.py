@@ -1,8 +1,8 @@
-"""The changes in a row of a stream, as nodes store them and pass them on to routers.
+"""Encodes the changes in a stream row, as nodes store them and send them to routers.
 
-Layout of each: kind(1) | lengths of key(2), new image(4) and old image(4) | these three. Images are records
-(dynamo.records), as far as the view has them. Not a message: three replicas make one for every write, and that would be
-a quarter of what a stream costs.
+Each change is: kind(1) | key length(2) | new image length(4) | old image length(4) | key | new image | old image. An
+image is a record (dynamo.records), and is empty if the stream's view omits it. This is not a protobuf message, because
+three replicas encode every write, and protobuf would account for a quarter of a stream's cost.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from typing import Final
 MODIFY: Final = 0
 INSERT: Final = 1
 REMOVE: Final = 2
-# Removed by time to live.
+# The item was removed by time to live.
 EXPIRE: Final = 3
-# For the archive: a write that was compared with nothing. In the place of the old image stands its commit time (8).
-# In the outbox of a global table the same, without the time.
+# A write that was not compared with the old item. In an archive stream, the old image field holds the commit time (8
+# bytes). In a global table's outbox, that field is empty.
 WRITE: Final = 4
 
 _HEAD: Final = struct.Struct(">BHII")
@@ -25,17 +25,17 @@ _TIME: Final = struct.Struct(">Q")
 
 
 def encode_change(kind: int, key: bytes, new: bytes, old: bytes) -> bytes:
-    """One change; a row has them one behind the other."""
+    """Encode one change. A row is a concatenation of changes."""
     return b"".join((_pack(kind, len(key), len(new), len(old)), key, new, old))
 
 
 def encode_timed_write(key: bytes, item: bytes, commit_time: int) -> bytes:
-    """One change for the archive."""
+    """Encode a write and its commit time for an archive stream."""
     return encode_change(WRITE, key, item, _TIME.pack(commit_time))
 
 
 def decode_changes(row: bytes) -> list[tuple[int, bytes, bytes, bytes]]:
-    """Kind, item key, new image and old image of each."""
+    """Return the kind, item key, new image and old image of each change in the row."""
     changes = []
     end = 0
     while end < len(row):

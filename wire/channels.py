@@ -20,10 +20,10 @@ from wire.tls import Certificates
 from wire.tls_calls import TlsChannel
 from wire.tls_roles import NODE
 
-# The reason for a process that may be running, but is busy, paused or cut off.
+# The failure reason for a process that may be running, but is busy, paused or unreachable.
 TIMED_OUT: Final = "timed out"
 _REASONS: Final = {grpc.StatusCode.UNAVAILABLE: "no connection"}
-# The last is how asyncio reports an unanswered TLS handshake.
+# The last alternative is how asyncio reports an unanswered TLS handshake.
 _TIMEOUT: Final = re.compile("timed out|timeout|is taking longer than", re.IGNORECASE)
 
 
@@ -33,9 +33,9 @@ class BlockingChannel:
     def __init__(
         self, address: str, certificates: Certificates | None = None, server_role: str = NODE, connect_s: float = 0.0
     ) -> None:
-        """With `certificates`, it uses mutual TLS, and the server must have `server_role`.
+        """With `certificates`, the channel uses mutual TLS, and the server must have `server_role`.
 
-        `connect_s` replaces the usual limit of a second or two for an attempt to connect.
+        `connect_s` overrides the default connection timeout of one or two seconds.
         """
         self.address = address
         self._channel = (
@@ -45,7 +45,7 @@ class BlockingChannel:
         )
 
     def start(self, path: str, request: Message, reply_type: type[Message], timeout_s: float, **options: Any) -> Any:
-        """Start a call with gRPC's `metadata` or `wait_for_ready`. Returns a future with `code` and `details`."""
+        """Start a call and return its future. `options` are gRPC's `metadata` and `wait_for_ready`."""
         return self._channel.start(path, request, reply_type, timeout_s, **options)
 
     def close(self) -> None:
@@ -114,7 +114,7 @@ class Channels(dict[str, BlockingChannel]):
 
 
 def has_timed_out(call: Any) -> bool:
-    """Whether a call failed for lack of time. gRPC reports an unanswered handshake or ping as UNAVAILABLE."""
+    """Whether a call timed out. gRPC reports an unanswered handshake or ping as UNAVAILABLE."""
     details = call.details() or ""
     if call.code() == grpc.StatusCode.UNAVAILABLE and not details.startswith(TLS_ERROR):
         return _TIMEOUT.search(details) is not None
@@ -132,7 +132,7 @@ def failure_reason(call: Any, reasons: Mapping[grpc.StatusCode, str] | None = No
 
 
 def node_reply(call: Any, node_id: str, cluster_id: str, reasons: Mapping[grpc.StatusCode, str] | None = None) -> Any:
-    """Wait for a reply that names its node and cluster. Returns the reply, or a string that says why there is none."""
+    """Wait for a node's reply and check its node and cluster ids. Returns the reply, or the reason for failure."""
     try:
         reply = call.result()
     except grpc.RpcError:

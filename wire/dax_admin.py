@@ -1,4 +1,4 @@
-"""Asks cache nodes for their status, and tells them to flush their caches or to reload their parameters. It blocks."""
+"""A blocking client that gets the status of cache nodes, flushes their caches or reloads their parameters."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from wire.tls_roles import ROUTER
 
 
 def cache_node_channels(addresses: Mapping[str, str], certificates: Certificates | None) -> Channels:
-    """Channels to the peer addresses of cache nodes, by node id."""
+    """Return channels to the peer addresses of cache nodes, keyed by node id."""
     return Channels(addresses, certificates, server_role=ROUTER)
 
 
 def ask_cache_nodes(channels: Channels, path: str, cluster_id: str, timeout_s: float) -> dict[str, DaxStatus | str]:
-    """Call DAX_STATUS, DAX_FLUSH or DAX_RELOAD on all nodes at once. Returns each status, or why there is none."""
+    """Call DAX_STATUS, DAX_FLUSH or DAX_RELOAD on all nodes at once. Returns each node's status or failure reason."""
     calls = channels.start(path, DaxAdminRequest(cluster_id=cluster_id), DaxStatus, timeout_s)
     return {node_id: node_reply(call, node_id, cluster_id) for node_id, call in calls.items()}
 
 
 def why_not_caching(status: DaxStatus) -> str:
-    """Empty if the node is caching."""
+    """Return the reason why the node is not caching, or "" if it is."""
     if status.is_caching:
         return ""
     if not status.leader_id:

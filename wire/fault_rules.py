@@ -1,7 +1,6 @@
-"""Fault rules in one line each: what nodes are told to break (node.faults).
+"""Builds the fault injection rules that `trizone fault`, chaos runs and the console send to nodes (node.faults).
 
-Made by `trizone fault`, chaos runs and the router's console. Invariant: every rule has an end (`for_s`), so that
-whoever set it may die.
+Invariant: every rule expires after `for_s`, so the fault ends even if the process that set it dies.
 """
 
 from __future__ import annotations
@@ -12,12 +11,11 @@ from typing import Any
 
 from wire import faults_pb2 as pb
 
-# Node id -> its rules.
 RulesByNode = dict[str, list[pb.FaultRule]]
 
 
 def link_rule(*, for_s: float, id: str = "", peer: str = "", router: str = "", **effects: Any) -> pb.FaultRule:
-    """A fault of the streams to a node, a router, or `*`: any of them.
+    """Return a rule that disturbs the streams to a peer node or a router. `*` matches every node or router.
 
     `effects` are fields of LinkFault: cut, latency_ms, jitter_ms, loss_percent, bytes_per_s, reset, direction.
     """
@@ -26,18 +24,18 @@ def link_rule(*, for_s: float, id: str = "", peer: str = "", router: str = "", *
 
 
 def machine_rule(*, for_s: float, id: str = "", **effects: Any) -> pb.FaultRule:
-    """A fault of the machine or its process; `effects` are fields of MachineFault."""
+    """Return a rule that disturbs the node's machine or process. `effects` are fields of MachineFault."""
     return pb.FaultRule(id=id or secrets.token_hex(4), ttl_ms=round(for_s * 1000), machine=pb.MachineFault(**effects))
 
 
 def az_rules(
     name: str, *, nodes: Mapping[str, str], routers: Mapping[str, str], for_s: float, latency_ms: int = 0
 ) -> RulesByNode:
-    """What every node must be told so that AZ `name` is cut off or, with `latency_ms`, that much later for the others.
+    """Return each node's rules to isolate AZ `name` or, with `latency_ms`, to delay its traffic with other AZs.
 
-    `nodes` and `routers` are AZs by id. A cut is kept on both sides: a node that is started again within the time has
-    forgotten its rules, the others have not. Delays add up: each is made where a frame is sent, or at the node beside a
-    router. Raises KeyError for an AZ that is none.
+    `nodes` and `routers` map ids to AZs. A cut is set on both sides, so that it survives the restart of a node, which
+    loses its rules. Delays would add up, so each is applied once: by the sending node or, on a link to a router, by the
+    node at its end. Raises KeyError for an unknown AZ.
     """
     if name not in nodes.values() and name not in routers.values():
         raise KeyError(f"there is no AZ {name!r} in this cluster")

@@ -13,7 +13,7 @@ _heads: Final[dict[int, bytes]] = {}
 
 
 def framed(field_number: int, encoded: bytes) -> bytes:
-    """The encoding of a message whose only field is `encoded`. The field number must be below 16."""
+    """Return the encoding of a message whose only field is `encoded`. The field number must be below 16."""
     key = len(encoded) << 4 | field_number
     head = _heads.get(key)
     if head is None:
@@ -24,7 +24,7 @@ def framed(field_number: int, encoded: bytes) -> bytes:
 
 
 def _head(field_number: int, length: int) -> bytes:
-    """The tag, and the length as a varint ("Length-Delimited Records" in protobuf's encoding guide)."""
+    """Return the tag and the varint length ("Length-Delimited Records" in protobuf's encoding guide)."""
     head = [field_number << 3 | _LENGTH_DELIMITED]
     while length >= 0x80:
         head.append(length & 0x7F | 0x80)

@@ -35,8 +35,6 @@ class HttpError(OSError):
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A response with any status code."""
-
     status: int
     headers: HTTPMessage
     body: bytes

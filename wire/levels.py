@@ -1,9 +1,9 @@
-"""Levels: what the processes of a cluster may say and store while programs of two versions run side by side.
+"""Cluster levels, which define what processes may send and store while two versions run side by side.
 
-The catalog holds the cluster's level. A program reads every level up to LEVEL and writes only what the cluster's
-allows; the level rises when every process reads the next one (node.background.upgrades). Invariant: whatever is added
-to messages, log entries, catalog commands or stored records stands here with the level that brought it, and whoever is
-about to write it asks first.
+The catalog holds the cluster's level. A program reads every level up to LEVEL, but writes only what the cluster's level
+allows. The level rises once every process supports the next one (node.background.upgrades). Invariant: every addition
+to messages, log entries, catalog commands or stored records is listed here with the level that introduced it, and code
+checks that level before writing it.
 """
 
 from __future__ import annotations
@@ -13,36 +13,36 @@ from types import MappingProxyType
 
 from wire import catalog_pb2
 
-# The highest that this program reads and writes. A program that says none is of level 0.
+# The highest level that this program supports. A program that reports no level is at level 0.
 LEVEL = 10
 
-# From here on there are transactions: their operations (TRANSACT to READ_COLOCATED), their log entries and what
-# partitions keep of them.
+# Each constant below is the first level that allows what its comment describes.
+# Transactions: their operations (TRANSACT to READ_COLOCATED), log entries and stored records.
 TRANSACTIONS_LEVEL = 2
 
-# From here on there are streams: in the catalog and its commands, their operations, log entries and records.
+# Streams: their catalog entries, commands, operations, log entries and records.
 STREAMS_LEVEL = 3
 
-# From here on there are streams for the archive and tables that are loaded (RECORDING_STATE to LOAD_ITEM).
+# Archive streams, and loading of tables (RECORDING_STATE to LOAD_ITEM).
 BACKUPS_LEVEL = 4
 
-# From here on there are global tables: in the catalog, their outboxes and versions, and the operations from MERGE on.
+# Global tables: their catalog entries, outboxes and versions, and the operations from MERGE on.
 REGIONS_LEVEL = 5
 
-# From here on a stream for the archive can pause and resume.
+# An archive stream can pause and resume.
 PAUSES_LEVEL = 6
-# And it can leave its newest rows in the log.
+# An archive stream can leave its newest rows in the log instead of storing them.
 DEFERRED_ROWS_LEVEL = 6
 
-# From here on an event source mapping can have a tumbling window, which an older worker would ignore.
+# An event source mapping can have a tumbling window, which an older worker would ignore.
 WINDOWS_LEVEL = 7
-# Workers pass the owner and the encryption of a bucket on to S3.
+# Workers pass the owner and the encryption settings of a bucket to S3.
 BUCKET_OPTIONS_LEVEL = 7
 
-# From here on nodes can join and leave, and the catalog's own replicas can move.
+# Nodes can join and leave, and the catalog's own replicas can move.
 MEMBERSHIP_LEVEL = 8
 
-# From here on tables, logs and the archive can be encrypted, and there is a built-in KMS.
+# Tables, logs and the archive can be encrypted, and there is a built-in KMS.
 ENCRYPTION_LEVEL = 9
 # The catalog can be reset.
 RESET_LEVEL = 9
@@ -51,15 +51,15 @@ CAPACITY_LEVEL = 9
 # Partitions can split.
 SPLITS_LEVEL = 9
 
-# The capacity history holds request metrics, and those without a table under an id that an older program would prune.
+# The capacity history holds request metrics. Those without a table use an id that an older program would prune.
 REQUEST_METRICS_LEVEL = 10
 # Leaders report the progress of moves, and the catalog marks those that have stalled.
 STALLED_MOVES_LEVEL = 10
-# Nodes report their disk space, and workers ask about it (DISK_SHORTAGE).
+# Nodes report their disk space, and workers query it (DISK_SHORTAGE).
 DISK_SPACE_LEVEL = 10
-# From here on the founding nodes have ids for their data directories. A new cluster has them before it has a catalog.
+# Founding nodes have ids for their data directories. A new cluster has these ids before it has a catalog.
 DIRECTORY_IDS_LEVEL = 10
-# Nodes store the members that the catalog has for each moved group.
+# Nodes store the members that the catalog lists for each moved group.
 KNOWN_MEMBERSHIPS_LEVEL = 10
 # Nodes send their reports over a long-lived stream, and only leaders report on new tables.
 REPORT_STREAMS_LEVEL = 10
@@ -70,8 +70,8 @@ HELD_FOLLOWERS_LEVEL = 10
 # A recovery of the catalog skips partition ids.
 SKIPPED_PARTITION_IDS_LEVEL = 10
 
-# Members of CatalogCommand. An older catalog replica takes an unknown one for nothing and would differ from then on.
-# `set_level` is written when every process reads the level it sets.
+# The level that each CatalogCommand requires. An older catalog replica would ignore an unknown command and diverge.
+# `set_level` requires none, because it is proposed only when every process supports the new level.
 COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
     {"set_level": 0, "tune": 1, "advance_stream": STREAMS_LEVEL, "roll_over_stream": STREAMS_LEVEL}
     | {"end_recording": BACKUPS_LEVEL, "end_load": BACKUPS_LEVEL}
@@ -82,17 +82,17 @@ COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
     | {"split_partition": SPLITS_LEVEL, "set_split": SPLITS_LEVEL, "forget_retired": EMPTYING_LEVEL}
 )
 
-# From here on nodes take what replication.batching.appends sends.
+# Nodes accept the messages that combine the appends of several groups.
 SHARED_APPENDS_LEVEL = 2
 
-# By level, the format of what nodes store (node.identity): a program that cannot read it refuses the data folder.
+# The storage format of each level (node.identity). A program refuses a data folder whose format it cannot read.
 STORAGE_FORMATS: Mapping[int, int] = MappingProxyType(
     {0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11, 7: 12, 8: 13, 9: 14, 10: 15}
 )
 
 
 def storage_format(level: int) -> int:
-    """What a node of a cluster at `level` stores; a level without a format of its own keeps that of the one before."""
+    """Return the storage format at `level`. A level without its own format keeps that of the previous level."""
     return STORAGE_FORMATS[max(known for known in STORAGE_FORMATS if known <= level)]
 
 
@@ -112,12 +112,12 @@ def is_command_allowed(command: catalog_pb2.CatalogCommand, level: int) -> bool:
 
 
 def needs_finished_upgrade(feature: str) -> str:
-    """The message of every request that is refused because the cluster's level does not have `feature` yet."""
+    """Return the error message for a request that needs `feature` before the cluster's level allows it."""
     return f"{feature} cannot be used until the cluster's upgrade is finished: run `trizone upgrade finish`"
 
 
 def join_refusal(program_level: int, cluster_level: int) -> str:
-    """Why a program that reads up to `program_level` may not join a cluster; empty when it may."""
+    """Return the reason why a program at `program_level` may not join the cluster, or "" if it may."""
     if program_level >= cluster_level:
         return ""
     return (

@@ -25,10 +25,10 @@ class ListeningSockets:
         self._listening: list[asyncio.Server | TlsListener] = []
 
     async def open(self, host: str, port: int) -> int:
-        """Listen, and return the port (of interest with port 0). Raises OSError when the port is taken."""
+        """Listen, and return the bound port, which is useful if `port` is 0. Raises OSError if the port is taken."""
         first, *others = bind_hosts(host, ipv6=has_ipv6())
         if first == "::":
-            # The loop's own sockets for it accept only IPv6.
+            # The event loop makes its sockets on `::` IPv6-only.
             others = ["0.0.0.0"]
         port = await self._listen(first, port)
         for other in others:

@@ -1,7 +1,7 @@
-"""What the kinds of operations mean, for routers and nodes: one row for each. Pure.
+"""The properties of each kind of operation, shared by routers and nodes. Pure.
 
-Read by router.routing and by node. Invariant: a kind that is sent has its row here, and a set below is never written
-out by hand elsewhere, so that router and node cannot take one operation for two things.
+Invariant: every kind that is sent has a row here, and the sets below are never duplicated elsewhere, so that routers
+and nodes always classify an operation the same way.
 """
 
 from __future__ import annotations
@@ -14,27 +14,25 @@ from wire import data_pb2 as pb
 
 
 class KindProperties(NamedTuple):
-    """What is true of every operation of a kind."""
-
-    # It stores nothing.
+    # The operation stores nothing.
     is_read: bool = False
-    # Any replica may answer it; the leader alone answers or takes all others.
+    # Any replica may serve the operation. Only the leader serves the other kinds.
     is_eventual: bool = False
-    # It reads a page, not an item.
+    # The operation reads a page instead of a single item.
     is_range: bool = False
-    # Of items: with a request id their partition remembers that it has applied it.
+    # An item write whose request id, if it has one, the partition records to detect retries.
     is_deduplicated: bool = False
-    # It must see the item that is there, whatever else it carries.
+    # The operation needs the current item, even if it has no expressions or flags.
     needs_item: bool = False
-    # Its partition finds by itself whether it did this before: it may be sent again whatever became of it.
+    # The partition detects a retry without a request id, so it is safe to resend after any outcome.
     is_idempotent: bool = False
-    # It may have to wait for a turn among the writes, and is then judged in their order.
+    # A read that may have to queue with the writes, and is then evaluated in order with them.
     is_evaluated: bool = False
-    # Others wait for it: it goes first.
+    # Other operations wait for this one, so it takes priority.
     is_urgent: bool = False
-    # It belongs to the partition that owns `Operation.key`, and follows that key when the partition splits.
+    # The operation belongs to the partition that owns `Operation.key`, and follows that key across a split.
     is_keyed: bool = False
-    # It concerns the whole partition, so it states in `Operation.splits` which range it means.
+    # The operation covers the whole partition, so `Operation.splits` identifies the range that the sender expects.
     is_partition_wide: bool = False
 
 
@@ -78,12 +76,12 @@ def _kinds(belongs: Callable[[KindProperties], bool]) -> frozenset[int]:
     return frozenset(kind for kind, properties in KIND_PROPERTIES.items() if belongs(properties))
 
 
-# For the hot path, which looks a kind up in a set.
+# Precomputed sets, so that the hot path needs only a membership test.
 READS: Final = _kinds(lambda properties: properties.is_read)
 EVALUATED: Final = _kinds(lambda properties: properties.is_evaluated or not properties.is_read)
 EVENTUAL_READS: Final = _kinds(lambda properties: properties.is_eventual)
 STRONG_READS: Final = READS - EVENTUAL_READS
-# The two rounds of a transaction that reads.
+# The two rounds of a read transaction.
 READ_ROUNDS: Final = READS & EVALUATED
 URGENT: Final = _kinds(lambda properties: properties.is_urgent)
 IDEMPOTENT: Final = _kinds(lambda properties: properties.is_idempotent)
@@ -92,7 +90,7 @@ DEDUPLICATED: Final = _kinds(lambda properties: properties.is_deduplicated)
 NEEDS_ITEM: Final = _kinds(lambda properties: properties.needs_item)
 KEYED: Final = _kinds(lambda properties: properties.is_keyed)
 PARTITION_WIDE: Final = _kinds(lambda properties: properties.is_partition_wide)
-# Reads of one item.
+# Reads of a single item.
 GETS: Final = (
     READS - RANGE_READS - EVALUATED - {pb.CATALOG_READ, pb.READ_COLOCATED, pb.STREAM_SHARDS, pb.RECORDING_STATE}
 )

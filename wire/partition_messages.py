@@ -1,7 +1,7 @@
-"""What the leaders of two partitions say to each other, and its bytes.
+"""The messages between the leaders of two partitions, and their encoding.
 
-Made and read by node.indexing; carried beside Raft's messages on the same streams (replication.transport), addressed to
-the group that is to take it. Invariant: a message is complete in itself, and may be lost, late or repeated.
+They travel on the same streams as Raft messages (replication.transport), addressed to the receiving group. Invariant:
+each message is self-contained, and may be lost, delayed or duplicated.
 """
 
 from __future__ import annotations
@@ -13,19 +13,21 @@ from wire import replication_pb2
 
 
 class PartitionKind(enum.IntEnum):
-    """Their kinds. They share their numbers with those of Raft (replication.messages), and never change meaning."""
+    """The message kinds. They share one number space with Raft's kinds, and a number never changes its meaning."""
 
-    FEED = 16  # changes of global indexes: `body` is a serialized IndexFeed
-    # `partition` has applied the changes up to `sequence`. Not accepted: the sender does not lead it, and `body` names
-    # who does, if that is known.
+    FEED = 16  # changes to global indexes; `body` is a serialized IndexFeed
+    # `partition` has applied the changes up to `sequence`. If `is_accepted` is false, the sender does not lead that
+    # partition, and `body` names its leader if known.
     FEED_DONE = 17
-    # An operation of a leader for another partition: `partition` is its own, `sequence` names the operation there in
-    # this term and `body` is a serialized Operation; then, with the same term, the serialized Result.
+    # A leader's operation for another partition. `partition` is the sender's, `sequence` identifies the operation
+    # within the sender's term, and `body` is a serialized Operation. RESULT returns the serialized Result with the same
+    # term.
     OPERATION = 30
     RESULT = 31
     # The response to a FEED with keys that `partition` has given away in a split. `body` is a serialized Moved.
     FEED_MOVED = 34
-    # `partition` asks its parent whether the index changes from before their split are delivered. Only a yes is sent.
+    # `partition` queries whether its parent has delivered the index changes from before their split. The parent
+    # responds with DELIVERED only if it has.
     DELIVERY_QUERY = 35
     DELIVERED = 36
 
@@ -34,7 +36,7 @@ _KINDS = {int(kind): kind for kind in PartitionKind}
 
 
 class PartitionMessage:
-    """One such message. Unused fields are zero."""
+    """A message between the leaders of two partitions. Unused fields are zero."""
 
     __slots__ = ("body", "is_accepted", "kind", "partition", "sequence", "term")
 
@@ -62,7 +64,7 @@ class PartitionMessage:
 
 
 def encode_into(frame: replication_pb2.PeerFrame, group: int, message: PartitionMessage) -> None:
-    """Append `message` to a frame that is about to leave."""
+    """Append `message` to an outgoing frame."""
     target = frame.messages.add(
         group=group,
         kind=message.kind,
@@ -77,9 +79,9 @@ def encode_into(frame: replication_pb2.PeerFrame, group: int, message: Partition
 
 
 def decode(source: replication_pb2.RaftMessage) -> PartitionMessage | None:
-    """Read one message of a received frame; None: its kind is none of these.
+    """Decode one message of a received frame, or return None if its kind is not a PartitionKind.
 
-    Raises ValueError when the checksum does not fit.
+    Raises ValueError if the checksum does not match.
     """
     kind = _KINDS.get(source.kind)
     if kind is None:

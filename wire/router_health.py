@@ -1,7 +1,7 @@
-"""What a router says of itself: does it serve, and can the cluster take writes through it?
+"""A router's health check, which reports whether the router serves and whether writes through it can succeed.
 
-Answered by router.http at HEALTH_PATH; asked by local.clients.status_probe and by the consoles, so that all of them say
-the same. Invariant: an answer or the reason why there is none.
+The router's HTTP port serves it at HEALTH_PATH. The commands and the consoles share this client, so that they agree.
+Invariant: a check always returns a RouterHealth, which contains the reason for any failure.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from wire.http_client import HttpClient, HttpError, http_url
 from wire.tls_roles import ROUTER
 
 HEALTH_PATH = "/writes"
-# Of a router from before HEALTH_PATH: whether it is connected to a majority.
+# Routers that predate HEALTH_PATH serve this path, which reports whether they are connected to a majority.
 _LEGACY_PATH = "/majority"
-# An answer is a short line; whatever else listens at the port may send more.
+# A router's response is one short line, but another program on the port might send more.
 _RESPONSE_BYTES_MAX = 4096
-# Why a router that responds does not serve. Each reads as a sentence after the router's name.
+# The reasons why a responding router does not serve. Each forms a sentence when it follows the router's name.
 STOPPING = "is stopping"
 NO_CATALOG = "has no catalog yet, or cannot reach any node"
 OWN_REASONS = (STOPPING, NO_CATALOG)
@@ -28,7 +28,10 @@ _REASONS: dict[type, str] = {TimeoutError: "timed out", ConnectionRefusedError: 
 
 @dataclass(frozen=True, slots=True)
 class RouterHealth:
-    """`serves`: eventual reads at least. `reason`: why not everything; empty: every partition takes writes."""
+    """`serves` is whether the router serves at least eventually consistent reads.
+
+    `reason` explains what does not work, and is empty if every partition accepts writes.
+    """
 
     serves: bool
     reason: str = ""
@@ -38,11 +41,10 @@ class RouterHealth:
 
     @property
     def takes_writes(self) -> bool:
-        """Would a write to any partition succeed through it now?"""
+        """Whether a write to any partition would currently succeed through this router."""
         return self.serves and not self.reason
 
     def to_json(self) -> bytes:
-        """What is sent."""
         health = {"serves": self.serves, "reason": self.reason, "router": self.router_id, "cluster_id": self.cluster_id}
         return json.dumps(health | {"compiled": self.compiled}).encode()
 
@@ -50,7 +52,7 @@ class RouterHealth:
 def fetch_health(
     router_id: str, cluster_id: str, host: str, port: int, timeout_s: float, tls: ssl.SSLContext | None = None
 ) -> RouterHealth:
-    """How the router `router_id` of a cluster is, by what listens at its HTTP port. `cluster_id`: empty for any."""
+    """Query the health of a router at its HTTP port. An empty `cluster_id` accepts any router that responds."""
     url = http_url(host, port, "https" if tls else "http")
     client = HttpClient(url, timeout_s, bytes_max=_RESPONSE_BYTES_MAX, truncate=True, idle_max=1, tls=tls, role=ROUTER)
     try:
@@ -77,12 +79,12 @@ def _parse_health(status: int, body: bytes) -> RouterHealth:
             bool(health.get("compiled")),
         )
     except (ValueError, TypeError, KeyError):
-        # Another program's page is long; its first line says enough.
+        # Another program's page can be long, and its first line is enough to identify it.
         return RouterHealth(False, f"HTTP {status}: {text.partition(chr(10))[0][:200]}")
 
 
 def _check_identity(health: RouterHealth, router_id: str, cluster_id: str) -> RouterHealth:
-    """Its port may have been taken over by a router of another cluster: that one's health is not this one's."""
+    """Return `health`, or a failure if it came from a different router that has taken over the port."""
     if not health.cluster_id or not cluster_id or (health.router_id, health.cluster_id) == (router_id, cluster_id):
         return health
     return RouterHealth(False, f"its address is in use by router {health.router_id} of cluster {health.cluster_id}")

@@ -1,7 +1,6 @@
-"""The gRPC services by name, without generated service classes: method paths and typed handlers.
+"""The gRPC method paths and typed handlers, which replace generated service classes.
 
-Used by the shells of node, router, replication and tools. A new method also needs an entry in
-wire.tls_roles.METHOD_ROLES.
+A new method also needs an entry in wire.tls_roles.METHOD_ROLES.
 """
 
 from __future__ import annotations
@@ -47,13 +46,13 @@ CONTROL_JOIN = "/trizone.v1.Control/Join"
 FAULTS_SET = "/trizone.v1.Faults/SetRules"
 FAULTS_CLEAR = "/trizone.v1.Faults/ClearRules"
 FAULTS_DESCRIBE = "/trizone.v1.Faults/Describe"
-# The metadata key that every call of Faults must carry.
+# The metadata key for the token that every call to the Faults service must carry.
 FAULT_TOKEN_METADATA = "trizone-fault-token"
 
-# Frames are bounded by their senders well below this; a larger one is refused by gRPC as RESOURCE_EXHAUSTED.
+# Senders keep their frames well below this size. gRPC rejects a larger frame with RESOURCE_EXHAUSTED.
 FRAME_BYTES_MAX = 64 * 1024 * 1024
 
-# A fixed window instead of a measured one: each measurement is a ping for a frame, and wakes threads at both ends.
+# Use a fixed window. Measuring one would add a ping to each frame, and wake threads at both ends.
 _WINDOW_OPTIONS: tuple[tuple[str, int | str], ...] = (
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", 4 * 1024 * 1024),
@@ -63,7 +62,7 @@ CHANNEL_OPTIONS: tuple[tuple[str, int | str], ...] = (
     ("grpc.max_send_message_length", FRAME_BYTES_MAX),
     ("grpc.max_receive_message_length", FRAME_BYTES_MAX),
     ("grpc.initial_reconnect_backoff_ms", 50),
-    # Also the time-out of one attempt to connect: a handshake on a busy machine takes its time.
+    # This is also the timeout of one connection attempt, and a handshake can be slow on a busy machine.
     ("grpc.min_reconnect_backoff_ms", 1000),
     ("grpc.max_reconnect_backoff_ms", 500),
     ("grpc.keepalive_time_ms", 2000),
@@ -71,24 +70,24 @@ CHANNEL_OPTIONS: tuple[tuple[str, int | str], ...] = (
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.enable_http_proxy", 0),
-    # Several clusters and restarts in one test process: never share a connection between channels.
+    # Never share a connection between channels, because one test process runs several clusters and restarts them.
     ("grpc.use_local_subchannel_pool", 1),
 )
 
 _Deserializer = Callable[[bytes], Any]
-# How a process reaches a server at an address: the network, or that of a simulation.
+# Opens a channel to an address, on the real network or a simulated one.
 OpenChannel = Callable[[str], grpc.aio.Channel]
-# The same for the long-lived streams.
+# Opens a channel for a long-lived stream.
 OpenPipeChannel = Callable[[str], grpc.aio.Channel | PipeChannel]
 
 
 def open_channel(address: str) -> grpc.aio.Channel:
-    """A channel of its own to the server at `address`."""
+    """Open a grpcio channel with its own connection to `address`."""
     return grpc.aio.insecure_channel(address, options=CHANNEL_OPTIONS)
 
 
 def open_pipe_channel(address: str, certificates: Certificates | None = None) -> PipeChannel:
-    """A channel for one of the long-lived streams below: on the event loop, at a third of grpcio's cost a message."""
+    """Open a channel for a long-lived stream. It runs on the event loop, at a third of grpcio's cost per message."""
     return PipeChannel(address, certificates=certificates)
 
 
@@ -119,7 +118,7 @@ def peer_pipe(
 
 
 def region_pipe(channel: PipeChannel) -> PipeCall:
-    """Open a stream for calls between regions, to a router."""
+    """Open a stream to a router for calls between regions."""
     return channel.stream_stream(
         REGION_PIPE,
         request_serializer=regions_pb2.RegionRequest.SerializeToString,
@@ -128,7 +127,7 @@ def region_pipe(channel: PipeChannel) -> PipeCall:
 
 
 def listen(server: grpc.aio.Server | PipeServer, host: str, port: int) -> None:
-    """Bind `server` before its start. Raises OSError when the port is taken."""
+    """Bind `server`, which must not have been started yet. Raises OSError if the port is taken."""
 
     def bind(one: str) -> None:
         address = f"[{one}]:{port}" if ":" in one else f"{one}:{port}"
@@ -145,7 +144,7 @@ UnaryHandler = Callable[[Any, "grpc.aio.ServicerContext[Any, Any]"], Awaitable[A
 
 
 def stream_handler(path: str, request: _Deserializer, handler: StreamHandler) -> grpc.GenericRpcHandler:
-    """A bidirectional method at `path`."""
+    """Return a handler that serves a bidirectional method at `path`."""
     service, method = path.strip("/").split("/")
     rpc: Any = grpc.stream_stream_rpc_method_handler(
         handler,
@@ -156,7 +155,7 @@ def stream_handler(path: str, request: _Deserializer, handler: StreamHandler) ->
 
 
 def repeated(handler: UnaryHandler) -> StreamHandler:
-    """A bidirectional method that responds to each message like a unary one. See wire.http2.unary.RepeatedCall."""
+    """Wrap a unary handler so that it responds to each message of a stream. See wire.http2.unary.RepeatedCall."""
 
     async def serve(requests: AsyncIterator[Any], context: grpc.aio.ServicerContext[Any, Any]) -> AsyncIterator[Any]:
         async for one in requests:
@@ -168,7 +167,7 @@ def repeated(handler: UnaryHandler) -> StreamHandler:
 def unary_handlers(
     handlers: dict[str, tuple[_Deserializer, UnaryHandler]],
 ) -> list[grpc.GenericRpcHandler]:
-    """Request-response methods by path."""
+    """Return handlers for unary methods, given the request deserializer and the function for each path."""
     services: dict[str, dict[str, Any]] = {}
     for path, (request, handler) in handlers.items():
         service, method = path.strip("/").split("/")

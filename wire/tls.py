@@ -55,7 +55,7 @@ class ServerTls:
         limits: HandshakeLimits = _DEFAULT_LIMITS,
         check: Callable[[], None] = lambda: None,
     ) -> None:
-        """`check` may refuse the files at each load. Raises CertificateProblem."""
+        """`check` runs before each load of the files, and may reject them. Raises CertificateProblem."""
         assert client_ca_file is not None or client_certificate == "none", "client certificates need an authority"
 
         def build() -> ssl.SSLContext:
@@ -77,19 +77,19 @@ class ServerTls:
 
     @property
     def problem(self) -> str:
-        """Why the last reload was refused; empty if it was not."""
+        """The reason why the last reload failed, or "" if it succeeded."""
         return self._context.problem
 
     def context(self) -> ssl.SSLContext:
-        """The context for the next connection."""
+        """Return the context for the next connection."""
         return self._context.current()
 
     def peer_role(self, connection: ssl.SSLSocket) -> str:
-        """The role of a client's certificate; empty without one."""
+        """Return the role in the client's certificate, or "" if there is none."""
         return role_of(connection.getpeercert())
 
     def serve(self, protocol_factory: Callable[[], asyncio.BaseProtocol], listening: socket.socket) -> TlsListener:
-        """Accept connections on a listening socket, which the result then owns."""
+        """Accept connections on a listening socket. The returned listener owns the socket."""
         return TlsListener(listening, self.context, protocol_factory, self.limits)
 
     async def listen(self, protocol_factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> TlsListener:
@@ -101,7 +101,7 @@ class ServerTls:
 
 
 class Certificates:
-    """The identity of one process. Files are read when they are first needed."""
+    """The certificate, key and trust bundle of one process. The files are read when they are first needed."""
 
     def __init__(self, directory: Path, role: str, name: str = "") -> None:
         """Uses the subdirectory ROLE-NAME if it exists, and otherwise ROLE."""
@@ -126,12 +126,15 @@ class Certificates:
             check_host(reachable_host(host), self.cert_file, self.key_file, self.ca_file)
 
     def server(self, alpn: str, client_certificate: ClientCertificate) -> ServerTls:
-        """The configuration for one of this process's ports. Raises CertificateProblem."""
+        """Return the TLS configuration for one of this process's ports. Raises CertificateProblem."""
         files = self.cert_file, self.key_file, self.ca_file
         return ServerTls(*files, alpn=alpn, client_certificate=client_certificate, check=self.check)
 
     def client_context(self, alpn: str) -> ssl.SSLContext:
-        """The context for the next connection; follow the handshake with `require_role`. Raises CertificateProblem."""
+        """Return the context for the next connection. Raises CertificateProblem.
+
+        The caller must call `require_role` after the handshake.
+        """
 
         def build() -> ssl.SSLContext:
             self.check()
@@ -142,7 +145,7 @@ class Certificates:
         if alpn not in self._clients:
             self._clients[alpn] = ReloadedContext(self.cert_file, (self.cert_file, self.key_file, self.ca_file), build)
         context = self._clients[alpn].current()
-        # The server would only close the connection, without a reason.
+        # Check locally, because the server would close the connection without giving a reason.
         check_validity(self.cert_file, self._clients[alpn].facts)
         return context
 
@@ -175,7 +178,7 @@ class Certificates:
 
 
 def _exists(path: Path) -> bool:
-    """False also if the directory is unreadable, which reading the files then reports."""
+    """Whether `path` exists. An unreadable directory counts as missing, and is reported when the files are read."""
     try:
         return path.exists()
     except OSError:
@@ -189,7 +192,7 @@ def require_role(server_certificate: Mapping[str, Any] | None, role: str) -> Non
 
 
 def failure_text(error: ssl.SSLError) -> str:
-    """Why a client's handshake failed, in words that follow the server's name."""
+    """Describe why a client's handshake failed, as a phrase to follow the server's name."""
     reason = reason_of(error)
     if not isinstance(error, ssl.SSLCertVerificationError):
         is_plain = reason in ("wrong version number", "record layer failure")

@@ -1,7 +1,7 @@
-"""Unary calls over TLS for code that blocks, with the futures of grpcio's channels.
+"""Unary calls over TLS for blocking code, which return futures like those of grpcio's channels.
 
-Used by wire.channels. grpcio's own TLS cannot check the role in a server's certificate, and reports most certificate
-problems as "Socket closed", so these calls run on wire.http2 in a background thread.
+grpcio's own TLS cannot check the role in a server's certificate, and reports most certificate problems as "Socket
+closed", so these calls run on wire.http2 in a background thread.
 """
 
 from __future__ import annotations
@@ -45,14 +45,14 @@ class TlsCall(Future[Any]):
 
 
 class TlsChannel:
-    """A thread-safe channel to one node. The call after a lost connection makes a new one."""
+    """A thread-safe channel to one server. The first call after a lost connection reconnects."""
 
     def __init__(
         self, address: str, certificates: Certificates, server_role: str = NODE, connect_s: float = 0.0
     ) -> None:
         with _starting:
             self._loop = _start_loop()
-        # Loading the files must not use up the first call's timeout. That call reports a problem with them.
+        # Load the files now, so that this does not count against the first call's timeout. That call reports any error.
         with suppress(CertificateProblem):
             certificates.client_context("h2")
         self._channel = UnaryChannel(address, certificates, server_role, connect_s)
@@ -61,7 +61,7 @@ class TlsChannel:
     def start(
         self, path: str, request: Message, reply_type: type[Message], timeout_s: float, **options: Any
     ) -> TlsCall:
-        """`options` are gRPC's `metadata` and `wait_for_ready`."""
+        """Start a call and return its future. `options` are gRPC's `metadata` and `wait_for_ready`."""
         call, payload = TlsCall(), request.SerializeToString()
         call.set_running_or_notify_cancel()
         method = self._channel.unary_unary(path, request_serializer=bytes, response_deserializer=bytes)

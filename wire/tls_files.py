@@ -1,7 +1,7 @@
-"""Turns certificate files into SSL contexts, and says exactly what is wrong with files that cannot be used.
+"""Builds SSL contexts from certificate files, and reports exactly what is wrong with unusable files.
 
-Used by wire.tls. Invariant: a context that is in use is never changed. Changed files give a new context, and only if
-they pass every check.
+Invariant: a context that is in use is never modified. Changed files produce a new context, and only if they pass every
+check.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class CertificateProblem(OSError):
 
 @dataclass(frozen=True, slots=True)
 class CertificateFacts:
-    """What the first certificate in a file says."""
+    """The role, hosts and validity period of the first certificate in a file."""
 
     role: str
     # DNS names and IP addresses.
@@ -43,12 +43,12 @@ class CertificateFacts:
 
 
 def utc_text(seconds: float) -> str:
-    """A point in time for a message."""
+    """Format a Unix time for an error message."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
 def read_file(path: Path, what: str) -> bytes:
-    """The content of a PEM file; `what` names it in errors. Raises CertificateProblem."""
+    """Return the content of a PEM file. `what` describes the file in errors. Raises CertificateProblem."""
     try:
         with path.open("rb") as file:
             return file.read(FILE_BYTES_MAX)
@@ -59,7 +59,7 @@ def read_file(path: Path, what: str) -> bytes:
 
 
 def read_facts(cert_file: Path) -> CertificateFacts:
-    """Raises CertificateProblem."""
+    """Parse the first certificate in the file. Raises CertificateProblem."""
     from cryptography import x509  # processes without TLS do not pay for this import
 
     try:
@@ -90,7 +90,7 @@ def check_validity(cert_file: Path, facts: CertificateFacts) -> None:
 
 
 def new_context(*, is_server: bool, cert_file: Path, key_file: Path, ca_file: Path | None) -> ssl.SSLContext:
-    """A context that presents the certificate and requires one that `ca_file` vouches for, if that is given."""
+    """Return a context that presents the certificate and, given `ca_file`, verifies the peer against that bundle."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_RENEGOTIATION
@@ -105,7 +105,7 @@ def new_context(*, is_server: bool, cert_file: Path, key_file: Path, ca_file: Pa
 
 def _load_trust(context: ssl.SSLContext, ca_file: Path) -> None:
     text = read_file(ca_file, "trust bundle").decode("ascii", "ignore")
-    # The bundle may hold an intermediate authority without its root, which would vouch for far more.
+    # The bundle may hold an intermediate authority without its root, because the root would trust far more.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     try:
         context.load_verify_locations(cadata=text or "empty")
@@ -129,7 +129,7 @@ def _load_pair(context: ssl.SSLContext, cert_file: Path, key_file: Path) -> None
 
 
 def reason_of(error: ssl.SSLError) -> str:
-    """OpenSSL's reason without its source location."""
+    """Return OpenSSL's reason for the error, without the source location."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return str(error.verify_message).rstrip(".")
     return str(getattr(error, "reason", None) or "invalid data").lower().replace("_", " ")
@@ -155,7 +155,7 @@ def check_identity(role: str, cert_file: Path, key_file: Path, ca_file: Path) ->
 
 
 def check_host(host: str, cert_file: Path, key_file: Path, ca_file: Path) -> None:
-    """Raises CertificateProblem unless other processes would accept a usable certificate at `host`."""
+    """Raises CertificateProblem unless other processes would accept this certificate for `host`."""
     hosts = read_facts(cert_file).hosts
     if ANY_HOST in hosts:
         return
@@ -190,12 +190,12 @@ class ReloadedContext:
         self._lock = threading.Lock()
         self._versions = self._read_versions()
         self._retry_at_s = 0.0
-        # Why the files on disk are not in use; empty if they are.
+        # The reason why the files on disk are not in use, or "" if they are.
         self.problem = ""
         self._context, self.facts = self._load()
 
     def current(self) -> ssl.SSLContext:
-        """The context of the last files that were usable."""
+        """Reload the files if they have changed, and return the context of the last usable ones."""
         with self._lock:
             versions, now_s = self._read_versions(), SystemClock.monotonic()
             if versions != self._versions or (self.problem and now_s >= self._retry_at_s):

@@ -23,7 +23,7 @@ log = get_logger()
 _PAUSE_S: Final = 0.05
 _EXPIRY_CHECK_S: Final = 1.0
 _LOG_INTERVAL_S: Final = 10.0
-# For a peer to read what is still unsent, and to confirm the end of the connection.
+# The time allowed for a peer to read the remaining data and confirm the TLS shutdown.
 SHUTDOWN_S_MAX: Final = 10.0
 
 
@@ -33,12 +33,12 @@ class HandshakeLimits:
 
     count_max: int = 128
     duration_s_max: float = 5.0
-    # When `count_max` is reached, a handshake of this age makes room, so that silent peers cannot keep others out.
+    # At `count_max`, a handshake of this age is evicted, so that silent peers cannot lock others out.
     evict_after_s: float = 1.0
 
 
 class _Handover(asyncio.Protocol):
-    """Stands in for the real protocol until the handshake has succeeded."""
+    """A placeholder for the real protocol until the handshake has succeeded."""
 
     def __init__(self, established: Callable[[Any], None]) -> None:
         self._established = established
@@ -62,7 +62,7 @@ class TlsListener:
         self._protocol_factory = protocol_factory
         self._limits = limits
         self._loop = asyncio.get_running_loop()
-        # With its socket and start time, the oldest first.
+        # The socket and start time of each handshake in progress, oldest first.
         self._handshakes: dict[asyncio.Task[None], tuple[socket.socket, float]] = {}
         self._expiries_s: dict[asyncio.Transport, float] = {}
         self._resuming: asyncio.TimerHandle | None = None
@@ -74,7 +74,7 @@ class TlsListener:
 
     @property
     def handshakes(self) -> int:
-        """How many handshakes are in progress."""
+        """The number of handshakes in progress."""
         return len(self._handshakes)
 
     def close(self) -> None:
@@ -169,7 +169,9 @@ class TlsListener:
                 transport.abort()
 
     def _log(self, event: str, **fields: str) -> None:
-        """Anyone can cause these events, so they must not be able to fill the log."""
+        """Log a warning with a rate limit. Any peer can cause these events, so they must not be able to fill the
+        log.
+        """
         if (now_s := SystemClock.monotonic()) >= self._next_log_s:
             self._next_log_s = now_s + _LOG_INTERVAL_S
             log.warning(event, **fields)

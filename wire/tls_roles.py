@@ -63,19 +63,19 @@ _UNIT_PREFIX: Final = "trizone-"
 
 
 def role_uri(cluster: str, role: str) -> str:
-    """The subject alternative name that gives a certificate its role."""
+    """Return the subject alternative name that gives a certificate its role."""
     return f"trizone://{cluster}/{role}"
 
 
 def role_in(uris: Iterable[str], organizational_units: Iterable[str]) -> str:
-    """The one role that these fields of a certificate name; empty if they name none, or several."""
+    """Return the role that these certificate fields name, or "" if they name none or several."""
     named = {found[1] for uri in uris if (found := _ROLE_URI.fullmatch(uri))}
     named |= {role for unit in organizational_units for role in ROLES if unit == _UNIT_PREFIX + role}
     return named.pop() if len(named) == 1 and named <= set(ROLES) else ""
 
 
 def role_of(peer_certificate: Mapping[str, Any] | None) -> str:
-    """The role of a verified certificate, as `getpeercert()` returns it; empty without a certificate or a role."""
+    """Return the role of a verified certificate from `getpeercert()`, or "" if it is missing or has no role."""
     if not peer_certificate:
         return ""
     subject = [attribute for part in peer_certificate.get("subject", ()) for attribute in part]
@@ -86,12 +86,12 @@ def role_of(peer_certificate: Mapping[str, Any] | None) -> str:
 
 
 def describe_role(role: str) -> str:
-    """The words that follow "the certificate has" in a message."""
+    """Return the phrase that follows "the certificate has" in an error message."""
     return f"the role {role}" if role else "no role"
 
 
 def method_refusal(path: str, role: str) -> str:
-    """Why a caller with this role may not call the method; empty if it may."""
+    """Return the reason why a caller with this role may not call the method, or "" if it may."""
     allowed = METHOD_ROLES.get(path, ())
     if role in allowed:
         return ""

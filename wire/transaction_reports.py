@@ -1,7 +1,6 @@
-"""Asks nodes what transactions their partitions take part in.
+"""Queries nodes for the transactions that their partitions take part in, for `trizone transactions` and the console.
 
-Called by `trizone transactions` and by the console. Invariant: an answer or the reason why there is none, always within
-the given time; all are asked at once, so that a dead node delays the others no longer than that.
+Invariant: all nodes are queried concurrently, so a dead node delays the result by at most the timeout.
 """
 
 from __future__ import annotations
@@ -16,6 +15,6 @@ _REASONS = {grpc.StatusCode.UNIMPLEMENTED: "runs a version that does not support
 
 
 def fetch_transactions(channels: Channels, cluster_id: str, timeout_s: float) -> dict[str, pb.TransactionsReply | str]:
-    """By node its answer, or why there is none."""
+    """Return each node's reply or the reason for its failure, keyed by node id."""
     calls = channels.start(ADMIN_TRANSACTIONS, pb.TransactionsRequest(), pb.TransactionsReply, timeout_s)
     return {node_id: node_reply(call, node_id, cluster_id, _REASONS) for node_id, call in calls.items()}

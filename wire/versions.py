@@ -1,7 +1,7 @@
-"""Versions of the items of a global table: the largest wins, in every region.
+"""The versions of items in a global table. In every region, the highest version wins.
 
-Layout: hybrid time(8) | place among the writes of that time(2) | id of the writing member(8), so that they compare as
-bytes. Time 0 is of an item from before the horizon, or before the journal of a strong table.
+The layout is hybrid time(8) | offset among the writes at that time(2) | id of the writing member(8), so that versions
+compare as bytes. Time 0 marks an item that predates the horizon, or the journal of a strongly consistent table.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ def time_of(version: bytes) -> int:
 
 
 def member_of(version: bytes) -> int:
-    """Who wrote."""
+    """Return the id of the member that wrote this version."""
     return int.from_bytes(version[-8:], "big")
 
 
 def newest_time(rows: data_pb2.VersionedRows) -> int:
-    """Of all their versions; 0 without any."""
+    """Return the latest time among the rows' versions, or 0 if there are no rows."""
     return time_of(max(rows.versions, default=b""))
 
 
 def rows_of_outbox(page: data_pb2.StreamPage, member_id: int) -> data_pb2.VersionedRows:
-    """The writes in a page of a member's outbox. Where each lies is its version."""
+    """Return the writes in a page of a member's outbox. Each write's version derives from its position there."""
     keys, items, versions = [], [], []
     for position, row in zip(page.positions, page.rows, strict=True):
         for place, (_, key, item, _old) in enumerate(decode_changes(row)):

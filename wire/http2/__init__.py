@@ -1,1 +1,1 @@
-"""gRPC calls on the event loop, without threads: what carries the long-lived streams between processes."""
+"""gRPC over HTTP/2 on the event loop, without threads. It carries the long-lived streams between processes."""

@@ -1,7 +1,6 @@
-"""The caller's side of long-lived streams, in the shapes of grpc.aio's channel and call.
+"""The client side of long-lived streams, with the interface of grpc.aio's channel and call.
 
-Used by wire.services for the streams between routers and nodes. Invariant: errors are grpc.aio's, with its status
-codes, so that callers need not know who carries their frames.
+Invariant: errors are grpc.aio's exceptions with its status codes, so callers work with either implementation.
 """
 
 from __future__ import annotations
@@ -22,17 +21,17 @@ from wire.tls import CertificateProblem, Certificates
 from wire.tls_roles import NODE
 
 _CODES: Final = {str(code.value[0]): code for code in grpc.StatusCode}
-# Begins the details of a call that is UNAVAILABLE because of a certificate.
+# The prefix of the details of a call that is UNAVAILABLE because of a certificate.
 TLS_ERROR: Final = "TLS error: "
 
 
 def rpc_error(code: grpc.StatusCode, details: str) -> grpc.aio.AioRpcError:
-    """What grpc.aio raises for a call that ended so."""
+    """Return the exception that grpc.aio raises for a call that ended with this status."""
     return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)
 
 
 class PipeChannel:
-    """A connection to one server; made with the first call that needs it."""
+    """A channel to one server. It connects when the first call needs the connection."""
 
     def __init__(
         self,
@@ -41,7 +40,7 @@ class PipeChannel:
         certificates: Certificates | None = None,
         server_role: str = NODE,
     ) -> None:
-        """`address` as `host:port`, an IPv6 host in brackets. With `certificates`, the server needs `server_role`."""
+        """`address` is `host:port` or `[IPv6]:port`. With `certificates`, the server must have `server_role`."""
         self.certificates = certificates
         self._server_role = server_role
         self.address = address
@@ -56,7 +55,7 @@ class PipeChannel:
         await self.close()
 
     async def close(self) -> None:
-        """End all calls and the connection."""
+        """Cancel all calls and close the connection."""
         for call in self._calls:
             call.cancel()
         connecting = self._connecting
@@ -70,7 +69,7 @@ class PipeChannel:
 
     @property
     def is_lost(self) -> bool:
-        """Whether its connection could not be made, has ended, or takes no new calls."""
+        """Whether the connection has failed to open, has closed, or accepts no new calls."""
         connecting = self._connecting
         if connecting is None or not connecting.done():
             return False
@@ -79,10 +78,10 @@ class PipeChannel:
         return connecting.result().is_draining or bool(connecting.result().transport.is_closing())
 
     async def connection(self) -> Connection:
-        """The connection, as soon as it is up. Raises OSError."""
+        """Return the connection, waiting for it to be established. Raises OSError."""
         if self._connecting is None:
             self._connecting = asyncio.ensure_future(self._connect())
-        # Shielded: who waits may give up, and others may wait for the same connection.
+        # Shielded, so that cancelling one waiter does not abort the attempt for the others.
         return await asyncio.shield(self._connecting)
 
     async def _connect(self) -> Connection:
@@ -97,7 +96,7 @@ class PipeChannel:
     def stream_stream(
         self, path: str, *, request_serializer: Callable[[Any], bytes], response_deserializer: Callable[[bytes], Any]
     ) -> Callable[[], PipeCall]:
-        """A bidirectional method, as grpc.aio has it."""
+        """Return a function that starts a bidirectional call, as in grpc.aio."""
 
         def call() -> PipeCall:
             made = PipeCall(self, path, request_serializer, response_deserializer)
@@ -124,9 +123,9 @@ class PipeCall:
         self._connection: Connection | None = None
         self._stream: Stream | None = None
         self.inbox: Inbox | None = None
-        # Set when the call is over.
+        # The status code and details, once the call has ended.
         self._status: tuple[grpc.StatusCode, str] | None = None
-        # A reader and a writer may both be the first.
+        # A reader and a writer may both try to open the stream.
         self._opening = asyncio.Lock()
 
     async def _open(self) -> Stream:
@@ -183,7 +182,7 @@ class PipeCall:
         return rpc_error(*self._status or (grpc.StatusCode.UNKNOWN, ""))
 
     async def write(self, message: Any) -> None:
-        """Send a message; returns when the peer takes more. Raises AioRpcError when the call is over."""
+        """Send a message, and wait until the peer can accept more. Raises AioRpcError if the call has ended."""
         stream = self._stream or await self._open()
         if self._status is not None:
             raise self._error()
@@ -192,12 +191,12 @@ class PipeCall:
             await until_writable(stream, lambda: self._status is not None)
 
     def done_writing(self) -> None:
-        """Say, behind a `write` that has returned, that nothing follows."""
+        """Half-close the stream. Call this only after the last `write` has returned."""
         if self._status is None and self._stream is not None and self._connection is not None:
             self._connection.half_close(self._stream)
 
     async def read(self) -> Any:
-        """The next message, or grpc.aio.EOF. Raises AioRpcError when the call ended with another status than OK."""
+        """Return the next message or grpc.aio.EOF. Raises AioRpcError if the call ended with a status other than OK."""
         if self._stream is None:
             await self._open()
         assert self.inbox is not None, "the inbox is created with the stream"
@@ -209,11 +208,11 @@ class PipeCall:
             return grpc.aio.EOF
 
     async def code(self) -> grpc.StatusCode:
-        """How the call ended."""
+        """Return the call's status code, or OK if the call has not ended."""
         return self._status[0] if self._status is not None else grpc.StatusCode.OK
 
     def cancel(self) -> bool:
-        """End the call from this side."""
+        """Cancel the call. Returns False if it has already ended."""
         if self._status is not None:
             return False
         self._status = (grpc.StatusCode.CANCELLED, "cancelled by the client")

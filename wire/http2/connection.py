@@ -1,9 +1,8 @@
-"""One HTTP/2 connection on the event loop: h2 keeps the rules, but messages and their credit pass it by.
+"""One HTTP/2 connection on the event loop. The h2 library enforces the protocol, but data and flow control bypass it.
 
-Used by wire.http2.client and wire.http2.server. A call that lives long is nearly all DATA frames and the WINDOW_UPDATE
-frames that pay for them; these are read and written here, every other frame goes through h2. Invariants: what h2 has to
-say is written at once, so that frames keep their order; whatever breaks HTTP/2 or only costs time ends the connection,
-but a bad request ends only its own call.
+A long-lived call consists almost entirely of DATA and WINDOW_UPDATE frames, which this module reads and writes itself.
+Every other frame goes through h2. Invariants: h2's output is written immediately, so that frames keep their order. A
+protocol violation or a flood of empty frames closes the connection, but a bad request ends only its own call.
 """
 
 from __future__ import annotations
@@ -26,22 +25,22 @@ Headers = list[tuple[str, str]]
 
 FRAME_BYTES_MAX: Final = 1024 * 1024
 STREAMS_MAX: Final = 100
-# Of a HEADERS frame and its CONTINUATION frames together.
+# The limit for a HEADERS frame and its CONTINUATION frames together.
 HEADER_BLOCK_BYTES_MAX: Final = 64 * 1024
-# On all streams together, of messages that are not whole yet.
+# The limit for partially received messages, summed over all streams of a connection.
 UNFINISHED_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 CONNECTION_WINDOW_BYTES: Final = 4 * WINDOW_BYTES
-# A peer that said nothing for so long is sent a ping, and by default has as long to answer.
+# A peer that has been silent for this long is sent a ping, and by default has the same time to respond.
 KEEPALIVE_S: Final = 2.0
-# Its time to answer while no call is open. grpcio then reads its socket every 5 s only: it would not notice the end of
-# the connection either, and its next call would fail.
+# The ping timeout while no call is open. An idle grpcio client reads its socket only every 5 s. It would also miss that
+# the connection was closed, so its next call would fail.
 IDLE_PING_TIMEOUT_S: Final = 20.0
-# What h2 has to answer to a peer that does not read.
+# Limits the replies that h2 can queue for a peer that does not read them.
 UNSENT_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 
 
 class Connection(asyncio.Protocol):
-    """Of a client or of a server; implements wire.http2.stream.Line."""
+    """A client or server connection. Implements wire.http2.stream.StreamConnection."""
 
     def __init__(
         self,
@@ -50,7 +49,7 @@ class Connection(asyncio.Protocol):
         opened: Callable[[Stream, dict[str, str]], None] = noop,
         ping_timeout_s: float = KEEPALIVE_S,
     ) -> None:
-        """`opened` is a server's: it hears of every call. Must be made on the running loop."""
+        """A server passes `opened`, which is called for each new call. Requires a running event loop."""
         self._is_client = is_client
         self._ping_timeout_s = ping_timeout_s
         self._loop = asyncio.get_running_loop()
@@ -77,22 +76,22 @@ class Connection(asyncio.Protocol):
         self._opened = opened
         self._stream_window = frames.DEFAULT_WINDOW_BYTES
         self._preface_left = 0 if is_client else frames.PREFACE_BYTES
-        # Streams up to this number exist or have ended.
+        # The highest stream id used so far. Streams up to it are open or have ended.
         self._newest_stream = 0
-        # Received of a header block that has not ended: until then nothing else may come.
+        # Bytes received of an unfinished header block. No other frame is allowed until the block ends.
         self._header_bytes = 0
         self._pieces: list[bytes] = []
         self._buffered_bytes, self._needed_bytes = 0, frames.HEAD_BYTES
         self._receive_window, self._consumed_bytes = CONNECTION_WINDOW_BYTES, 0
         self._unfinished_bytes = 0
         self._budget = frames.EmptyFrameBudget()
-        # Checks of keepalive since the peer last said something.
+        # The number of keepalive checks since data was last received.
         self._silent_checks = 0
         self._timer: asyncio.TimerHandle | None = None
 
-    # ------------------------------------------------------------------ the transport's callbacks
+    # ------------------------------------------------------------------ transport callbacks
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Say hello."""
+        """Send the connection preface and start the keepalive timer."""
         self.transport = transport
         self._write = self.transport.write
         self.h2.initiate_connection()
@@ -101,27 +100,24 @@ class Connection(asyncio.Protocol):
         self._timer = self._loop.call_later(KEEPALIVE_S, self._keep_alive)
 
     def connection_lost(self, _error: Exception | None) -> None:
-        """All calls are over."""
         if self._timer is not None:
             self._timer.cancel()
-        # uvloop raises at a write after this; who still sends hears of the end by `ended`.
+        # uvloop raises on a write after this point. Senders are notified through `Stream.ended` instead.
         self._write = noop
         self._end_all(0)
         if not self.closed.done():
             self.closed.set_result(None)
 
     def pause_writing(self) -> None:
-        """The socket is full."""
         self.is_paused = True
 
     def resume_writing(self) -> None:
-        """There is room again."""
         self.is_paused = False
         for stream in list(self.streams.values()):
             stream.writable()
 
     def data_received(self, data: bytes) -> None:
-        """Take what came; what breaks the rules ends the connection. Hot path."""
+        """Buffer the data and handle all complete frames. A protocol error closes the connection. Hot path."""
         self._silent_checks = 0
         self.has_received = True
         if self._pieces:
@@ -152,7 +148,7 @@ class Connection(asyncio.Protocol):
 
     # ------------------------------------------------------------------ frames
     def _handle_frames(self, data: bytes) -> int:
-        """Take all whole frames; returns where the rest begins. Raises ProtocolError. Hot path."""
+        """Handle all complete frames, and return the offset of the remaining bytes. Raises ProtocolError. Hot path."""
         position, end = 0, len(data)
         if self._preface_left:
             if end < frames.PREFACE_BYTES:
@@ -199,7 +195,7 @@ class Connection(asyncio.Protocol):
         if stream is None:
             if not 0 < stream_id <= self._newest_stream or not (length or self._budget.allow_empty()):
                 raise ProtocolError(f"DATA frame for an unknown stream, or too many empty frames: stream {stream_id}")
-            return  # it has ended, and these frames were under way
+            return  # the stream has ended, and this frame was still in flight
         if stream.is_half_closed:
             raise ProtocolError("data after the end of a stream")
         if (
@@ -215,7 +211,7 @@ class Connection(asyncio.Protocol):
         self._handle_irregular_data(data[body:following], flags, stream)
 
     def _handle_irregular_data(self, payload: bytes, flags: int, stream: Stream) -> None:
-        """DATA that is not just one message."""
+        """Handle a DATA frame that needs the slow path, for example because it has flags or holds a partial message."""
         length = len(payload)
         if flags & frames.PADDED:
             if not payload or payload[0] >= length:
@@ -231,7 +227,7 @@ class Connection(asyncio.Protocol):
         elif not self._budget.allow_empty():
             raise ProtocolError("too many empty frames")
         if flags & frames.END_STREAM:
-            # h2 has seen none of the messages, but must know that the peer's half is over.
+            # h2 has not seen the stream's data, but must learn that the peer has half-closed it.
             self._handle_with_h2(
                 frames.head(0, frames.DATA, frames.END_STREAM, stream.id), frames.DATA, frames.END_STREAM
             )
@@ -259,7 +255,7 @@ class Connection(asyncio.Protocol):
         if not self._budget.allow_empty() or self.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
             raise ProtocolError("too many frames without data")
         if kind == frames.GOAWAY and not self._header_bytes:
-            # h2 would refuse every frame after it.
+            # h2 would reject every frame that follows a GOAWAY.
             self._handle_goaway(frame)
             return
         if kind in (frames.HEADERS, frames.CONTINUATION):
@@ -267,13 +263,13 @@ class Connection(asyncio.Protocol):
                 raise ProtocolError(f"the headers of a call exceed the limit of {HEADER_BLOCK_BYTES_MAX} bytes")
             self._header_bytes = 0 if flags & frames.END_HEADERS else self._header_bytes + len(frame)
         h2_events = self.h2.receive_data(frame)
-        # First, because a peer may enforce its old settings until it has our acknowledgement of the new ones.
+        # Flush first, because a peer may enforce its old settings until we have acknowledged the new ones.
         self.flush()
         for event in h2_events:
             self._handle_event(event)
 
     def _handle_goaway(self, frame: bytes) -> None:
-        """Without an error, the calls that the peer has accepted continue (RFC 9113, 6.8)."""
+        """Handle a GOAWAY frame. If it has no error code, calls that the peer has accepted continue (RFC 9113, 6.8)."""
         if len(frame) < frames.HEAD_BYTES + 8 or _uint31_at(frame, 5):
             raise ProtocolError("a malformed GOAWAY frame")
         if _uint31_at(frame, frames.HEAD_BYTES + 4):
@@ -319,7 +315,7 @@ class Connection(asyncio.Protocol):
         stream.half_closed()
 
     def _refuse(self, stream_id: int, code: ErrorCodes) -> None:
-        """A stream error (RFC 9113, 5.4.2): the other calls continue."""
+        """Reset one stream with a stream error (RFC 9113, 5.4.2). The other calls continue."""
         self.h2.reset_stream(stream_id, code)
         self.flush()
         self._end(stream_id, None)
@@ -335,61 +331,59 @@ class Connection(asyncio.Protocol):
                     stream.window += more
                     stream.send_queued()
 
-    # ------------------------------------------------------------------ for its streams
+    # ------------------------------------------------------------------ methods used by streams
     def write_data(self, frame: bytes) -> None:
         """Write a DATA frame. Hot path."""
         self._budget.sent += 1
         self._write(frame)
 
     def send_window_update(self, stream_id: int, size: int) -> None:
-        """Let the peer send more on a stream."""
         self._write(frames.window_update(stream_id, size))
 
     def count_unfinished(self, size: int) -> bool:
-        """Count bytes of unfinished messages, or release them if negative. False if there are too many now."""
+        """Add `size`, which may be negative, to the bytes of partial messages. Returns False if over the limit."""
         self._unfinished_bytes += size
         return self._unfinished_bytes <= UNFINISHED_BYTES_MAX
 
     def flush(self) -> None:
-        """Write what h2 has to say."""
+        """Write the frames that h2 has queued."""
         outgoing = self.h2.data_to_send()
         if outgoing:
             self._write(outgoing)
 
     # ------------------------------------------------------------------ calls
     def open_stream(self, headers: Headers) -> Stream:
-        """Begin a call of this client."""
+        """Start a call from the client side."""
         stream = self.add_stream(self.h2.get_next_available_stream_id())
         self.send_headers(stream, headers)
         return stream
 
     def add_stream(self, stream_id: int) -> Stream:
-        """Know a call from now on."""
         self._newest_stream = max(self._newest_stream, stream_id)
         stream = self.streams[stream_id] = Stream(self, stream_id, self._stream_window)
         return stream
 
     def send_headers(self, stream: Stream, headers: Headers, *, is_last: bool = False) -> None:
-        """Send headers or trailers."""
+        """Send headers, or trailers if `is_last` is set."""
         if is_last:
             self._budget.sent += 1
         self.h2.send_headers(stream.id, headers, end_stream=is_last)
         self.flush()
 
     def half_close(self, stream: Stream) -> None:
-        """A client has sent all its messages."""
+        """Signal that the client will send no more messages on the stream."""
         self.h2.end_stream(stream.id)
         self.flush()
 
     def reset(self, stream: Stream, code: ErrorCodes = ErrorCodes.CANCEL) -> None:
-        """End a call from this side at once."""
+        """Abort a call immediately with RST_STREAM."""
         if self._remove_stream(stream.id) is not None and not self.transport.is_closing():
             self.h2.reset_stream(stream.id, code)
             self.flush()
             self._close_if_drained()
 
     def close(self) -> None:
-        """Say goodbye; all calls are over."""
+        """Send GOAWAY and close the connection, which ends all calls."""
         if self.transport is not None and not self.transport.is_closing():
             self.h2.close_connection()
             self.flush()
@@ -403,7 +397,7 @@ class Connection(asyncio.Protocol):
         return stream
 
     def finish(self, stream: Stream) -> None:
-        """A server has sent the trailers, and the client has said all."""
+        """Remove a stream after the server has sent its trailers and the client has half-closed it."""
         self._remove_stream(stream.id)
 
     def _end(self, stream_id: int, trailers: dict[str, str] | None) -> None:
@@ -422,7 +416,7 @@ class Connection(asyncio.Protocol):
             self.transport.close()
 
     def _keep_alive(self) -> None:
-        """Ask a peer that has said nothing for a while; one that does not answer, or never spoke, is gone."""
+        """Ping a silent peer. Abort the connection if the ping times out or the peer never sent its preface."""
         since_ping_s = (self._silent_checks - 1) * KEEPALIVE_S
         timeout_s = 0.0 if self._preface_left else self._ping_timeout_s if self.streams else IDLE_PING_TIMEOUT_S
         if since_ping_s >= timeout_s:
@@ -438,10 +432,10 @@ class Connection(asyncio.Protocol):
 
 
 def _uint31_at(data: bytes, position: int) -> int:
-    """The 31-bit number that starts there. Hot path."""
+    """Return the big-endian 31-bit integer at `position`. Hot path."""
     return int.from_bytes(data[position : position + 4], "big") & frames.LOW_31_BITS
 
 
 def _decode_headers(headers: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
-    """As text: gRPC's are ASCII, and what is not must harm nobody."""
+    """Decode headers as Latin-1. gRPC's headers are ASCII, and any other bytes must not raise an error."""
     return {name.decode("latin-1"): value.decode("latin-1") for name, value in headers}

@@ -1,6 +1,6 @@
-"""Frames without a coroutine between the socket and who acts on them: that costs as much as the frame itself.
+"""Passes frames from the socket directly to their handler, because a coroutine costs as much as the frame itself.
 
-Used by both ends of the long-lived streams. Invariant: streams of any other kind (grpcio's, shaped, simulated) get the
+Both ends of the long-lived streams use it. Invariant: other kinds of streams (grpcio, shaped or simulated) deliver the
 same frames in the same order through their coroutines.
 """
 
@@ -15,20 +15,20 @@ from wire.http2.stream import Stream
 
 
 def inbox_of(end: object) -> Inbox | None:
-    """That of a call, or of the frames that a handler was given; None for a stream of another kind."""
+    """Return the inbox of a client's call or a handler's request iterator, or None for another kind of stream."""
     if isinstance(end, PipeCall):
         return end.inbox
     return end if isinstance(end, Inbox) else None
 
 
 def stream_of(end: object) -> Stream | None:
-    """Where the same end may send serialized messages, while `can_send`."""
+    """Return the HTTP/2 stream behind a call or request iterator, or None. Send on it only while `can_send` holds."""
     inbox = inbox_of(end)
     return None if inbox is None else inbox.stream
 
 
 async def for_each(frames: AsyncIterator[Any], handle: Callable[[Any], None]) -> None:
-    """Hand every frame to `handle` until they end. Raises what it raises."""
+    """Call `handle` for each frame until the stream ends. Exceptions from `handle` propagate."""
     if isinstance(frames, Inbox):
         await frames.for_each(handle)
         return

@@ -1,4 +1,4 @@
-"""The messages of a call as an asynchronous iterator, the shape in which grpc.aio gives them to handlers."""
+"""Presents the incoming messages of a call as an asynchronous iterator, as grpc.aio does for its handlers."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from wire.http2.stream import Stream
 
 
 class Inbox:
-    """Those that came and were not taken."""
+    """The queue of messages that have arrived on a stream and have not been read yet."""
 
     __slots__ = ("_decode", "_error", "_is_over", "_messages", "_waiter", "stream")
 
@@ -32,12 +32,12 @@ class Inbox:
         self._wake()
 
     def end(self) -> None:
-        """No more messages come."""
+        """Mark the end of the messages. Those already queued can still be read."""
         self._is_over = True
         self._wake()
 
     def fail(self, error: Exception) -> None:
-        """No more messages come, and the reader gets `error` after those that have."""
+        """Mark the end of the messages, and raise `error` in the reader after the queued ones."""
         self._error = error
         self.end()
 
@@ -60,7 +60,7 @@ class Inbox:
         return self._decode(message)
 
     async def for_each(self, handle: Callable[[Any], None]) -> None:
-        """Hand messages to `handle` in the moment in which they come, until they end. Raises what it raises."""
+        """Call `handle` for each message as soon as it arrives, until the stream ends. Its exceptions propagate."""
         while self._messages:
             handle(await anext(self))
         if not self._is_over:
@@ -73,7 +73,7 @@ class Inbox:
         decode = self._decode
 
         def arrived(message: bytes) -> None:
-            # Cancelled or failed, and the task has not run yet: what follows must not be acted on.
+            # After a cancellation or failure, ignore the messages that arrive before the waiting task runs.
             if not over.done():
                 try:
                     handle(decode(message))
@@ -85,7 +85,7 @@ class Inbox:
 
 
 async def until_writable(stream: Stream, is_over: Callable[[], bool]) -> None:
-    """Wait until the peer takes more, or the call is over."""
+    """Wait until the stream is no longer blocked or the call has ended."""
     while stream.is_blocked and not is_over():
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 

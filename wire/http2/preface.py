@@ -1,7 +1,7 @@
-"""The first bytes of a connection: HTTP/2 goes on, and who speaks HTTP/1 is answered in it.
+"""Reads the first bytes of a connection to pass HTTP/2 on, and to reject an HTTP/1 client in its own protocol.
 
-Used by wire.http2.server. Invariant: nothing is written before the protocol is known, for a client of HTTP/1 would take
-a frame for a broken answer, and try again.
+Invariant: nothing is written before the protocol is known, because an HTTP/1 client would treat an HTTP/2 frame as a
+broken response and retry.
 """
 
 from __future__ import annotations
@@ -11,17 +11,17 @@ from collections.abc import Callable
 from typing import cast
 
 _HTTP2 = b"PRI"
-# For the first bytes, and for a refused client to send its request to the end and read the answer.
+# The time allowed for the first bytes to arrive, and for a rejected client to finish sending and read the response.
 WAIT_S_MAX = 5.0
 
 
 class PrefaceReader(asyncio.Protocol):
-    """Of one accepted connection. `refusal` is a whole answer in HTTP/1.1."""
+    """Detects the protocol of one accepted connection. `refusal` is a complete HTTP/1.1 response."""
 
     def __init__(
         self, accept: Callable[[], asyncio.Protocol], refusal: bytes, ended: Callable[[PrefaceReader], None]
     ) -> None:
-        """`ended` is called once, when the connection is handed on or lost."""
+        """`ended` is called once, when the connection is handed over or lost."""
         self._ended = ended
         self._accept = accept
         self._refusal = refusal
@@ -36,21 +36,19 @@ class PrefaceReader(asyncio.Protocol):
             self._transport.abort()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Wait for the peer."""
         self._transport = cast(asyncio.Transport, transport)
         self._timer = asyncio.get_running_loop().call_later(WAIT_S_MAX, self.abort)
         if self._is_aborted:
             self.abort()
 
     def connection_lost(self, _error: Exception | None) -> None:
-        """Nothing is waited for any more."""
         self._timer.cancel()
         self._ended(self)
 
     def data_received(self, data: bytes) -> None:
-        """Hand the connection on, or refuse it."""
+        """Hand an HTTP/2 connection over to its protocol, or send the refusal to any other client."""
         if self._transport is None or len(self._received) >= len(_HTTP2):
-            return  # refused: closing with unread bytes would reset the connection, and lose the answer
+            return  # already refused; closing with unread bytes would reset the connection and lose the response
         self._received += data
         if self._received.startswith(_HTTP2):
             self._timer.cancel()
@@ -61,6 +59,6 @@ class PrefaceReader(asyncio.Protocol):
             connection.data_received(self._received)
         elif len(self._received) >= len(_HTTP2):
             self._transport.write(self._refusal)
-            # TLS cannot close one direction. The refusal states its length, so the client closes the connection.
+            # TLS cannot half-close. The refusal has a Content-Length, so the client closes the connection itself.
             if self._transport.can_write_eof():
                 self._transport.write_eof()

@@ -1,7 +1,7 @@
-"""A server for the handlers of grpc.aio: long-lived streams, and single requests of tools and other nodes.
+"""A server for grpc.aio handlers, which serves unary, server-streaming and bidirectional calls.
 
-Used by node.process and router.rpc.server. Serves unary, server-streaming and bidirectional calls. Invariants: a
-handler ends with its call; a request that cannot be served is answered with gRPC's status for that.
+Invariants: a handler is cancelled when its call ends, and a request that cannot be served gets the matching gRPC
+status.
 """
 
 from __future__ import annotations
@@ -45,28 +45,28 @@ _DECOMPRESSORS: Final[dict[str, Callable[[bytes, int], bytes]]] = {
 _ENCODINGS: Final = ("identity", *_DECOMPRESSORS)
 _RESPONSE_HEADERS: Final = [("content-type", "application/grpc"), ("grpc-accept-encoding", ",".join(_ENCODINGS))]
 _CONTENT_TYPE: Final = re.compile(r"application/grpc(\+proto)?\s*(;.*)?", re.IGNORECASE)
-# Clients refuse trailers above 8 KiB, and a character may be encoded as twelve.
+# Clients reject trailers above 8 KiB, and percent-encoding can turn one character into twelve bytes.
 _DETAILS_LENGTH_MAX = 512
-# For a peer to take what a handler that has ended left unsent.
+# The time allowed for a peer to read the output that is still unsent when its handler ends.
 _LAST_WRITES_S_MAX = 10.0
 
 
 class _Compressed(bytes):
-    """A message as it came. It is unpacked when it is taken: those that wait may be a thousand times their size."""
+    """A message that is still compressed. It is decompressed only when read, because it may grow a thousandfold."""
 
 
 class _Details(NamedTuple):
-    """What a grpc.GenericRpcHandler looks at to find its method."""
+    """The call details that a grpc.GenericRpcHandler uses to look up a method."""
 
     method: str
     invocation_metadata: Sequence[tuple[str, str]]
 
 
 class CallAborted(Exception):
-    """A handler has ended its call with a status."""
+    """Raised to end a call with a gRPC status."""
 
     def __init__(self, code: grpc.StatusCode, details: str, *, http_status: int = 200) -> None:
-        """Another `http_status` is for a request that is not gRPC."""
+        """`http_status` differs from 200 only for a request that is not gRPC."""
         super().__init__(details)
         self.http_status = http_status
         self.code = code
@@ -74,7 +74,7 @@ class CallAborted(Exception):
 
 
 class PipeContext:
-    """What handlers use of grpc.aio.ServicerContext."""
+    """The subset of grpc.aio.ServicerContext that the handlers use."""
 
     def __init__(self, connection: Connection, stream: Stream, headers: dict[str, str]) -> None:
         self._connection = connection
@@ -82,24 +82,22 @@ class PipeContext:
         self._headers = headers
 
     def invocation_metadata(self) -> tuple[tuple[str, str], ...]:
-        """The headers of the call."""
         return tuple(self._headers.items())
 
     def peer(self) -> str:
-        """Where the call comes from."""
         return str(self._connection.transport.get_extra_info("peername"))
 
     def peer_host(self) -> str:
-        """The caller's IP address; empty if the connection is already lost."""
+        """Return the caller's IP address, or "" if the connection is already lost."""
         peer = self._connection.transport.get_extra_info("peername")
         return str(peer[0]).removeprefix("::ffff:") if peer else ""
 
     def peer_role(self) -> str:
-        """The role of the caller's certificate; empty without one."""
+        """Return the role in the caller's certificate, or "" if there is none."""
         return role_of(self._connection.transport.get_extra_info("peercert"))
 
     async def write(self, message: Any) -> None:
-        """Send a message; returns when the peer takes more."""
+        """Send a message, and wait until the peer can accept more."""
         stream = self._stream
         if not stream.is_over:
             stream.send(message.SerializeToString())
@@ -107,19 +105,18 @@ class PipeContext:
             await until_writable(stream, lambda: stream.is_over)
 
     async def abort(self, code: grpc.StatusCode, details: str = "") -> None:
-        """End the call with a status."""
         raise CallAborted(code, details)
 
 
 class _Refused(asyncio.Protocol):
-    """A connection beyond the server's limit."""
+    """Aborts a connection that exceeds the server's connection limit."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         cast(asyncio.Transport, transport).abort()
 
 
 class PipeServer:
-    """In place of grpc.aio.server."""
+    """A replacement for grpc.aio.server that runs on the event loop."""
 
     def __init__(
         self,
@@ -132,17 +129,16 @@ class PipeServer:
         is_authentic: Callable[[str, PipeContext], bool] | None = None,
         unauthenticated_limits: UnauthenticatedLimits = _DEFAULT_LIMITS,
     ) -> None:
-        """`http1_refusal` is the answer for clients of HTTP/1; without one their connections are closed.
+        """`http1_refusal` is the response for HTTP/1 clients. If it is empty, their connections are just closed.
 
         With `tls`, each call is checked against the caller's role (wire.tls_roles). With `is_authentic`, a connection
-        is held to `unauthenticated_limits` until that function has accepted the path and the headers of one of its
-        calls.
+        is subject to `unauthenticated_limits` until that function accepts the path and headers of one of its calls.
         """
         self._is_authentic = is_authentic
         self._unauthenticated = UnauthenticatedConnections(unauthenticated_limits)
         self._tls = tls
         self._connections_max = connections_max
-        # Connections that have not yet shown which protocol they speak, oldest first.
+        # Connections whose protocol is not known yet, oldest first.
         self._undecided: dict[PrefaceReader, None] = {}
         self._ping_timeout_s = ping_timeout_s
         self._message_bytes_max = message_bytes_max
@@ -155,11 +151,10 @@ class PipeServer:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def add_generic_rpc_handlers(self, handlers: Iterable[grpc.GenericRpcHandler]) -> None:
-        """Serve their methods too."""
         self._handlers += handlers
 
     def limit_messages(self, path: str, bytes_max: int) -> None:
-        """Give one method another limit than the server's."""
+        """Override the server's message size limit for one method."""
         self._bytes_max_by_path[path] = bytes_max
 
     def add_insecure_port(self, address: str) -> int:
@@ -170,14 +165,13 @@ class PipeServer:
             (host.strip("[]"), int(port)),
             family=family,
             backlog=_LISTEN_BACKLOG,
-            # For clients of both families, as runtime.listening expects of a server.
+            # runtime.listening expects a socket on `::` to accept both IPv4 and IPv6.
             dualstack_ipv6=host == "[::]" and socket.has_dualstack_ipv6(),
         )
         self._sockets.append(bound)
         return int(bound.getsockname()[1])
 
     async def start(self) -> None:
-        """Accept connections from now on."""
         loop = asyncio.get_running_loop()
         for bound in self._sockets:
             if self._tls is None:
@@ -186,7 +180,7 @@ class PipeServer:
                 self._servers.append(self._tls.serve(self._first_protocol, bound))
 
     async def stop(self, grace: float | None) -> None:
-        """Accept none any more; calls under way may end within `grace` seconds."""
+        """Stop accepting connections, give calls in flight `grace` seconds to finish, and then cancel them."""
         for server in self._servers:
             server.close()
         if self._tasks and grace:
@@ -213,7 +207,7 @@ class PipeServer:
         self._undecided.pop(reader, None)
 
     def _evict_one(self) -> bool:
-        """Close the oldest of the undecided or of the untrusted connections, whichever are more. False if none."""
+        """Close the oldest undecided or unauthenticated connection, from the larger group. False if there is none."""
         if self._is_authentic is not None and len(self._undecided) > len(self._unauthenticated.connections):
             self._evict_undecided()
             return True
@@ -266,8 +260,6 @@ class PipeServer:
 
 
 class _ServedCall:
-    """One call and its handler."""
-
     __slots__ = ("_checks_role", "_connection", "_context", "_headers", "_headers_sent", "_inbox", "_method", "_stream")
 
     def __init__(
@@ -287,7 +279,6 @@ class _ServedCall:
         self._method = method
         self._inbox = inbox
         self._context = PipeContext(connection, stream, headers)
-        # The headers of the answer are sent.
         self._headers_sent = False
 
     async def run(self) -> None:
@@ -333,7 +324,7 @@ class _ServedCall:
             raise CallAborted(grpc.StatusCode.INTERNAL, "the request contains no message")
         if method.response_streaming:
             self._send_headers([])
-            # As with grpc.aio a handler yields its answers, or writes them to its context.
+            # As in grpc.aio, a handler either yields its responses or writes them to its context.
             handling = (method.stream_stream or method.unary_stream)(request, self._context)
             await (self._send_all(handling) if isinstance(handling, AsyncIterator) else handling)
             return
@@ -359,7 +350,7 @@ class _ServedCall:
         if self._stream.is_half_closed:
             self._connection.finish(self._stream)
         else:
-            # The client still holds its half open.
+            # The client has not half-closed the stream, so tell it to stop sending.
             self._connection.reset(self._stream, ErrorCodes.NO_ERROR)
 
 
@@ -368,7 +359,7 @@ def _bad_message(reason: str, is_too_large: bool) -> CallAborted:
 
 
 def _decode(parse: Callable[[bytes], Any], encoding: str, bytes_max: int, message: bytes) -> Any:
-    """The request in a message. Raises CallAborted."""
+    """Decompress and parse a request message. Raises CallAborted."""
     try:
         if isinstance(message, _Compressed):
             message = _DECOMPRESSORS[encoding](message, bytes_max)
@@ -384,7 +375,7 @@ def _decode(parse: Callable[[bytes], Any], encoding: str, bytes_max: int, messag
 
 
 def _timeout_s(text: str) -> float | None:
-    """The seconds of a grpc-timeout header; None without one that can be read."""
+    """Return the seconds in a grpc-timeout header, or None if the header is missing or malformed."""
     number, unit = text[:-1], text[-1:]
     if not number.isascii() or not number.isdigit() or len(number) > 8 or unit not in _UNIT_S:
         return None

@@ -1,7 +1,7 @@
-"""One call on a connection: messages out as far as the peer gives credit, messages in as they are whole.
+"""One call on an HTTP/2 connection: it sends messages under flow control and reassembles the incoming ones.
 
-Owned by wire.http2.connection. Invariants: messages leave in order; the peer gets credit for what was taken from it, so
-that neither end holds more than its window and one message.
+Invariants: messages are sent in order. The peer's window is extended only as its messages are read, so neither end
+buffers more than its window plus one message.
 """
 
 from __future__ import annotations
@@ -15,39 +15,35 @@ from h2.exceptions import ProtocolError
 from wire.http2.frames import DATA, PREFIX, PREFIX_BYTES, head, message_frame
 
 MESSAGE_BYTES_MAX: Final = 64 * 1024 * 1024
-# What a peer may send on a stream before it hears of us.
+# The number of bytes that a peer may send on a stream before it needs a window update.
 WINDOW_BYTES: Final = 4 * 1024 * 1024
-# Of whole messages that nobody has taken: beyond it the peer gets no more credit.
+# If complete but unread messages exceed this size, the peer's window is not extended.
 UNREAD_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
 def noop(*_: object) -> None:
-    """In place of who listens to a stream, before and after its call."""
+    """A placeholder for a callback that is not set."""
 
 
 class StreamConnection(Protocol):
-    """The connection, as its streams see it."""
+    """The part of a connection that its streams use."""
 
-    # Bytes that the peer takes on all streams together, and in one frame.
+    # The number of bytes that the peer accepts on all streams together, and in a single frame.
     window: int
     frame_bytes: int
     is_paused: bool
 
-    def write_data(self, frame: bytes) -> None:
-        """Write a DATA frame."""
-        ...
+    def write_data(self, frame: bytes) -> None: ...
 
-    def send_window_update(self, stream_id: int, size: int) -> None:
-        """Let the peer send more on a stream."""
-        ...
+    def send_window_update(self, stream_id: int, size: int) -> None: ...
 
     def count_unfinished(self, size: int) -> bool:
-        """Count bytes of unfinished messages, or release them if negative. False if there are too many now."""
+        """Add `size`, which may be negative, to the bytes of partial messages. Returns False if over the limit."""
         ...
 
 
 class Stream:
-    """One call, from either side."""
+    """The client or server end of one call."""
 
     __slots__ = (
         "_connection",
@@ -73,18 +69,18 @@ class Stream:
 
     def __init__(self, connection: StreamConnection, stream_id: int, window: int) -> None:
         self.id = stream_id
-        # What the peer takes now.
+        # The number of bytes that the peer currently accepts on this stream.
         self.window = window
-        # Called with each message, when the peer has said all, and once when the call is over: with the trailers, or
-        # None when there are none.
+        # `arrived` is called for each message, and `half_closed` when the peer has finished sending. `ended` is called
+        # once when the call ends, with the trailers or None.
         self.arrived: Callable[[bytes], None] = noop
         self.half_closed: Callable[[], None] = noop
         self.ended: Callable[[dict[str, str] | None], None] = noop
         self.writable: Callable[[], None] = noop
-        # In place of `arrived` for a compressed message; None: its call allows none.
+        # Replaces `arrived` for a compressed message. None means that the call does not allow compression.
         self.arrived_compressed: Callable[[bytes], None] | None = None
-        # Called once for a message that cannot be taken, with the reason and whether it is the size. Without it, such a
-        # message ends the connection.
+        # Called once for an unacceptable message, with the reason and whether it is too large. If this is None, such a
+        # message closes the connection.
         self.rejected: Callable[[str, bool], None] | None = None
         self.is_rejected = False
         self.message_bytes_max = MESSAGE_BYTES_MAX
@@ -93,16 +89,16 @@ class Stream:
         self.unread_bytes = 0
         self.is_half_closed = False
         self.is_over = False
-        # Of a message that comes in several frames.
+        # The bytes received so far of a message that spans several frames.
         self.part = bytearray()
         self._connection = connection
         self._queued: deque[memoryview] = deque()
         self._receive_window = WINDOW_BYTES
         self._consumed_bytes = 0
 
-    # ------------------------------------------------------------------ out
+    # ------------------------------------------------------------------ sending
     def send(self, message: bytes) -> None:
-        """Write a message now, or as soon as the peer gives credit. Hot path."""
+        """Write a message now, or queue it until the flow-control windows allow it. Hot path."""
         connection = self._connection
         size = len(message) + PREFIX_BYTES
         if not self._queued and size <= self.window and size <= connection.window and size <= connection.frame_bytes:
@@ -115,16 +111,16 @@ class Stream:
 
     @property
     def is_blocked(self) -> bool:
-        """Whether the peer, or the socket, takes nothing more for now."""
+        """Whether flow control or a full socket buffer is holding back the output."""
         return bool(self._queued) or self._connection.is_paused
 
     @property
     def can_send(self) -> bool:
-        """Whether a sender need not wait."""
+        """Whether the stream is open and not blocked."""
         return not (self.is_over or self.is_blocked)
 
     def send_queued(self) -> None:
-        """Send what waits, as far as credit goes."""
+        """Send as much of the queued data as the flow-control windows allow."""
         connection, queued = self._connection, self._queued
         while queued:
             part = queued[0]
@@ -140,9 +136,9 @@ class Stream:
                 queued[0] = part[size:]
         self.writable()
 
-    # ------------------------------------------------------------------ in
+    # ------------------------------------------------------------------ receiving
     def received(self, data: bytes) -> None:
-        """Take a piece that is not exactly one message. Raises ProtocolError."""
+        """Buffer the payload of a DATA frame, and deliver each message that it completes. Raises ProtocolError."""
         if self.is_rejected:
             return
         part = self.part
@@ -173,7 +169,7 @@ class Stream:
             self.reject("too many large messages are arriving on this connection at once", True)
 
     def reject(self, reason: str, is_too_large: bool) -> None:
-        """Drop the unfinished message and all that follow. Raises ProtocolError if the stream has no `rejected`."""
+        """Drop the partial message and all later ones. Raises ProtocolError if `rejected` is not set."""
         rejected = self.rejected
         if rejected is None:
             raise ProtocolError(reason)
@@ -184,7 +180,10 @@ class Stream:
         rejected(reason, is_too_large)
 
     def consume_window(self, size: int) -> None:
-        """`size` bytes came: give credit for them in large portions, unless they pile up. Raises ProtocolError."""
+        """Charge `size` received bytes to the window. Raises ProtocolError if they exceed it.
+
+        The window is extended in large steps, and only while few messages are unread.
+        """
         self._receive_window -= size
         if self._receive_window < 0:
             raise ProtocolError("data exceeds the stream's flow-control window")
@@ -195,7 +194,7 @@ class Stream:
             self._consumed_bytes = 0
 
     def mark_read(self, size: int) -> None:
-        """Somebody took a message of `size` bytes that was counted as unread."""
+        """Record that a queued message of `size` bytes has been read, which may extend the peer's window."""
         self.unread_bytes -= size
         if not self.is_half_closed:
             self.consume_window(0)

@@ -1,7 +1,7 @@
-"""Single requests in the shape of grpc.aio's channel, for a process that is to start nothing of grpcio's core.
+"""Unary calls with the interface of grpc.aio's channel, for a process that avoids starting grpcio's core.
 
-Used by node.background.tables for the reports of nodes: that core takes 4 MB and threads of its own.
-Invariant: a call returns the answer or raises AioRpcError; the one behind a lost connection makes a new one.
+That core needs 4 MB and its own threads. Invariant: a call returns the response or raises AioRpcError, and the first
+call after a lost connection reconnects.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from wire.http2.client import PipeCall, PipeChannel, rpc_error
 from wire.tls import CertificateProblem, Certificates
 from wire.tls_roles import NODE
 
-# An attempt to connect outlasts the call that began it. The kernel's own would be repeated ever more seldom.
+# A connection attempt outlives the call that started it. Without a limit, the kernel's retries would keep backing off.
 CONNECT_S_MAX: Final = 2.0
 _RECONNECT_PAUSE_S: Final = 0.05
 
@@ -39,7 +39,7 @@ class UnaryChannel:
     def unary_unary(
         self, path: str, *, request_serializer: Callable[[Any], bytes], response_deserializer: Callable[[bytes], Any]
     ) -> Callable[..., Awaitable[Any]]:
-        """A method, as grpc.aio has it."""
+        """Return a coroutine function that makes a unary call, as in grpc.aio."""
 
         async def call(
             request: Any,
@@ -62,7 +62,7 @@ class UnaryChannel:
     def stream_stream(
         self, path: str, *, request_serializer: Callable[[Any], bytes], response_deserializer: Callable[[bytes], Any]
     ) -> Callable[[], PipeCall]:
-        """A bidirectional method, as grpc.aio has it."""
+        """Return a function that starts a bidirectional call, as in grpc.aio."""
         return lambda: PipeCall(self._current(), path, request_serializer, response_deserializer)
 
     def _current(self) -> PipeChannel:
@@ -114,7 +114,7 @@ class RepeatedCall:
             if (reply := await stream.read()) is grpc.aio.EOF:
                 raise rpc_error(grpc.StatusCode.UNAVAILABLE, "the server has ended the stream")
         except BaseException:
-            # A late response must not be taken for that of the next request.
+            # A late response must not be mistaken for the response to the next request.
             stream.cancel()
             raise
         self._idle = stream
@@ -135,7 +135,7 @@ async def _exchange(call: PipeCall, request: Any) -> Any:
     await call.write(request)
     call.done_writing()
     response = await call.read()
-    # The status comes behind the answer.
+    # The status follows the response, so read once more to get it.
     if response is grpc.aio.EOF or await call.read() is not grpc.aio.EOF:
         raise rpc_error(grpc.StatusCode.INTERNAL, "expected exactly one response message")
     return response

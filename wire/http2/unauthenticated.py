@@ -1,6 +1,6 @@
 """Limits for the connections of a public port that have not made an authenticated call yet.
 
-Invariant: a trusted connection no longer passes through this module, so it pays nothing for it.
+Invariant: an authenticated connection bypasses this module, so the limits add no cost to it.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from wire.http2.connection import Connection
 
 @dataclass(frozen=True, slots=True)
 class UnauthenticatedLimits:
-    """A connection that exceeds one of these is closed."""
+    """A connection that exceeds one of these limits is closed."""
 
-    # One more closes the oldest.
+    # Beyond this number of connections, the oldest is closed.
     count_max: int = 512
     received_bytes_max: int = 64 * 1024
     duration_s_max: float = 60.0
@@ -25,26 +25,26 @@ class UnauthenticatedLimits:
 
 
 class UnauthenticatedConnections:
-    """The untrusted connections of one server, oldest first."""
+    """The unauthenticated connections of one server, oldest first."""
 
     def __init__(self, limits: UnauthenticatedLimits) -> None:
         self.limits = limits
         self.connections: dict[Connection, _LimitedProtocol] = {}
 
     def admit(self, connection: Connection) -> asyncio.Protocol:
-        """The protocol to use for a new connection."""
+        """Register a new connection, and return the protocol that enforces its limits."""
         if len(self.connections) >= self.limits.count_max:
             self.evict_oldest()
         self.connections[connection] = _LimitedProtocol(connection, self)
         return self.connections[connection]
 
     def trust(self, connection: Connection) -> None:
-        """Lift the limits."""
+        """Remove the limits from a connection that has authenticated."""
         if (limited := self.connections.pop(connection, None)) is not None:
             limited.end()
 
     def evict_oldest(self) -> bool:
-        """Make room for a new connection. False if every connection is trusted."""
+        """Close the oldest unauthenticated connection. Returns False if there is none."""
         if not self.connections:
             return False
         self.connections.pop(next(iter(self.connections))).abort()
@@ -52,7 +52,7 @@ class UnauthenticatedConnections:
 
 
 class _LimitedProtocol(asyncio.Protocol):
-    """Stands between a transport and its connection, and counts."""
+    """Wraps an unauthenticated connection, and aborts it when it exceeds its byte or time limit."""
 
     def __init__(self, connection: Connection, unauthenticated: UnauthenticatedConnections) -> None:
         self._connection = connection
@@ -75,7 +75,7 @@ class _LimitedProtocol(asyncio.Protocol):
         self._connection.connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
-        # The allowance may contain the call that earns trust, and only then is the rest of this read welcome.
+        # The allowed bytes may contain the call that authenticates the connection. Only then is the rest accepted.
         allowed, rest = data[: self._bytes_left], data[self._bytes_left :]
         self._bytes_left -= len(allowed)
         self._connection.data_received(allowed)
