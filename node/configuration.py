@@ -1,6 +1,6 @@
 """Turns the command line and cluster.yaml into the settings of a node's parts.
 
-Called once, when the node starts. Invalid arguments or settings exit with status 2 before the store is opened.
+Invalid arguments or settings end the process with status 2, before the store is opened.
 """
 
 from __future__ import annotations

@@ -67,7 +67,6 @@ class DiskSpace:
         self._waits: dict[str, tuple[str, float]] = {}
 
     def reserve_bytes(self) -> int:
-        """Return the space that one node keeps free."""
         return self._writing_bytes() + min(self.gauge.family_bytes(), COMPACTION_BYTES_MAX)
 
     def _writing_bytes(self) -> int:

@@ -3,8 +3,7 @@
 Most reads are served immediately. A read waits if a write to its item is already in this replica's log, or about to be
 appended, but not applied yet. Otherwise a client that just got the response to its own write could miss that write.
 
-Invariant: a read sends no message to other nodes and waits at most WAIT_S_MAX. Without a quorum, it returns the local
-state.
+Invariant: a read sends no message to other nodes and waits at most WAIT_S_MAX, so it succeeds even without a quorum.
 """
 
 from __future__ import annotations

@@ -127,9 +127,7 @@ class NodeHost:
     # ------------------------------------------------------------------ arrivals
     @stops_process
     def operations_arrived(self, session: RouterSession, operations: list[data_pb2.Operation]) -> None:
-        """Queue a router's operations. Those from an outdated stream are dropped, since the router has abandoned
-        them.
-        """
+        """Queue a router's operations. Drop them if the router has replaced this stream with a newer one."""
         if session.is_outdated:
             return
         replicas, writing, reading = self.replicas, self._turns.writing, self._turns.strong_reads.waiting
@@ -361,5 +359,4 @@ class NodeHost:
 
     @property
     def held_messages(self) -> int:
-        """The number of messages waiting for a sync."""
         return len(self._turns.syncs.durability)

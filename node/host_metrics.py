@@ -1,7 +1,6 @@
 """The metrics that are read from a node's replicas during a scrape. Counters are in node.metrics.
 
-Registered by node.process. A scrape runs in its own thread, which must not touch the groups, so the event loop reads
-the values for it.
+A scrape runs in its own thread, which must not touch the groups, so the event loop reads the values for it.
 """
 
 from __future__ import annotations

@@ -42,7 +42,6 @@ class KnownCatalog:
         return True
 
     def note_change(self) -> None:
-        """Note that the local replica has applied a change."""
         self.has_changed = True
 
     def drop_replica(self) -> None:

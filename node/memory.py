@@ -50,9 +50,7 @@ class MemoryPlan:
 
 
 def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> MemoryPlan:
-    """Divide `memory_bytes` among a node's parts. `window_bytes` caps the bytes in flight to one follower of a
-    group.
-    """
+    """Divide `memory_bytes` among a node's parts. `window_bytes` caps one follower's append window."""
     free = max(memory_bytes - BASE_BYTES, memory_bytes // 4)
     groups = settings.partitions.count + 1
     storage, replication = settings.storage, settings.replication

@@ -68,7 +68,6 @@ class NodeMetrics:
         )
 
     def swept(self, took_s: float, ended_at_s: float) -> None:
-        """Record the end of a TTL sweep."""
         self._ttl_sweep_seconds.set(took_s)
         self._ttl_last_sweep.set(ended_at_s)
 

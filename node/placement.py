@@ -70,9 +70,7 @@ class Placement:
         return (is_needed or group_id in self._named) and not self._awaits_split(group_id, children)
 
     def _awaits_split(self, group_id: int, children: Children) -> bool:
-        """Whether a local ancestor has yet to apply the split that creates the group, which would make a copy
-        needless.
-        """
+        """Whether a local ancestor has yet to apply the split that will create this group from its own rows."""
         while (parent := self._parents.get(group_id)) is not None:
             if parent in children:
                 return group_id not in children[parent]

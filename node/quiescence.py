@@ -44,9 +44,7 @@ class Quiescence:
         return self._begun if self.is_on else 0
 
     def try_continue(self, now: float) -> bool:
-        """Stay quiescent if possible, repeating the last heartbeats when due. Return False if groups must be
-        checked.
-        """
+        """Stay quiescent if possible, resending heartbeats when due. Return False if groups must be checked."""
         if not self.heartbeats.repeat_round(now):
             return False
         self.seconds = self.heartbeats.next_at - now

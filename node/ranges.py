@@ -55,9 +55,7 @@ class Rows(Protocol):
     history: History
     lineage: Lineage
 
-    def get(self, logical_key: bytes) -> bytes | None:
-        """Return the value of a logical key, or None."""
-        ...
+    def get(self, logical_key: bytes) -> bytes | None: ...
 
     def scan(self, start: bytes, end: bytes, *, backward: bool = False) -> Iterator[tuple[bytes, bytes]]:
         """Yield the rows with logical keys in [start, end). Yielded keys include keyspace.PREFIX_BYTES of prefix."""
@@ -232,9 +230,7 @@ class RangeReader:
         return self._deferred_bytes >= PAGE_BYTES_MAX
 
     def evaluate(self, until_s: float = math.inf) -> None:
-        """Do the work that `step` deferred. Raises TimeoutError after `until_s`, and ValidationException like
-        `step`.
-        """
+        """Filter the records that `step` deferred. Raises ValidationException, or TimeoutError after `until_s`."""
         deferred, self._deferred, self._deferred_bytes = self._deferred, [], 0
         for record in deferred:
             if self._monotonic() > until_s:

@@ -219,9 +219,7 @@ class Replica:
     # ------------------------------------------------------------------ the steps of a turn, in order
     @property
     def is_steady(self) -> bool:
-        """Whether the replica is a non-leader or a ready leader, with no transfer pending, so a partial turn
-        suffices.
-        """
+        """Whether a partial turn suffices: no transfer is pending, and the replica is not a new, unready leader."""
         return not self.transfer.paused_until and (self.leadership is not None or not self.group.is_leader)
 
     def turn(self, now: float) -> None:
@@ -286,9 +284,7 @@ class Replica:
         return self.has_arrivals and (self.leadership is not None or not group.is_leader)
 
     def commit(self) -> bool:
-        """Run the partial turn of a steady replica that only commits and applies. Return True if queued work can
-        run.
-        """
+        """Run a steady replica's partial turn that only commits and applies. Return True if queued work can run."""
         self.group.advance()
         self.state.flush()
         return self.has_arrivals
@@ -310,9 +306,7 @@ class Replica:
         return wants_turn
 
     def _respond_when_indexed(self, index: int, respond: Callable[[], None]) -> None:
-        """Call `respond` for the just-applied entry at `index`, either now or once the global indexes have its
-        changes.
-        """
+        """Call `respond` for the just-applied entry at `index`, now or once global indexes have its changes."""
         outbox = self.state.outbox
         if not (outbox and self._cluster.index_wait_s and self._index_responses.hold(index, outbox, respond)):
             respond()

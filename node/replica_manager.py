@@ -1,7 +1,7 @@
 """Opens and closes a node's replicas, and passes each new catalog on to replicas and routers.
 
-Called by node.host when a replica is needed, and by node.turns. Invariant: a new replica is given the state that the
-others already have: the connected peers, the routers' settings and the features of the cluster level.
+Invariant: a new replica is given the state that the others already have: the connected peers, the routers' settings and
+the features of the cluster level.
 """
 
 from __future__ import annotations
@@ -19,8 +19,6 @@ from wire.levels import SHARED_APPENDS_LEVEL
 
 
 class ReplicaManager:
-    """Connects the replicas of one node to its other parts."""
-
     def __init__(
         self, parts: NodeParts, replicas: Replicas, routers: Routers, syncs: Syncs, shared_appends: SharedAppends
     ) -> None:

@@ -103,7 +103,6 @@ class Replicas(dict[int, Replica]):
         return node_bytes_max // (held if is_full else self._planned_count)
 
     def history_bytes(self) -> int:
-        """Return the total size of the stream records of all replicas."""
         return sum(replica.state.history.size_bytes for replica in self.values())
 
     def may_open(self, group_id: int, kind: Kind) -> bool:
@@ -169,9 +168,7 @@ class Replicas(dict[int, Replica]):
         return state
 
     def take_catalog(self, catalog: catalog_pb2.Catalog) -> bool:
-        """Update the known memberships and the unplaced replicas. Return whether anything was added to the write
-        batch.
-        """
+        """Update the known memberships and the unplaced replicas. Return whether the write batch has grown."""
         self._placement.take(catalog)
         self.unplaced = self._placement.unplaced(self)
         has_stored = False
@@ -186,9 +183,7 @@ class Replicas(dict[int, Replica]):
         return has_stored
 
     def _known_membership(self, group_id: int) -> Membership:
-        """Return the newest membership seen in any catalog. It is stored, because a recovery may find only stale
-        ones.
-        """
+        """Return the newest membership seen in any catalog. It is persisted, as a recovery may find only stale ones."""
         if group_id not in self._known_memberships:
             self._known_memberships[group_id] = read_known_membership(self._parts.store, group_id)
         return self._known_memberships[group_id]
@@ -209,9 +204,7 @@ class Replicas(dict[int, Replica]):
         ]
 
     def delete(self, group_id: int) -> Replica:
-        """Close a replica, reject its pending operations, and add the deletion of its log and data to the write
-        batch.
-        """
+        """Close a replica, reject its operations, and add the deletion of its log and data to the write batch."""
         group, replica = self.groups.pop(group_id), self.pop(group_id)
         self.unplaced = [other for other in self.unplaced if other != group_id]
         replica.refuse_held()

@@ -415,7 +415,6 @@ class NodeService:
     async def report(
         self, request: data_pb2.NodeReport, _context: grpc.aio.ServicerContext[Any, Any]
     ) -> data_pb2.NodeReportReply:
-        """Handle another node's report to the catalog's leader."""
         return self._tables.take_report(request)
 
 

@@ -39,9 +39,7 @@ class Rows(Protocol):
     dropped_tables: set[int]
     lineage: Lineage
 
-    def get(self, logical_key: bytes) -> bytes | None:
-        """Return the value of a logical key, or None."""
-        ...
+    def get(self, logical_key: bytes) -> bytes | None: ...
 
 
 class HeldRead(NamedTuple):
@@ -98,15 +96,13 @@ class RouterSession:
         self._memory = MemoryBudget(QUEUED_BYTES_MAX) if memory is None else memory
         # The bytes charged to `_memory` for large responses, and the part of them in the frame being written.
         self._counted_bytes = self._leaving_bytes = 0
-        # When the latest operations arrived.
+        # When the router's most recent operations arrived, in monotonic seconds.
         self.arrived_at = 0.0
         self._is_dirty = False
         self._note_dirty = note_dirty
 
     def _add_bytes(self, size: int) -> None:
-        """Account for a response's items. Items can be 400 KB, so a full frame is closed to stay within gRPC's
-        limit.
-        """
+        """Count a response's bytes, and close the frame if it is full, so that it stays within gRPC's size limit."""
         self.queued_bytes += size
         if size >= LARGE_BYTES_MIN:
             self._large[-1].size += size
@@ -155,9 +151,7 @@ class RouterSession:
             self._touch()
 
     def respond_to_read(self, rows: Rows, operation: data_pb2.Operation, item: bytes | None) -> None:
-        """Queue the response to a read. A large item is deferred, and reread from `rows`, if the router has a
-        backlog.
-        """
+        """Queue a read's response. If the router has a backlog, a large item is deferred and reread from `rows`."""
         if item is None or len(item) < LARGE_BYTES_MIN or (self._has_room and not self._held):
             self.respond(operation.id, OK, item or b"")
         else:
@@ -210,7 +204,6 @@ class RouterSession:
         self._touch()
 
     def respond_to_write(self, operation_id: int, decision: Decision) -> None:
-        """Queue the response to an evaluated write."""
         self.in_flight -= 1
         size = len(decision.returned)
         decision.fill(self._results_for(size).add(id=operation_id))
@@ -248,7 +241,7 @@ class RouterSession:
         self._touch()
 
     def push_leader(self, partition: int, leader: str | None, term: int) -> None:
-        """Send a change of leadership with the next frame."""
+        """Send a partition's new leader or term with the next frame."""
         self._frame.leaders.add(partition=partition, leader=leader or "", term=term)
         self._touch()
 

@@ -1,7 +1,6 @@
 """The metrics of RocksDB: memtables, levels, compaction, cache, write stalls and the write-ahead log.
 
-Registered by node.process. The values are read only during a scrape, and without the event loop: they are RocksDB's own
-counters, which any thread may read.
+They are read during a scrape, without the event loop, because any thread may read RocksDB's counters.
 """
 
 from __future__ import annotations

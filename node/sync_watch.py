@@ -20,8 +20,6 @@ POLL_GAP_MAX_S: Final = 1.0
 
 
 class SyncWatch:
-    """Measures the duration of the running sync."""
-
     __slots__ = ("_polled_at", "is_overdue", "started_at")
 
     def __init__(self) -> None:

@@ -97,9 +97,7 @@ class Syncs:
         return committing
 
     def is_late(self, now: float, led_groups: Callable[[], list[int]]) -> bool:
-        """Whether the running sync is so slow that this node should resign its leaderships. Raises TimeoutError if
-        hung.
-        """
+        """Whether the running sync is so slow that this node should stop leading. Raises TimeoutError if it hangs."""
         return self.watch.is_late(now, 2 * self._settings.replication.election_timeout_max_s, led_groups)
 
 

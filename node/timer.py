@@ -17,8 +17,6 @@ _LATE_S: Final = 0.001
 
 
 class HostTimer:
-    """Calls `host.timer` until the process ends."""
-
     def __init__(
         self,
         host: NodeHost,

@@ -55,7 +55,6 @@ class _Places:
         return table_id in self._tables or not self._tables
 
     def of_table(self, table_id: int) -> data_pb2.ItemPlace:
-        """Return an ItemPlace that names only the table."""
         place = data_pb2.ItemPlace(table_id=table_id)
         if (table := self._tables.get(table_id)) is not None:
             place.region, place.table = table.region, table.name

@@ -48,7 +48,6 @@ class TransactionStatistics:
         self.ended: deque[tuple[int, EndedTransaction]] = deque(maxlen=ENDED_MAX)
 
     def note_conflict(self, table_id: int, key: bytes) -> None:
-        """Count an operation that found an item locked by an open transaction."""
         self.conflicts += 1
         contended, place = self.contended, (table_id, key)
         contended[place] = contended.pop(place, 0) + 1

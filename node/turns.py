@@ -26,8 +26,6 @@ from replication.messages import Message
 
 
 class Turns:
-    """The work that is waiting for a turn, and the turn itself."""
-
     def __init__(
         self,
         parts: NodeParts,

@@ -54,12 +54,9 @@ class UvLoop:
             self._loop.call_soon_threadsafe(ended, error)
 
     def sync_in_thread(self, sync: Callable[[], None], ended: Callable[[BaseException | None], None]) -> None:
-        """Run `sync` in the sync thread, then call `ended` on the event loop with its exception, or None."""
         self._syncs.put((sync, ended))
 
     def compute_in_thread(self, thread: str, work: Callable[[], object], ended: Callable[[object], None]) -> None:
-        """Run `work` in the named thread, then call `ended` on the event loop with its result or exception."""
-
         def finish(result: object) -> None:
             self._computing -= 1
             if not self._computing:

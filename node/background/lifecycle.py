@@ -1,8 +1,7 @@
 """Decides the next steps in creating and deleting tables and indexes. Pure.
 
 Partition leaders use `entries_for` and `add_progress`, and the catalog's leader uses `commands_for`. Invariant: every
-step is idempotent and derived from the catalog and the applied state, so a new leader continues where the old one
-stopped.
+step is idempotent and derived from the catalog and the applied state, so a new leader can continue at any point.
 """
 
 from __future__ import annotations
@@ -187,9 +186,7 @@ class ReportBook:
     settled: dict[int, data_pb2.SettledReplicas] = field(default_factory=dict)
 
     def take(self, report: data_pb2.NodeReport, now: float) -> bool:
-        """Record a report. Return True if it only repeats the node's previous one, so that there is nothing to act
-        on.
-        """
+        """Record a report. Return True if it only repeats the node's previous one and needs no action."""
         before = self.reports.get(report.node_id)
         has_facts = report.dropped or report.indexes or report.settled
         if before is not None and before.body == report and not has_facts and now - before.at <= REPORT_TIMEOUT_S:

@@ -98,9 +98,7 @@ def settled(
 
 
 def missing_from_catalog(known: Membership, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:
-    """Return the replica set `known` if the catalog has lost it in a recovery from quorum loss
-    (docs/decisions/0012).
-    """
+    """Return the replica set `known` if a recovery made the catalog lose it (docs/decisions/0012)."""
     # A catalog that loses more splits than it skips ids reuses a child's id, so `known` may be another partition's.
     if partition.parent or known.index <= partition.generation:
         return None

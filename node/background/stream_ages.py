@@ -2,8 +2,7 @@
 
 Both a record's timestamp and the leader's wall clock can be wrong. A record is therefore trimmed only after this
 process has known it for the whole retention period, by its monotonic clock. Records from before the first sample have
-only their timestamps. Those are compared with the steady clock, after a grace period in which a wrong clock can be
-corrected.
+only their timestamps. They are compared with the steady clock, after a grace period for correcting a wrong clock.
 """
 
 from __future__ import annotations

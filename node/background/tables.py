@@ -62,9 +62,7 @@ DISK_INTERVAL_S = 0.2
 
 
 class TableDaemon:
-    """The loop that proposes lifecycle entries, sends this node's reports and, on the catalog's leader, acts on
-    them.
-    """
+    """Proposes lifecycle entries and sends this node's reports. On the catalog's leader, acts on all reports."""
 
     def __init__(
         self,
@@ -105,9 +103,7 @@ class TableDaemon:
         self._wake.set()
 
     def _catalog_changed(self) -> None:
-        """Wake up after a catalog change. Tests create and delete tables constantly, so only leaders wake up for
-        that.
-        """
+        """Wake up after a catalog change. Only leaders wake up for routine changes, which tests make constantly."""
         catalog = self._host.catalog or catalog_pb2.Catalog()
         rest = without_tables(catalog)
         # A catalog leader from an older release waits for every node's report.

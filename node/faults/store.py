@@ -45,7 +45,6 @@ class FaultyStore:
 
     @property
     def is_full(self) -> bool:
-        """Whether a rule simulates a full disk."""
         return self._effects.disk_full
 
     def write_batch(self) -> bool:

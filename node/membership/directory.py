@@ -61,7 +61,6 @@ class NodeDirectory:
 
     @property
     def is_removed(self) -> bool:
-        """Whether this node was removed from the cluster."""
         return self._node_id in self._former
 
     @property
@@ -70,9 +69,7 @@ class NodeDirectory:
         return {node_id: address for node_id, address in self._announced.items() if node_id not in self._listed}
 
     def take(self, catalog: catalog_pb2.Catalog) -> bool:
-        """Adopt the nodes of `catalog` if it is newer. Return whether they changed and were added to the write
-        batch.
-        """
+        """Adopt the nodes of a newer catalog. Return whether they changed and were added to the write batch."""
         if catalog.version <= self._version or not catalog.nodes:
             return False
         if self._addresses_in(catalog) == self._listed and self._former == frozenset(catalog.former_nodes):

@@ -47,7 +47,6 @@ class Enrollment:
     layout: catalog_pb2.Catalog
 
     def reach(self, stage: Stage) -> None:
-        """Store the record with a new stage."""
         self.home.write(dataclasses.replace(self.record, stage=stage))
 
 
@@ -154,9 +153,7 @@ async def _join(record: NodeRecord, options: argparse.Namespace, open_channel: O
 
 
 def _updated(record: NodeRecord | None, options: argparse.Namespace, cluster_id: str) -> NodeRecord:
-    """Return the record updated with the command line options. Raises JoinFailed if a member's identity would
-    change.
-    """
+    """Apply the command line options to the record. Raises JoinFailed if a member's identity would change."""
     if record is None:
         record = NodeRecord(
             cluster_id=cluster_id,

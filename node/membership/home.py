@@ -63,9 +63,7 @@ class NodeDataDirectory:
         self.settings = path / "cluster.yaml"
 
     def read(self) -> NodeRecord | None:
-        """Return the node's record, or None for a new directory. Raises JoinFailed if it is damaged or has other
-        files.
-        """
+        """Return the node's record, or None for an empty directory. Raises JoinFailed for any other contents."""
         try:
             return NodeRecord(**json.loads((self.path / _RECORD).read_bytes()))
         except (ValueError, TypeError) as error:

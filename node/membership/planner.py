@@ -91,7 +91,6 @@ class Planner:
 
 
 def loads_of(reports: Iterable[data_pb2.NodeReport]) -> dict[str, NodeLoad]:
-    """By node, the load that it has reported."""
     return {one.node_id: NodeLoad(one.machine_id, one.cpu_percent) for one in reports if one.machine_id}
 
 
