@@ -15,7 +15,9 @@ def cache_node_channels(addresses: Mapping[str, str], certificates: Certificates
     return Channels(addresses, certificates, server_role=ROUTER)
 
 
-def ask_cache_nodes(channels: Channels, path: str, cluster_id: str, timeout_s: float) -> dict[str, DaxStatus | str]:
+def call_each_cache_node(
+    channels: Channels, path: str, cluster_id: str, timeout_s: float
+) -> dict[str, DaxStatus | str]:
     """Call DAX_STATUS, DAX_FLUSH or DAX_RELOAD on all nodes at once. Returns each node's status or failure reason."""
     calls = channels.start(path, DaxAdminRequest(cluster_id=cluster_id), DaxStatus, timeout_s)
     return {node_id: node_reply(call, node_id, cluster_id) for node_id, call in calls.items()}

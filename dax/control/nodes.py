@@ -9,7 +9,7 @@ from typing import Final
 from runtime.listening import reachable_host
 from topology.base.addresses import join_address
 from topology.settings.dax import CacheNodeSettings, DaxSettings
-from wire.dax_admin import ask_cache_nodes, cache_node_channels
+from wire.dax_admin import cache_node_channels, call_each_cache_node
 from wire.dax_pb2 import DaxStatus
 from wire.services import DAX_FLUSH, DAX_RELOAD, DAX_STATUS
 from wire.tls import Certificates
@@ -34,7 +34,7 @@ def call_cache_nodes(
     """Make one call on all of these nodes at once. The replies are in the order of `nodes`."""
     addresses = {node.id: join_address(reachable_host(node.host), node.peer_port) for node in nodes}
     with closing(cache_node_channels(addresses, certificates)) as channels:
-        return ask_cache_nodes(channels, path, cluster_id, timeout_s)
+        return call_each_cache_node(channels, path, cluster_id, timeout_s)
 
 
 class CacheNodes:

@@ -26,7 +26,7 @@ from local.base.errors import CommandError
 from runtime import compiled
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
-from wire.dax_admin import ask_cache_nodes, cache_node_channels
+from wire.dax_admin import cache_node_channels, call_each_cache_node
 from wire.dax_pb2 import DaxCacheStatus
 from wire.services import DAX_FLUSH, DAX_STATUS
 
@@ -58,7 +58,7 @@ class Bench:
         """The state of the item cache, after a call of this method."""
         cluster = self.cluster
         with closing(cache_node_channels({self._node.id: self._node.peer_address}, None)) as channels:
-            (status,) = ask_cache_nodes(channels, method, cluster.cluster_id, 30.0).values()
+            (status,) = call_each_cache_node(channels, method, cluster.cluster_id, 30.0).values()
         if isinstance(status, str):
             raise CommandError(f"cache node {self._node.id}: {status}")
         return status.items
