@@ -1,1 +1,1 @@
-"""router.operations: see OVERVIEW.md."""
+"""The core operations of the DynamoDB API. See OVERVIEW.md."""

@@ -1,7 +1,4 @@
-"""DescribeLimits and DescribeEndpoints (API reference).
-
-Listed in router.operations.control_plane. The quotas are those of a new account; nothing here enforces them.
-"""
+"""DescribeLimits and DescribeEndpoints. The quotas are those of a new AWS account, and are not enforced here."""
 
 from __future__ import annotations
 
@@ -24,11 +21,10 @@ _CACHE_PERIOD_MINUTES: Final = 1440
 
 
 def describe_limits(_services: Services, call: Call, _request: dict[str, Any]) -> None:
-    """Raises nothing."""
     call.succeed(_LIMITS)
 
 
 def describe_endpoints(_services: Services, call: Call, _request: dict[str, Any]) -> None:
-    """The endpoint is the one the client came to: whatever leads there leads to a router."""
+    """Respond with the host that the client connected to, since that address is known to reach a router."""
     endpoint = {"Address": call.host, "CachePeriodInMinutes": _CACHE_PERIOD_MINUTES}
     call.succeed(orjson.dumps({"Endpoints": [endpoint]}))

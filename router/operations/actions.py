@@ -1,7 +1,7 @@
-"""The actions of transactions, each read as the single operation that it looks like.
+"""Parses each action of a transaction like the equivalent single-item operation.
 
-Called by transact_get, transact_write and statements.execute_transaction. Invariant: complaints come in the service's
-order: first what is wrong with any action as such, then tables, then what does not fit its table, which cancels.
+Errors are reported in DynamoDB's order: invalid actions first, then missing tables, then actions that do not match
+their table's schema. The last kind cancels the transaction.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _TOKEN_BYTES: Final = 16
 
 
 class _Kind(NamedTuple):
-    """One member of TransactWriteItem or TransactGetItem."""
+    """The wire operation and the expression parameters of one type of transaction action."""
 
     kind: data_pb2.OperationKind
     parameters: ParameterNames
@@ -47,7 +47,7 @@ _KINDS: Final = {
 
 
 class Action:
-    """One action as its request has it, before anybody has looked at its table."""
+    """A parsed transaction action that has not been checked against its table yet."""
 
     __slots__ = ("attributes", "expressions", "flags", "kind", "size", "table_name")
 
@@ -62,7 +62,7 @@ class Action:
     ) -> None:
         self.kind = kind
         self.table_name = table_name
-        # Of a Put the item, of others the key; canonical.
+        # The item of a Put, or the key of any other action, in canonical form.
         self.attributes = attributes
         self.size = size
         self.expressions = expressions
@@ -70,13 +70,13 @@ class Action:
 
     @property
     def payload_bytes(self) -> int:
-        """What it counts towards the limit of a transaction that writes."""
+        """The bytes that this action counts toward the size limit of a write transaction."""
         values = self.expressions.values if self.expressions is not None else None
         return self.size + (item_size(values) if values else 0)
 
 
 class Part:
-    """One action for its partition, and what its share of the answer takes. Without the item, which may be large."""
+    """An action's wire operation, plus the data for its response. Omits the parsed item, which may be large."""
 
     __slots__ = ("key", "operation", "partition_key", "size", "table", "table_name")
 
@@ -98,9 +98,9 @@ class Part:
 
 
 def claim_token(call: Call, request: dict[str, Any], actions: object, resets: int = 0) -> data_pb2.TokenClaim | None:
-    """The claim for a request's ClientRequestToken, scoped to its operation and its caller; None without a token.
+    """Return the claim for the ClientRequestToken, scoped to the operation and caller, or None if there is no token.
 
-    `actions`, its actions, and what the answer is to tell must be the same in a repeat.
+    A retry with the same token must have the same `actions` and the same Return* options.
     """
     token = request.get("ClientRequestToken")
     if token is None:
@@ -124,9 +124,9 @@ def _digest(data: bytes) -> bytes:
 
 
 def read_action(call: Call, name: str, given: dict[str, Any]) -> Action:
-    """The member `name` of an action. Raises ValidationException for what is wrong whatever its table is."""
+    """Parse an action of type `name`, such as "Put". Raises ValidationException for table-independent errors."""
     kind, parameters = _KINDS[name]
-    # Most name the table and the item or key, and ask for nothing more.
+    # Fast path: most actions have only a table name and an item or key.
     has_options = len(given) > 2
     has_expressions = has_options and parameters.check_combination(given)
     attributes, size = measured_item(given["Item"] if name == "Put" else given["Key"])
@@ -134,13 +134,13 @@ def read_action(call: Call, name: str, given: dict[str, Any]) -> Action:
         raise validation("Item size has exceeded the maximum allowed size")
     expressions = Expressions(given, len(call.body)) if has_expressions else None
     if expressions is not None:
-        # Without the key attributes: an update of one cancels.
+        # Key attributes are checked later, because updating one cancels the transaction.
         expressions.check()
     return Action(kind, given["TableName"], attributes, size, expressions, common_flags(given) if has_options else 0)
 
 
 def find_tables(services: Services, call: Call, actions: Sequence[Action]) -> list[TableInfo]:
-    """The table of each. Raises ResourceNotFoundException (NeedsCatalog before a strong read)."""
+    """Return each action's table. Raises ResourceNotFoundException, or NeedsCatalog before a strong catalog read."""
     tables = []
     for action in actions:
         table = find_active(services, call, action.table_name)
@@ -160,10 +160,10 @@ def check_supports_transactions(table: TableInfo) -> None:
 def make_parts(
     services: Services, actions: Sequence[Action], tables: Sequence[TableInfo], flags: int = 0
 ) -> list[Part]:
-    """The actions for their partitions.
+    """Check each action against its table and address it to its partition.
 
-    Raises TransactionCanceledException, with the first that does not fit its table as the only reason, and
-    ValidationException for two actions on one item.
+    Raises TransactionCanceledException, with a reason only for the first action that does not match its table's schema.
+    Raises ValidationException if two actions target the same item.
     """
     parts: list[Part] = []
     for position, action in enumerate(actions):
@@ -180,7 +180,7 @@ def make_parts(
 
 
 def make_part(services: Services, action: Action, table: TableInfo, position: int, flags: int = 0) -> Part:
-    """One action for its partition. Raises ValidationException for what does not fit the table."""
+    """Address an action to its partition. Raises ValidationException if it does not match the table's schema."""
     schema, attributes, expressions = table.key_schema, action.attributes, action.expressions
     record = b""
     if action.kind == data_pb2.PUT:
@@ -204,7 +204,7 @@ def make_part(services: Services, action: Action, table: TableInfo, position: in
         table_id=table.table_id,
         key=key,
     )
-    # Each member costs to be named, also an empty one.
+    # Skip empty fields, because setting a protobuf field takes time even if the value is empty.
     if record:
         operation.item = record
     if expressions is not None:
@@ -216,6 +216,6 @@ def make_part(services: Services, action: Action, table: TableInfo, position: in
 
 
 def check_distinct(parts: Sequence[Part]) -> None:
-    """Refuse two actions on one item, also when its table is named both plainly and by its ARN."""
+    """Reject two actions on the same item, even if one uses the table's name and the other its ARN."""
     if len({(part.table.table_id, part.key) for part in parts}) < len(parts):
         raise validation("Transaction request cannot include multiple operations on one item")

@@ -1,9 +1,8 @@
-"""Which large requests begin now, which wait and which are refused, so that the router lives within its memory.
+"""Starts, queues or rejects large requests, to keep the router within its memory budget.
 
-Used by router.operations.registry for requests with large bodies and for reads whose answers may have megabytes; small
-requests never come here. Invariants: a write without room is refused at once, for waiting would hold its body; a read
-without room waits, for it costs nothing yet, at most as long as an operation may take; whatever begins is counted until
-it is answered.
+Only large bodies and reads that can return megabytes pass through here. A write that does not fit is rejected
+immediately, because queuing it would keep its body in memory. A read that does not fit uses little memory yet, so it
+waits, at most as long as an operation may take. An admitted request counts against the budget until its response.
 """
 
 from __future__ import annotations
@@ -25,20 +24,20 @@ from router import limits
 from router.operations.call import Call, ClientWrite
 from runtime.memory import LARGE_BYTES_MIN, MemoryBudget
 
-# Their answers are as large as what they find.
+# Operations whose response size depends on the data that they find.
 LARGE_READS: Final = frozenset(
     (
         *("BatchExecuteStatement", "BatchGetItem", "ExecuteStatement", "ExecuteTransaction", "Query", "Scan"),
         *("GetRecords", "TransactGetItems"),
     )
 )
-# Where those that read up to 4 MB have what they read.
+# For transactions, which can read up to 4 MB: the request member that lists the actions.
 _TRANSACTION_READS: Final = {"ExecuteTransaction": "TransactStatements", "TransactGetItems": "TransactItems"}
 _Begin = Callable[[Call], None]
 
 
 class CountedCall:
-    """A call that is counted until it is answered."""
+    """Wraps an admitted call, and releases its share of the memory budget when it gets a response."""
 
     __slots__ = ("_admission", "_inner", "_kind", "_size", "body", "catalog_confirmed", "metric", "subject", "target")
 
@@ -55,65 +54,59 @@ class CountedCall:
 
     @property
     def caller(self) -> Caller:
-        """Who sent the request."""
         return self._inner.caller
 
     @property
     def client_write(self) -> ClientWrite | None:
-        """As the client named it."""
         return self._inner.client_write
 
     @property
     def region(self) -> str:
-        """The region the request is addressed to."""
         return self._inner.region
 
     @property
     def host(self) -> str:
-        """The endpoint that the client came to."""
         return self._inner.host
 
     def succeed(self, body: bytes) -> None:
-        """Answer with this JSON."""
         self._end(len(body))
         self._inner.succeed(body)
 
     def fail(self, error: DynamoError) -> None:
-        """Answer an error."""
         self._end(0)
         self._inner.fail(error)
 
     def _end(self, response_bytes: int) -> None:
-        # An operation may fail after it has answered.
+        # Release only once: an operation can still fail after it has responded.
         size, self._size = self._size, 0
         if size:
             self._admission.ended(self._kind, size, response_bytes)
 
 
 class Admission:
-    """The large requests of one router."""
+    """Admission control for the large requests of one router."""
 
     def __init__(
         self, memory: MemoryBudget, now_s: Callable[[], float], call_later: Callable[[int, Callable[[], None]], None]
     ) -> None:
-        """`call_later` takes milliseconds."""
+        """`call_later` takes its delay in milliseconds."""
         self._memory = memory
         self._now_s = now_s
         self._call_later = call_later
         self._is_scheduled = False
         self._waiting: deque[tuple[float, Call, tuple[str, str], int, _Begin]] = deque()
-        # (operation, table) -> how large its answers were lately: the largest, forgotten little by little.
+        # (operation, table) -> expected response size: the recent maximum, which decays with each response.
         self._expected: dict[tuple[str, str], int] = {}
 
     @property
     def waiting(self) -> int:
-        """Reads that wait for room."""
+        """The number of reads that are waiting for memory."""
         return len(self._waiting)
 
     def admit(self, name: str, call: Call, request: dict[str, Any], begin: _Begin) -> None:
-        """Begin a call now or later with what is to be answered in its place, or refuse it."""
+        """Start, queue or reject a call. `begin` receives a wrapper, which must be used in place of `call`."""
         if isinstance(call, CountedCall):
-            begin(call)  # it comes again, after a look at the catalog
+            begin(call)  # already admitted; this is a retry after a catalog read
             return
         memory, size = self._memory, len(call.body)
         if name not in LARGE_READS:
@@ -144,14 +137,14 @@ class Admission:
         begin(CountedCall(self, call, kind, size))
 
     def ended(self, kind: tuple[str, str], size: int, response_bytes: int) -> None:
-        """A call that was counted with `size` is answered with so many bytes."""
+        """Release the `size` bytes reserved for a call, and update the expected response size for its `kind`."""
         self._memory.take(-size)
         if kind[1]:
             if len(self._expected) >= limits.RESPONSE_SIZES_MAX:
                 self._expected.clear()
             self._expected[kind] = max(response_bytes, self._expected.get(kind, 0) * 7 // 8, 1)
         if self._waiting:
-            # Not now: an answer may come while an operation begins.
+            # Deferred, because a response can arrive while another operation is starting.
             self._schedule(0)
 
     def _schedule(self, delay_ms: int) -> None:
@@ -164,7 +157,7 @@ class Admission:
         oldest_s = self._now_s() - limits.LARGE_READS_WAIT_MS_MAX / 1000
         while self._waiting:
             since_s, call, kind, size, begin = self._waiting[0]
-            # What was expected then may have proved too much.
+            # The expected response size may have dropped since the call was queued.
             size = min(size, len(call.body) + self._expected.get(kind, size))
             if since_s < oldest_s:
                 self._waiting.popleft()
@@ -178,7 +171,7 @@ class Admission:
 
 
 def _table_of(request: dict[str, Any]) -> str:
-    """Whose items are read, as far as it tells: answers of one table are alike."""
+    """Return the name of the table that a request reads, if known. Responses from one table have similar sizes."""
     if "TransactItems" in request:
         return str(request["TransactItems"][0]["Get"]["TableName"])
     if "ShardIterator" in request:
@@ -187,7 +180,7 @@ def _table_of(request: dict[str, Any]) -> str:
 
 
 def _max_response_bytes(name: str, request: dict[str, Any]) -> int:
-    """What nobody has asked for yet may have as much as the service allows."""
+    """Return the largest response that DynamoDB allows, as the estimate until a real one has been measured."""
     if name in _TRANSACTION_READS:
         return min(TRANSACTION_BYTES_MAX, len(request[_TRANSACTION_READS[name]]) * ITEM_BYTES_MAX)
     if name != "BatchGetItem":

@@ -1,8 +1,7 @@
-"""What BatchGetItem and BatchWriteItem share: operations that are all sent at once, joined when the last has ended.
+"""Shared by BatchGetItem and BatchWriteItem: sends all operations at once and collects their results.
 
-Called by router.operations.batch_get and batch_write. Invariant: an item without a verdict is given back as
-unprocessed, as the client sent it (numbers normalised), never guessed; the call is answered once, when every item has
-ended.
+An item without a result is returned as unprocessed, as the client sent it except for normalized numbers. Its outcome is
+never guessed. The call gets one response, after every operation has ended.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from wire import data_pb2
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class BatchPart(Metered):
-    """One operation: afterwards `result` is the node's verdict, or `failure` why there is none."""
+    """One operation of a batch. When it ends, either `result` or `failure` is set."""
 
     __slots__ = ("batch", "failure", "result", "table_name")
 
@@ -37,19 +36,17 @@ class BatchPart(Metered):
         self.failure: Failure | None = None
 
     def complete(self, result: data_pb2.Result) -> None:
-        """Keep the verdict."""
         self.result = result
         self.batch.part_ended()
 
     def give_up(self, failure: Failure) -> None:
-        """Keep why there is no verdict."""
         self.failure = failure
         self.batch.capacity.count_failure(self, failure)
         self.batch.part_ended()
 
 
 class Batch:
-    """The operations of one request; `finish` answers the call when all have ended, in whatever order."""
+    """The operations of one batch request. `finish` responds to the call after all have ended, in any order."""
 
     __slots__ = ("_call", "_finish", "_left", "_services", "capacity", "parts", "units")
 
@@ -58,7 +55,7 @@ class Batch:
     ) -> None:
         self.parts = parts
         self.capacity = services.capacity
-        # What the parts have been charged.
+        # The capacity units charged for the parts so far.
         self.units = 0.0
         self._services = services
         self._call = call
@@ -66,7 +63,7 @@ class Batch:
         self._left = len(parts)
 
     def submit(self) -> None:
-        """Send every part; some may end before this returns."""
+        """Send every part. Some may end before this returns."""
         self._submit(self.parts)
 
     def _submit(self, parts: Sequence[BatchPart]) -> None:
@@ -76,17 +73,17 @@ class Batch:
             self.capacity.submit(part)
 
     def replace(self, part: BatchPart, others: Sequence[BatchPart]) -> None:
-        """Send `others` instead of a part of which nothing has happened."""
+        """Send `others` in place of `part`, which must have had no effect."""
         self.parts.remove(part)
         self.parts += others
         self._left += len(others) - 1
         self._submit(others)
 
     def part_ended(self) -> None:
-        """Called by each part once."""
+        """Count one part as ended, and respond after the last. Each part calls this once."""
         self._left -= 1
         if not self._left:
-            # Not kept: they refer to this object, and a cycle of so many items is work for the garbage collector.
+            # The parts refer back to this batch. Break the cycle to spare the garbage collector a lot of work.
             parts, self.parts = self.parts, []
             self._services.run_guarded(self._call, lambda: self._respond(parts))
 
@@ -98,7 +95,7 @@ class Batch:
 
 
 def raise_batch_errors(parts: Sequence[BatchPart]) -> None:
-    """Raise what no retry of the client's would mend: a verdict that is an error, or no room for any item."""
+    """Fail the whole batch if a part has a non-retryable error, or if all parts were rejected for lack of capacity."""
     conflicts = (data_pb2.TRANSACTION_CONFLICT, data_pb2.REPLICATED_CONFLICT)
     tolerated = (data_pb2.OK, data_pb2.TABLE_GONE, data_pb2.HISTORY_FULL, data_pb2.THROTTLED, *conflicts)
     for part in parts:
@@ -111,9 +108,9 @@ def raise_batch_errors(parts: Sequence[BatchPart]) -> None:
 
 
 def find_tables(services: Services, call: Call, requested: dict[str, Any]) -> dict[str, TableInfo]:
-    """The tables of RequestItems, by the name the request gives them.
+    """Return the tables of RequestItems, keyed by the names used in the request.
 
-    Raises ResourceNotFoundException (or NeedsCatalog before that) when one does not exist: nothing is sent then.
+    Raises ResourceNotFoundException if any is missing, or NeedsCatalog before a strong catalog read.
     """
     tables: dict[str, TableInfo] = {}
     for name in requested:
@@ -125,11 +122,10 @@ def find_tables(services: Services, call: Call, requested: dict[str, Any]) -> di
 
 
 def check_distinct(items: Sequence[tuple[int, bytes]]) -> None:
-    """Refuse two requests about one item (table id, key), also when the table is named both plainly and by its ARN."""
+    """Reject duplicate (table ID, key) pairs, which also catches a table given once by name and once by ARN."""
     if len(set(items)) != len(items):
         raise duplicates_error()
 
 
 def duplicates_error() -> DynamoError:
-    """The ValidationException for two requests about one item."""
     return DynamoError("ValidationException", "Provided list of item keys contains duplicates")

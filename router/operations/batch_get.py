@@ -1,7 +1,7 @@
-"""BatchGetItem (API reference: BatchGetItem): up to 100 items of several tables in one answer.
+"""BatchGetItem: reads up to 100 items from one or more tables.
 
-Called by router.operations.registry. Each key is a read of its own, so the batch is no unit of isolation; a key that
-cannot be read in time, or whose item no longer fits into the answer, comes back in UnprocessedKeys.
+Each key is read separately, so the batch is not isolated from concurrent writes. A key is returned in UnprocessedKeys
+if its read times out or its item does not fit in the response.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _PARAMETERS = ParameterNames(("ProjectionExpression",), ("AttributesToGet",))
 
 
 class _TableKeys(NamedTuple):
-    """What the request asks of one table: `given` as the client sent it, `keys` canonical."""
+    """The request's entry for one table. `given` is as the client sent it, and `keys` are in canonical form."""
 
     given: dict[str, Any]
     keys: list[Item]
@@ -45,19 +45,19 @@ class _TableKeys(NamedTuple):
 
 
 class _ResponseBudget:
-    """The items of one answer: of more than it can have, those that were asked for last are not kept."""
+    """Bounds the item bytes held for one response, by dropping the items that come last in the request."""
 
     __slots__ = ("_bytes", "_end", "_kept")
 
     def __init__(self) -> None:
         self._bytes = 0
-        # By their position in the request, the last one first.
+        # A heap of (negated request position, size, read), so that the last position is popped first.
         self._kept: list[tuple[int, int, _KeyRead]] = []
-        # From here on nothing fits.
+        # The first request position whose item did not fit. All later items are dropped too.
         self._end = BATCH_GET_KEYS_MAX
 
     def add(self, read: _KeyRead, size: int) -> None:
-        """An item has come."""
+        """Account for an item that has arrived, and drop items until the rest fit."""
         heapq.heappush(self._kept, (-read.position, size, read))
         self._bytes += size
         while self._bytes > BATCH_GET_BYTES_MAX or (self._kept and -self._kept[0][0] > self._end):
@@ -68,26 +68,26 @@ class _ResponseBudget:
             dropped.item = b""
 
     def clear(self) -> None:
-        """All have come: what refers to each other is work for the garbage collector."""
+        """Break the reference cycle with the reads, to spare the garbage collector."""
         self._kept.clear()
 
 
 class _KeyRead(BatchPart):
-    """`position` is the key's in the whole request, `table_position` that in the list of its table."""
+    """The read of one key. `position` is its index in the whole request, `table_position` in its table's Keys."""
 
     __slots__ = ("budget", "item", "position", "projecting", "size", "table_position")
 
     position: int
     table_position: int
     budget: _ResponseBudget
-    # The projection of its table. The keys of a table share the bindings, which resolve it once.
+    # The table's projection. All keys of a table share the bindings, so names are resolved only once.
     projecting: tuple[Projection, Bindings] | None
-    # Its projected JSON and its whole size. Made when it comes: all of a batch at once would hold everybody up.
+    # The projected JSON and the full item size. Computed on arrival: a whole batch at once would block the event loop.
     item: bytes
     size: int
 
     def complete(self, result: data_pb2.Result) -> None:
-        """Keep the verdict, and the item if the answer can have it."""
+        """Store the result, and keep the item if it fits in the response."""
         self.result = result
         self.item, self.size = b"", 0
         record = result.item
@@ -102,7 +102,7 @@ class _KeyRead(BatchPart):
 
 
 def batch_get_item(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the last read ends."""
+    """Validate a BatchGetItem request and start its reads. The response is sent when the last read ends."""
     requested: dict[str, Any] = request["RequestItems"]
     try:
         wanted = _read_request(requested, len(call.body))
@@ -122,7 +122,7 @@ def batch_get_item(services: Services, call: Call, request: dict[str, Any]) -> N
     def finish(parts: Sequence[BatchPart]) -> None:
         budget.clear()
         if not call.catalog_confirmed and any(_is_gone(part) for part in parts):
-            # The name may belong to a newer table by now; reading everything again does no harm.
+            # The name may now belong to a newer table, and repeating all the reads is harmless.
             services.retry(call)
         else:
             call.succeed(_Response(request, wanted).render(parts))
@@ -135,7 +135,7 @@ def _is_gone(part: BatchPart) -> bool:
 
 
 def _read_request(requested: dict[str, Any], body_bytes: int) -> dict[str, _TableKeys]:
-    """Everything that can be said without the tables, table by table in the request's order. Raises DynamoError."""
+    """Parse RequestItems in order, with all checks that need no table. Raises DynamoError."""
     wanted = {}
     keys_left = BATCH_GET_KEYS_MAX
     for name, given in requested.items():
@@ -179,7 +179,7 @@ def _reads(table_name: str, table: TableInfo, wanted: _TableKeys, partition_map:
 
 
 class _Response:
-    """The answer of one batch, built table by table."""
+    """Builds a BatchGetItem response from the completed reads."""
 
     def __init__(self, request: dict[str, Any], wanted: dict[str, _TableKeys]) -> None:
         self._request = request
@@ -191,12 +191,12 @@ class _Response:
         self._consumed = {name: Consumed() for name in wanted}
 
     def render(self, parts: Sequence[BatchPart]) -> bytes:
-        """The body. Raises DynamoError when the batch as a whole has failed."""
+        """Return the response body. Raises DynamoError if the batch as a whole failed."""
         raise_batch_errors(parts)
         for part in parts:
             assert isinstance(part, _KeyRead)
             self._add(part)
-        # Joined once: each copy of an answer may have megabytes.
+        # Join only once, because each copy of the response can be megabytes.
         pieces = [b"{"]
         mode = self._request.get("ReturnConsumedCapacity")
         if mode in CAPACITY_MODES:
@@ -223,11 +223,11 @@ class _Response:
             self._unprocessed.setdefault(name, []).append(read.table_position)
             return
         if result.status == data_pb2.TABLE_GONE:
-            # Deleted while it was read: the request fails as if it had come a moment later.
+            # The table was deleted during the read. Fail as if the request had arrived just afterwards.
             raise result_error(result)
         item, size = read.item, read.size
         if size > self._bytes_left or len(item) > self._json_bytes_left:
-            # A smaller one behind it is not let through either: the client asks again for all of them in order.
+            # Leave out later items too, even if they would fit, so that the client retries the rest in order.
             self._bytes_left = 0
             self._unprocessed.setdefault(name, []).append(read.table_position)
             return

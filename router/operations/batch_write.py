@@ -1,9 +1,8 @@
-"""BatchWriteItem (API reference: BatchWriteItem): up to 25 puts and deletes on several tables.
+"""BatchWriteItem: up to 25 puts and deletes on one or more tables.
 
-Called by router.operations.registry. Those for one partition of a table travel as one operation and share its verdict,
-unless the answer is to tell something of each item, or indexes or throttling must judge each. What is throttled or has
-no verdict comes back in UnprocessedItems (also when its outcome is not known: putting or deleting once more does no
-harm that the first did not do).
+Writes to the same table and partition are sent as one operation and share its result, unless indexes, throttling or the
+response need a result per item. Writes that are throttled or get no result are returned in UnprocessedItems. That
+includes writes with an unknown outcome, because repeating a put or delete is idempotent.
 """
 
 from __future__ import annotations
@@ -32,20 +31,20 @@ from wire import data_pb2
 
 
 class _Write(NamedTuple):
-    attributes: Item  # of a put the item, of a delete the key
-    record: bytes  # empty: a delete
+    attributes: Item  # the item of a put, or the key of a delete
+    record: bytes  # empty for a delete
 
 
 class _Row(NamedTuple):
-    """What is left of a write while it is under way: its request is a dozen objects, and seldom needed again."""
+    """The compact form of a write in flight. Its parsed request is a dozen objects and is rarely needed again."""
 
-    position: int  # among the requests for its table
+    position: int  # index in the request's list for its table
     key: bytes
     record: bytes
 
 
 class _WritePart(BatchPart):
-    """The writes of one operation."""
+    """One operation that carries one or more writes to a single partition."""
 
     __slots__ = ("rows", "target")
 
@@ -53,7 +52,7 @@ class _WritePart(BatchPart):
     target: _Target
 
     def complete(self, result: data_pb2.Result) -> None:
-        """Keep the verdict; a partition that knows of an index before this router does is sent each write alone."""
+        """Store the result. If the table has an index that this router has not seen yet, resend each write singly."""
         if result.status == data_pb2.TABLE_INDEXED:
             self.batch.replace(self, [self.target.part(self.partition, [row], self.deadline_s) for row in self.rows])
             return
@@ -67,7 +66,7 @@ class _WritePart(BatchPart):
         super().complete(result)
 
     def give_up(self, failure: Failure) -> None:
-        """Keep why there is no verdict. A partition that has split has written none of the rows, so regroup them."""
+        """Record the failure. After a split none of the rows were written, so regroup and resend them instead."""
         if failure is Failure.MOVED:
             self.batch.replace(self, self.target.parts(self.rows, self.deadline_s))
         else:
@@ -75,7 +74,7 @@ class _WritePart(BatchPart):
 
 
 class _Target:
-    """One of the tables of a request."""
+    """Builds the write operations for one table of a request."""
 
     __slots__ = ("_flags", "_services", "_table_name", "table")
 
@@ -86,7 +85,7 @@ class _Target:
         self._flags = flags
 
     def parts(self, rows: Iterable[_Row], deadline_s: float = 0.0) -> list[_WritePart]:
-        """The operations that do these writes."""
+        """Group rows into operations: one per partition where possible, otherwise one per row."""
         partition_map = self._services.copy.partition_map
         assert isinstance(partition_map, PartitionMap), "a table and the map come from the same catalog"
         locate = partition_map.locate
@@ -105,7 +104,7 @@ class _Target:
         return parts + [self.part(partition, shared, deadline_s) for partition, shared in together.items()]
 
     def part(self, partition: int, rows: Sequence[_Row], deadline_s: float = 0.0) -> _WritePart:
-        """One operation for all of `rows`, which are in one partition; `deadline_s` as Pending has it."""
+        """Build one operation for `rows`, which must all be in `partition`. See `Pending` for `deadline_s`."""
         table_id = self.table.table_id
         if len(rows) == 1:
             ((_, key, record),) = rows
@@ -125,7 +124,7 @@ class _Target:
 
 
 def batch_write_item(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the last write ends."""
+    """Validate a BatchWriteItem request and start its writes. The response is sent when the last write ends."""
     requested: dict[str, Any] = request["RequestItems"]
     if not requested:
         raise validation("The requestItems parameter is required for BatchWriteItem")
@@ -142,7 +141,7 @@ def batch_write_item(services: Services, call: Call, request: dict[str, Any]) ->
 
 
 def _read_request(requested: dict[str, Any]) -> dict[str, list[_Write]]:
-    """Everything that can be said without the tables. Raises DynamoError."""
+    """Parse RequestItems, with all checks that need no table. Raises DynamoError."""
     if sum(map(len, requested.values())) > BATCH_WRITE_REQUESTS_MAX:
         raise validation("Too many items requested for the BatchWriteItem call")
     writes = {}
@@ -166,7 +165,7 @@ def _read_write(given: dict[str, Any]) -> _Write:
 
 
 def _flags(request: dict[str, Any], table: TableInfo) -> int:
-    """What the answer is to tell of each item."""
+    """Return the flags for the per-item measurements that the response needs."""
     flags = data_pb2.RETURN_SIZES if request.get("ReturnConsumedCapacity") in CAPACITY_MODES else 0
     if wants_collection_metrics(request, table):
         flags |= data_pb2.RETURN_COLLECTION_SIZE
@@ -174,7 +173,7 @@ def _flags(request: dict[str, Any], table: TableInfo) -> int:
 
 
 def _item_keys(table: TableInfo, writes: Iterable[_Write]) -> list[bytes]:
-    """The key of each item. Raises ValidationException for one that does not fit the table."""
+    """Return the encoded key of each write. Raises ValidationException if one does not match the table's schema."""
     schema, indexes = table.key_schema, table.indexes
     attributes = [(attribute.name, attribute.type) for attribute in schema.attributes]
     keys = []
@@ -184,7 +183,7 @@ def _item_keys(table: TableInfo, writes: Iterable[_Write]) -> list[bytes]:
             continue
         for name, kind in attributes:
             if kind not in item.get(name, ()):
-                # Unlike PutItem, which names the attribute.
+                # Unlike PutItem's message, this one does not name the attribute.
                 raise validation("The provided key element does not match the schema")
         keys.append(schema.item_key_of_item(item))
         if indexes:
@@ -193,7 +192,7 @@ def _item_keys(table: TableInfo, writes: Iterable[_Write]) -> list[bytes]:
 
 
 class _Response:
-    """What the answer of a batch takes."""
+    """Builds a BatchWriteItem response from the completed writes."""
 
     __slots__ = ("_call", "_capacity_mode", "_requested", "_tables")
 
@@ -204,7 +203,7 @@ class _Response:
         self._requested: dict[str, list[dict[str, Any]]] = {}
 
     def render(self, parts: Sequence[BatchPart]) -> bytes:
-        """The body. Raises DynamoError when the batch as a whole has failed."""
+        """Return the response body. Raises DynamoError if the batch as a whole failed."""
         raise_batch_errors(parts)
         unprocessed: dict[str, list[_Row]] = {}
         metrics: dict[str, list[dict[str, Any]]] = {}
@@ -214,7 +213,7 @@ class _Response:
             name = part.table_name
             result = part.result
             if result is None or result.status != data_pb2.OK:
-                # Gone: the name may belong to a newer table by now, which the client's next try will find out.
+                # This includes TABLE_GONE: the name may now belong to a newer table, which a retry will find.
                 unprocessed.setdefault(name, []).extend(part.rows)
                 continue
             if part.flags & data_pb2.RETURN_SIZES:
@@ -227,21 +226,21 @@ class _Response:
             members["ConsumedCapacity"] = [of.as_json(mode, name) for name, of in consumed.items()]
         if metrics:
             members["ItemCollectionMetrics"] = metrics
-        # In the client's order, not in that of partitions.
+        # Sorted back into request order, since the parts are grouped by partition.
         members["UnprocessedItems"] = {
             name: [self._original_request(name, row) for row in sorted(rows)] for name, rows in unprocessed.items()
         }
         return orjson.dumps(members)
 
     def _original_request(self, table_name: str, row: _Row) -> dict[str, Any]:
-        """A write as the client sent it, read once more."""
+        """Return a write as the client sent it. The first call parses the request body again."""
         if not self._requested:
             request = validator_for("BatchWriteItem").validate(loads_in_pieces(self._call.body))
             self._requested = request["RequestItems"]
         return self._requested[table_name][row.position]
 
     def _add_metrics(self, listed: list[dict[str, Any]], part: _WritePart, result: data_pb2.Result) -> None:
-        """One entry for each collection: a later write of the same one replaces what was said before."""
+        """Add a write's ItemCollectionMetrics to `listed`, replacing any earlier entry for the same collection."""
         given = self._original_request(part.table_name, part.rows[0])
         attributes = given["PutRequest"]["Item"] if "PutRequest" in given else given["DeleteRequest"]["Key"]
         table = self._tables[part.table_name]

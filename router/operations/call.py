@@ -1,7 +1,6 @@
-"""What an operation sees of a request, and what it needs to work.
+"""The interfaces between an operation and the rest of the router: the request (`Call`) and `Services`.
 
-`Call` is implemented by router.http.exchange; nothing here knows HTTP. Invariant: an operation answers its call exactly
-once.
+The HTTP and gRPC endpoints both implement `Call`. An operation must respond to its call exactly once.
 """
 
 from __future__ import annotations
@@ -25,10 +24,10 @@ from wire import data_pb2
 
 @dataclass(frozen=True, slots=True)
 class ClientWrite:
-    """The name that a client gave a write: whatever router it is sent to again, it happens once."""
+    """A client-assigned identity for a write, so that it is applied once even if retried through other routers."""
 
     request_id: bytes
-    # A hybrid time that a router told the client before it sent this the first time.
+    # A hybrid time that the client received from a router before its first attempt.
     issued_at: int
     is_repeat: bool
 
@@ -37,22 +36,22 @@ class Call(Protocol):
     body: bytes
     target: bytes
     metric: int
-    # A strong catalog read that began after this request has ended: the copy may be believed when it denies a table.
+    # Whether a strong catalog read has run since this request arrived. If so, a table missing from the copy is absent.
     catalog_confirmed: bool
 
     @property
     def caller(self) -> Caller:
-        """Who sent the request. The cluster's own calls name UNRESTRICTED."""
+        """The sender of the request. The cluster's own calls use UNRESTRICTED."""
         ...
 
     @property
     def subject(self) -> Subject:
-        """Where the operation notes what the request was about."""
+        """The details that the operation records about this request, for metrics and the request log."""
         ...
 
     @property
     def client_write(self) -> ClientWrite | None:
-        """The write as the client named it, if it did."""
+        """The identity that the client assigned to this write, if any."""
         ...
 
     @property
@@ -62,20 +61,20 @@ class Call(Protocol):
 
     @property
     def host(self) -> str:
-        """The endpoint that the client came to, as it calls it (its Host header)."""
+        """The host that the client connected to, as given in its Host header."""
         ...
 
     def succeed(self, body: bytes) -> None:
-        """Answer with this JSON."""
+        """Respond with this JSON body."""
         ...
 
     def fail(self, error: DynamoError) -> None:
-        """Answer an error."""
+        """Respond with an error."""
         ...
 
 
 def operation_of(call: Call) -> str:
-    """The name of the operation that the client asked for."""
+    """Return the call's operation name, such as "PutItem"."""
     return call.target.rpartition(b".")[2].decode("latin-1")
 
 
@@ -86,38 +85,38 @@ def refuse_checked_callers(name: str, call: Call, _request: dict[str, Any]) -> N
 
 
 def owner_of(call: Call) -> str:
-    """Who owns the remembered result of a write: the user or role, or nobody where callers are not checked.
+    """Return the owner of a write's stored result: the user or role, or "" if callers are not authenticated.
 
-    It is not the session, because a client may retry a write after it has renewed its credentials.
+    The owner is not the session, because a client may retry a write after it has renewed its credentials.
     """
     caller = call.caller
     return (caller.principal.role_arn or caller.principal.arn) if caller.is_checked else ""
 
 
 class ItemCounts(NamedTuple):
-    """What a table or an index holds."""
+    """The item count and size of a table or an index."""
 
     items: int
     size_bytes: int
 
 
-# By the id of a table and of its indexes; what was never counted is missing.
+# Keyed by table ID or index ID. A table or index that was never counted has no entry.
 Counts = Mapping[int, ItemCounts]
 
 
 class CountsPort(Protocol):
-    """The counts of tables (router.operations.table_counts), as other operations see them."""
+    """The interface of `TableCounts` that operations use."""
 
     def known(self, table_id: int) -> Counts:
-        """The last count, without asking for another."""
+        """Return the last counts, without starting a new count."""
         ...
 
     def refresh(self, table: TableInfo, callback: Callable[[Counts], None]) -> None:
-        """`callback` gets the newest counts that there are soon."""
+        """Start a new count if one is due, and pass the newest counts to `callback` after a short wait at most."""
         ...
 
 
-# Takes the name of an operation and a validated request. Raises DynamoError, or NeedsCatalog to be asked again.
+# Takes an operation name, a call and its validated request. Raises DynamoError, or NeedsCatalog to force a retry.
 Authorize = Callable[[str, Call, dict[str, Any]], None]
 WriteTogether = Callable[
     [Sequence[data_pb2.Operation], data_pb2.TokenClaim | None, Callable[[TransactionOutcome], None]], None
@@ -126,7 +125,7 @@ ReadTogether = Callable[[Sequence[data_pb2.Operation], Callable[[TransactionOutc
 
 
 class WriteIds:
-    """16 bytes that name one write for ever: 8 random ones for the process, 8 that count."""
+    """Generates unique 16-byte write IDs: a random 8-byte prefix per process, followed by an 8-byte counter."""
 
     __slots__ = ("_count", "_prefix")
 
@@ -142,16 +141,15 @@ class WriteIds:
 
 @dataclass(frozen=True, slots=True)
 class Services:
-    """What every operation is given once, at start.
+    """The dependencies that every operation receives. Created once, at startup.
 
-    `retry` runs a call from its beginning after a strong catalog read; `run_guarded` runs a callback of a call so that
-    whatever it raises becomes the call's answer; `run_native` runs the operation of a name for an inner call with a
-    request that satisfies the service model: whatever is raised becomes that call's answer, and a catalog read that it
-    needs repeats that call alone.
+    `retry` restarts a call after a strong catalog read. `run_guarded` runs a later step of a call, and turns any
+    exception into the call's response. `run_native` runs the named operation for an inner call, with a request that
+    already satisfies the service model. Its exceptions and retries affect only that inner call.
     """
 
     port: SubmitPort
-    # Reads and writes for clients are submitted here instead.
+    # Item reads and writes for clients are submitted here instead of to `port`.
     capacity: Gate
     copy: CatalogCopy
     clock: Clock
@@ -163,40 +161,40 @@ class Services:
     retry: Callable[[Call], None]
     run_guarded: Callable[[Call, Callable[[], None]], None]
     run_native: Callable[[str, Call, dict[str, Any]], None]
-    # Those of router.transactions: actions, the token of a write, and who gets the outcome.
+    # Run a transaction (router.transactions). They take the actions, a token (writes only) and an outcome callback.
     write_together: WriteTogether
     read_together: ReadTogether
-    # Whether the settings name an endpoint of Kinesis.
+    # Whether a Kinesis endpoint is configured.
     has_kinesis: bool = False
     # Starts a feature's task by name (services.jobs.task_runner). None if this process runs no tasks.
     run_task: Callable[[str, Call, dict[str, Any]], None] | None = None
     # Whether `security.encryption` is `all`.
     encrypts_all: bool = False
-    # Whether the writes of a batch may travel as one operation, and so share their verdict.
+    # Whether the writes of a batch may be sent as one operation, and so share one result.
     shares_rows: bool = True
     # Set by Operations, for operations that authorize the parts of a request one by one.
     authorize: Authorize = refuse_checked_callers
 
     @property
     def must_start_encryption(self) -> bool:
-        """Whether the settings encrypt all tables and the catalog does not yet. Until then, none may be created."""
+        """Whether the settings require encrypting all tables but the catalog does not yet. This blocks new tables."""
         return self.encrypts_all and not self.copy.tables.encryption.encrypts_all
 
 
 class NeedsCatalog(Exception):
-    """The copy shows no active table of this name, or is not there yet, and no strong read has confirmed that."""
+    """Raised to retry the call after a strong catalog read, because the router's copy may be stale or missing."""
 
 
 def note_units(call: Call, units: float) -> None:
-    """Tell the request log, if there is one, of capacity that was charged for the call. Hot path."""
+    """Add consumed capacity to the call's request log entry, if it has one. Hot path."""
     if (notes := call.subject.notes) is not None:
         notes.units += units
 
 
 def note_stored(call: Call, result: data_pb2.Result, flags: int) -> None:
-    """Tell the request log of an item that has failed a condition.
+    """Record the item that failed a condition in the call's request log entry, if it has one.
 
-    The item is removed from the result unless the client's `flags` ask for it.
+    The item is then removed from the result unless the client's `flags` request it.
     """
     if (notes := call.subject.notes) is None or result.status != data_pb2.CONDITION_FAILED:
         return
@@ -209,7 +207,7 @@ def note_stored(call: Call, result: data_pb2.Result, flags: int) -> None:
 def guarded(
     services: Services, call: Call, callback: Callable[[TransactionOutcome], None]
 ) -> Callable[[TransactionOutcome], None]:
-    """`callback` as a callback whose exceptions become the call's answer."""
+    """Wrap `callback` to record the transaction's consumed capacity and turn exceptions into the call's response."""
 
     def ended(outcome: TransactionOutcome) -> None:
         note_units(call, outcome.units)

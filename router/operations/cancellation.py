@@ -1,7 +1,7 @@
-"""How transactions answer when they do not succeed.
+"""Builds the error response for a transaction that did not succeed.
 
-Called by the operations of transactions. Invariant: a reason for each action in the order of the client's, `None` for
-those that nothing was wrong with; SDKs repeat what is in progress, and nothing that was cancelled.
+A cancellation has one reason per action, in request order, with the code `None` for actions that did not fail. SDKs
+retry a transaction that is in progress, but not one that was cancelled.
 """
 
 from __future__ import annotations
@@ -36,19 +36,19 @@ _REASONS: Final[dict[int, Reason]] = {
     data_pb2.HISTORY_FULL: {"Code": "ThrottlingError", "Message": HISTORY_FULL},
 }
 _DUPLICATE: Final[Reason] = {"Code": "DuplicateItem", "Message": DUPLICATE_ITEM}
-# Of an empty value for a key, wherever it is found.
+# The start of the error message for an empty key value, whether the router or a node detects it.
 _EMPTY_KEY: Final = "One or more parameter values are not valid."
-# What the service sees before it looks at tables.
+# Errors that DynamoDB detects before it looks up any table.
 _WHOLE_REQUEST_ERRORS: Final = (_EMPTY_KEY, "Item size has exceeded ", "Nesting Levels have exceeded ")
 
 
 def fails_whole_request(error: DynamoError) -> bool:
-    """Whether what is wrong with one action is the error of the whole request, and no reason to cancel it."""
+    """Whether an action's error is returned as the request's error, rather than as a cancellation reason."""
     return error.code != "ValidationException" or error.message.startswith(_WHOLE_REQUEST_ERRORS)
 
 
 def reason_of(error: DynamoError) -> Reason:
-    """The reason for what the single operation would have been refused with."""
+    """Convert the error of the equivalent single-item operation into a cancellation reason."""
     code = "ResourceNotFound" if error.code == "ResourceNotFoundException" else "ValidationError"
     return {"Code": code, "Message": error.message}
 
@@ -56,9 +56,10 @@ def reason_of(error: DynamoError) -> Reason:
 def fail(
     services: Services, call: Call, outcome: TransactionOutcome, actions: int, inserts: Collection[int] = ()
 ) -> None:
-    """Answer a transaction of so many actions that was neither committed nor repeated.
+    """Fail or retry a call whose transaction ended as anything but COMMITTED or REPEATED.
 
-    `inserts` are the places of those whose failed condition means that there is such an item.
+    `actions` is the number of actions. `inserts` has the positions of the PartiQL INSERTs, whose failed condition is
+    reported as DuplicateItem.
     """
     results = outcome.results.values()
     if outcome.failure is not None:
@@ -71,7 +72,7 @@ def fail(
         if call.catalog_confirmed:
             call.fail(resource_not_found())
         else:
-            # Nothing happened; the name may belong to a newer table by now.
+            # Nothing was written, and the name may now belong to a newer table.
             services.retry(call)
     else:
         for result in results:

@@ -1,7 +1,7 @@
-"""One command to the catalog group, answered by a callback.
+"""Sends a command to the catalog group and passes its result to a callback.
 
-Called by CreateTable and DeleteTable. Invariant: a command whose outcome is unknown is repeated only when the caller
-says that it is idempotent (CreateTable carries a uuid by which it knows its own table again).
+After an unknown outcome, a command is retried only if the caller declares it idempotent. CreateTable is, because its
+UUID identifies a table that an earlier attempt created.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ OnResult = Callable[[catalog_pb2.CatalogResult], None]
 
 
 class CatalogPending(Pending):
-    """Answers the call's errors itself; `on_result` gets the catalog's verdict."""
+    """A catalog command in flight. Passes the catalog's result to `on_result`, or fails the call if there is none."""
 
     __slots__ = ("_call", "_idempotent", "_may_have_happened", "_on_result", "_services")
 
@@ -33,7 +33,7 @@ class CatalogPending(Pending):
         idempotent: bool,
         may_have_happened: bool = False,
     ) -> None:
-        """`may_have_happened`: an earlier try of the same command ended without a verdict."""
+        """`may_have_happened` is true if an earlier attempt at this command had an unknown outcome."""
         super().__init__(data_pb2.CATALOG_COMMAND, CATALOG_PARTITION)
         self.item = command
         self.request_id = services.write_ids.next()
@@ -45,7 +45,6 @@ class CatalogPending(Pending):
         self._may_have_happened = may_have_happened
 
     def complete(self, result: data_pb2.Result) -> None:
-        """Decode the verdict and hand it on."""
         if result.status != data_pb2.OK:
             self._call.fail(result_error(result))
             return
@@ -53,7 +52,7 @@ class CatalogPending(Pending):
         self._services.run_guarded(self._call, lambda: self._on_result(catalog_pb2.CatalogResult.FromString(encoded)))
 
     def give_up(self, failure: Failure) -> None:
-        """Repeat while there is time, or answer that there is no verdict."""
+        """Retry an idempotent command with an unknown outcome until the deadline. Otherwise fail the call."""
         left_s = self.deadline_s - self._services.clock.monotonic()
         if failure is Failure.UNKNOWN and self._idempotent and left_s > 0:
             self._services.port.submit(
@@ -68,14 +67,13 @@ class CatalogPending(Pending):
                 )
             )
             return
-        # That the last try was refused says nothing of those before it.
+        # Even if the last attempt had no effect, an earlier one may have.
         self._call.fail(failure_error(Failure.UNKNOWN if self._may_have_happened else failure))
 
 
 def submit_command(
     services: Services, call: Call, command: catalog_pb2.CatalogCommand, on_result: OnResult, *, idempotent: bool
 ) -> None:
-    """Send `command` to the catalog leader."""
     deadline_s = services.port.new_deadline_s()
     encoded = command.SerializeToString()
     services.port.submit(CatalogPending(services, call, encoded, deadline_s, on_result, idempotent=idempotent))

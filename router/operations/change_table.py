@@ -1,8 +1,8 @@
-"""One change of a table: worked out from what is known, sent with the revision it was worked out from.
+"""Changes an existing table, with optimistic concurrency control.
 
-Called by everything that changes a table after it was made. Invariant: the catalog takes a change only at the revision
-that its maker saw, so no two changes overwrite each other; the loser works its change out again. A refusal that depends
-on the table is given only on the word of a catalog read that began after the request did.
+A change is planned from the router's copy of the table and sent with that copy's revision. The catalog accepts it only
+at that revision, so concurrent changes never overwrite each other, and the loser plans again from the newer table. An
+error that depends on the table is returned only after a catalog read that began after the request arrived.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from router.operations.tables import check_key, denied, find_any
 from topology.catalog.tables import CREATING, DELETING, NO_TABLES, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2 as pb
 
-# The settings that authorization looks at: see router.access.resources.
+# The settings that affect authorization. See router.access.resources.
 _ACCESS_SETTINGS: Final = ("ResourcePolicy", "Tags", "StreamSettings")
 
 
 @dataclass(slots=True)
 class TableChange:
-    """What becomes different. `settings` replaces the table's; `index_settings` those of indexes, by id."""
+    """A planned change. `settings` replaces the table's settings, and `index_settings` those of indexes, by ID."""
 
     settings: dict[str, Any] | None = None
     add_indexes: list[pb.Index] = field(default_factory=list)
@@ -36,17 +36,17 @@ class TableChange:
     index_settings: dict[int, dict[str, Any]] = field(default_factory=dict)
     enable_streams: list[pb.Stream] = field(default_factory=list)
     disable_streams: list[int] = field(default_factory=list)
-    # None: that of a global table gains what this change makes different, for the other regions to follow.
+    # If None, a global table's shared settings are derived from this change, so that the other regions apply it too.
     global_table: pb.GlobalTable | None = None
-    # None: unchanged. An empty one removes the table's KMS key.
+    # None leaves the KMS key unchanged. An empty message removes it.
     key: pb.TableKey | None = field(default=None, repr=False)
     # Encrypts the table even if it has no KMS key.
     is_encrypted: bool = False
 
 
-# The change of a table as it is now; None: it is as wanted already. Raises DynamoError.
+# Plans a change from the current table, or returns None if nothing needs to change. Raises DynamoError.
 ChangePlanner = Callable[[TableInfo], TableChange | None]
-# The answer's JSON from the table before and after the change.
+# Builds the response JSON from the table before and after the change.
 RenderResponse = Callable[[TableInfo, TableInfo], bytes]
 
 
@@ -58,7 +58,7 @@ def change_table(
     render: RenderResponse,
     not_found: DynamoError | None = None,
 ) -> None:
-    """Change the table that the request calls `given`; answered when this router's copy shows the change.
+    """Change the table with the name or ARN `given`, and respond once this router's catalog copy shows the change.
 
     Raises ResourceNotFoundException (or `not_found`), ResourceInUseException and whatever `plan` raises.
     """
@@ -67,21 +67,20 @@ def change_table(
 
 
 def still_in_use(state: pb.TableState, name: str) -> DynamoError:
-    """ResourceInUseException of a table that is in `state`."""
+    """Return the ResourceInUseException for a table that is being created, updated or deleted."""
     doing = {CREATING: "created", DELETING: "deleted"}.get(state, "updated")
     return resource_in_use(f"Attempt to change a resource which is still in use: Table is being {doing}: {name}")
 
 
 def info_of(table: pb.Table) -> TableInfo:
-    """A table of a catalog result."""
     (info,) = tables_of(pb.Catalog(tables=[table]), NO_TABLES).by_id.values()
     return info
 
 
 def newer_table(call: Call, table: TableInfo, conflict: pb.CatalogResult) -> TableInfo:
-    """The table that a conflict reports in place of `table`, for another attempt.
+    """Return the current version of `table` from a conflict result, for another attempt.
 
-    Raises NeedsCatalog if the call must be authorized again. Otherwise it could overwrite the policy that denies it.
+    Raises NeedsCatalog if the call must be authorized again, so that it cannot overwrite a new policy that denies it.
     """
     newer = info_of(conflict.table)
     if call.caller.is_checked and (
@@ -93,7 +92,7 @@ def newer_table(call: Call, table: TableInfo, conflict: pb.CatalogResult) -> Tab
 
 
 class _ChangeRun:
-    """One change on its way."""
+    """One table change in flight, including its retries after conflicts."""
 
     def __init__(self, services: Services, call: Call, plan: ChangePlanner, render: RenderResponse) -> None:
         self._services = services
@@ -167,11 +166,11 @@ class _ChangeRun:
 
     def _finish(self, result: pb.CatalogResult, table: TableInfo) -> None:
         body = self._render(table, info_of(result.table))
-        # In time or not, it is done: the answer is the same.
+        # The change is committed, so the response is the same even if the wait times out.
         deadline_s = self._services.clock.monotonic() + self._services.table_activation_ms / 1000
 
         def is_visible(tables: TablesByName) -> bool:
-            # With its stream: a write that follows the answer is expected in it, by who does not wait for ACTIVE too.
+            # Also wait for the stream: even clients that do not wait for ACTIVE expect it to contain their next write.
             known = tables.by_id.get(table.table_id)
             return tables.version >= result.version and not (known is not None and known.has_unsettled_stream)
 

@@ -1,7 +1,4 @@
-"""The operations on settings and features of tables, by name.
-
-Read by router.operations.registry. Invariant: every name is one of the service's.
-"""
+"""The core control-plane operations, keyed by their DynamoDB names."""
 
 from __future__ import annotations
 

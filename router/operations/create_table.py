@@ -1,8 +1,8 @@
-"""CreateTable (API reference): one catalog command, answered when the table serves.
+"""CreateTable: sends one catalog command and responds when the table is ready.
 
-Called by router.operations.registry. The answer says CREATING, as the service's does, but is held until this router's
-copy shows the table ACTIVE (at most timeouts.table_activation_ms): boto3's waiter asks once at once and then only every
-20 s, so a client's first look should already see it.
+The response reports CREATING, as in DynamoDB, but is held until this router's copy shows the table as ACTIVE, for at
+most `timeouts.table_activation_ms`. boto3's waiter polls once immediately and then only every 20 s, so its first poll
+should already succeed.
 """
 
 from __future__ import annotations
@@ -28,16 +28,15 @@ from router.operations.tasks import run_as_task
 from topology.catalog.tables import SYSTEM_REGION, TableInfo, TablesByName
 from wire import catalog_pb2 as pb
 
-# The setting `limits.tables_max` applies only to the tables of clients.
+# The limit for the cluster's internal tables. The setting `limits.tables_max` applies only to clients' tables.
 _INTERNAL_TABLES_MAX: Final = 100
 
 
 def create_table(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException; else `call` is answered when the catalog group has decided and the table serves."""
     region, name = locate_table(call, request["TableName"])
     if region != call.region:
         raise validation(f"{ONE_ERROR}Invalid AWS region in '{request['TableName']}'")
-    # Validated again for the name inside an ARN.
+    # Validate again, because the name may have been extracted from an ARN.
     request = validator_for("CreateTable").validate(request | {"TableName": name})
     wanted = parse_create_table(request)
     if wanted.key_id or services.must_start_encryption:
@@ -47,7 +46,7 @@ def create_table(services: Services, call: Call, request: dict[str, Any]) -> Non
 
 
 def submit_creation(services: Services, call: Call, command: pb.CreateTable) -> None:
-    """Send the command to the catalog, and respond to `call` when the table serves."""
+    """Send the command to the catalog, and respond to `call` when the table is active."""
     submit_command(
         services,
         call,
@@ -58,7 +57,7 @@ def submit_creation(services: Services, call: Call, command: pb.CreateTable) -> 
 
 
 def create_command(services: Services, call: Call, wanted: CreateTableRequest, uuid: str) -> pb.CreateTable:
-    """For the catalog."""
+    """Build the catalog command for a parsed CreateTable request."""
     schema = wanted.key_schema
     now_ms = services.clock.wall_ms()
     settings = dict(wanted.settings)
@@ -85,9 +84,9 @@ def create_command(services: Services, call: Call, wanted: CreateTableRequest, u
 
 
 def created_table(services: Services, result: pb.CatalogResult, name: str, uuid: str) -> TableInfo:
-    """The table that the command has made. Raises the catalog's refusal."""
+    """Return the table that a CreateTable command created. Raises DynamoError if the catalog rejected the command."""
     outcome = result.outcome
-    # Our own table in the way: an earlier try of the same command had succeeded after all.
+    # An existing table with our UUID means that an earlier attempt succeeded.
     if outcome not in (pb.CATALOG_OK, pb.CATALOG_TABLE_EXISTS) or result.table.uuid != uuid:
         raise _refusal(outcome, name, services.tables_max)
     return info_of(result.table)
@@ -103,10 +102,10 @@ def _created(services: Services, call: Call, result: pb.CatalogResult, name: str
 
     def serves(tables: TablesByName) -> bool:
         known = tables.by_id.get(table_id)
-        # A version that does not hold it any more, after the command: deleted again meanwhile, nothing to wait for.
+        # If the copy includes the command but not the table, the table was already deleted, so stop waiting.
         return known.is_active if known is not None else tables.version >= result.version
 
-    # In time or not, the table exists: the answer is the same.
+    # The table exists, so the call succeeds even if the wait times out.
     deadline_s = services.clock.monotonic() + services.table_activation_ms / 1000
     services.copy.watch(serves, respond, deadline_s)
 

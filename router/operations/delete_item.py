@@ -1,7 +1,4 @@
-"""DeleteItem (API reference: DeleteItem): remove an item, perhaps on a condition.
-
-Called by router.operations.registry.
-"""
+"""DeleteItem: deletes an item, optionally subject to a condition."""
 
 from __future__ import annotations
 
@@ -19,7 +16,6 @@ _PARAMETERS = ParameterNames(("ConditionExpression",), ("Expected", "Conditional
 
 
 def delete_item(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the operation ends."""
     try:
         has_expressions = _PARAMETERS.check_combination(request)
         key_attributes = canonical_item(request["Key"])

@@ -1,8 +1,8 @@
-"""DeleteTable (API reference): one catalog command, answered when the table is gone.
+"""DeleteTable: sends one catalog command and responds when the table is gone.
 
-Called by router.operations.registry. The answer says DELETING and is held until the copy no longer shows the table (at
-most timeouts.table_activation_ms), for the same reason as in create_table. Invariant: a table is deleted only at the
-revision whose deletion protection was judged here, so none that any router has set and acknowledged is overlooked.
+The response reports DELETING, but is held until this router's copy no longer has the table, for at most
+`timeouts.table_activation_ms`, so that a waiter's first poll succeeds. The command carries the revision at which
+deletion protection was checked, so it cannot miss protection that was enabled through another router.
 """
 
 from __future__ import annotations
@@ -26,9 +26,8 @@ from wire import catalog_pb2 as pb
 
 
 def delete_table(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ResourceNotFoundException, ResourceInUseException, ValidationException; else `call` is answered later."""
     if not call.catalog_confirmed:
-        # Protection that another router has just taken off must be known: the catalog refuses only what is overlooked.
+        # A stale copy could show protection that was just disabled. The revision check only catches the opposite case.
         raise NeedsCatalog
     _delete(services, call, find_any(services, call, request["TableName"]), limits.TABLE_CHANGE_ATTEMPTS_MAX)
 
@@ -47,7 +46,7 @@ def _delete(services: Services, call: Call, table: TableInfo, attempts_left: int
 
     def on_result(result: pb.CatalogResult) -> None:
         if result.outcome == pb.CATALOG_CONFLICT and attempts_left:
-            # Somebody changed the table meanwhile, or made another of its name: judged again as it is now.
+            # The table was changed or recreated in the meantime, so repeat the checks on the current one.
             _delete(services, call, newer_table(call, table, result), attempts_left - 1)
         else:
             _deleted(services, call, result, table)

@@ -1,8 +1,4 @@
-"""DescribeTable and ListTables (API reference): answered from the router's copy of the catalog,
-the one with what the table holds.
-
-Called by router.operations.registry. A table the copy does not show is denied only after a strong catalog read.
-"""
+"""DescribeTable and ListTables, served from the router's copy of the catalog."""
 
 from __future__ import annotations
 
@@ -19,7 +15,6 @@ from wire import catalog_pb2 as pb
 
 
 def describe_table(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ResourceNotFoundException."""
     table = find_any(services, call, request["TableName"])
 
     def counted(counts: Counts) -> None:
@@ -34,13 +29,13 @@ def describe_table(services: Services, call: Call, request: dict[str, Any]) -> N
 
 
 def list_tables(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """One page of names, sorted; ExclusiveStartTableName need not exist (any more)."""
+    """Respond with one page of sorted table names. ExclusiveStartTableName does not have to exist."""
     if services.copy.version == 0 and not call.catalog_confirmed:
-        # A router that has just started knows of no table, which is not that there is none.
+        # This router has not loaded the catalog yet, so its empty copy does not mean that there are no tables.
         raise NeedsCatalog
     names = services.copy.tables.names(call.region)
     start = request.get("ExclusiveStartTableName")
-    # Bytes order, as TablesByName.names sorts.
+    # Compare as bytes, which is how TablesByName.names sorts.
     begin = bisect_right(names, start.encode(), key=str.encode) if start is not None else 0
     limit = request.get("Limit", LIST_TABLES_PAGE_MAX)
     page = names[begin : begin + limit]

@@ -1,6 +1,6 @@
-"""GetItem (API reference: GetItem): strong reads from the leader, eventual ones from the nearest replica.
+"""GetItem: strong reads go to the leader, and eventually consistent reads to the nearest replica.
 
-Called by router.operations.registry. Without a projection the stored bytes are spliced into the answer undecoded.
+Without a projection, the stored bytes are copied into the response without being decoded.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class _GetPending(ItemPending):
     __slots__ = ("parsed", "record")
 
     parsed: Expressions | None
-    # Each access to the result's item would copy it.
+    # Cached, because each access to `result.item` copies the bytes.
     record: bytes
 
     def count(self, result: data_pb2.Result) -> None:
@@ -36,7 +36,7 @@ class _GetPending(ItemPending):
         note_units(self.call, self.services.capacity.count_read(self, result, self.record))
 
     def render(self, result: data_pb2.Result) -> bytes:  # noqa: ARG002 - `count` has taken the item from it
-        """`{"Item": ...}`, `{}` for a missing item, plus ConsumedCapacity when asked for."""
+        """Return `{"Item": ...}`, or `{}` for a missing item, with ConsumedCapacity if requested."""
         record = self.record
         if self.parsed is None and self.request.get("ReturnConsumedCapacity") not in CAPACITY_MODES:
             return b'{"Item":%b}' % record[RECORD_HEAD_BYTES:] if record else b"{}"
@@ -59,8 +59,8 @@ class _GetPending(ItemPending):
 
 
 def get_item(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the operation ends."""
-    # Most requests name the table and the key, and at most the consistency besides.
+    """Validate a GetItem request and submit the read, which responds to `call`. Raises DynamoError."""
+    # Fast path: most requests have only a table name and a key.
     has_expressions = len(request) > 2 and _PARAMETERS.check_combination(request)
     try:
         key_attributes, _ = measured_item(request["Key"])

@@ -1,7 +1,4 @@
-"""Indexes of requests as the catalog keeps them.
-
-Called by CreateTable and UpdateTable. Pure.
-"""
+"""Converts the indexes of CreateTable and UpdateTable requests to catalog messages."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ def key_message(attribute: KeyAttribute) -> pb.KeyAttribute:
 
 
 def index_message(index: IndexRequest) -> pb.Index:
-    """An index without id and state, which the catalog gives it."""
+    """Convert an index to a catalog message. The catalog assigns its ID and state."""
     return pb.Index(
         name=index.name,
         kind=_KINDS[index.kind],
@@ -37,7 +34,7 @@ def index_message(index: IndexRequest) -> pb.Index:
 
 
 def index_messages(indexes: Sequence[IndexRequest]) -> list[pb.Index]:
-    """The indexes of a new table: with local ones, also the hidden one that keeps the sizes of item collections."""
+    """Convert a new table's indexes. If any is local, add the hidden index that tracks item collection sizes."""
     messages = [index_message(index) for index in indexes]
     if any(index.kind is IndexKind.LOCAL for index in indexes):
         messages.append(pb.Index(kind=pb.INDEX_COLLECTION_SIZES))

@@ -1,7 +1,4 @@
-"""GlobalSecondaryIndexUpdates of UpdateTable, judged against the table.
-
-Called by router.operations.update_table. Pure: the time is an argument. Invariant: one index comes or goes at a time.
-"""
+"""Validates and plans the GlobalSecondaryIndexUpdates of UpdateTable. One index is created or deleted at a time."""
 
 from __future__ import annotations
 
@@ -40,9 +37,9 @@ IN_USE = "Attempt to change a resource which is still in use: "
 def plan_index_updates(
     table: TableInfo, body: Mapping[str, Any], mode: str, was_on_demand: bool, now_ms: int, change: TableChange
 ) -> None:
-    """Add to `change` what the request wants of indexes. `mode`: the table's billing mode after the request.
+    """Add the request's index updates to `change`. `mode` is the table's billing mode after the request.
 
-    Raises ValidationException, LimitExceededException, ResourceInUseException, ResourceNotFoundException.
+    Raises ValidationException, LimitExceededException, ResourceInUseException or ResourceNotFoundException.
     """
     if online_actions(body) > 1:
         raise online_index_limit()
@@ -81,7 +78,7 @@ def _create(
 
 
 def _definitions(table: TableInfo, body: Mapping[str, Any], name: str) -> Definitions:
-    """The request's AttributeDefinitions. A new type is ignored for a key of the table, and refused for an index's."""
+    """Parse AttributeDefinitions. A changed type is ignored for a table key, and rejected for an index key."""
     if not body.get("AttributeDefinitions"):
         raise invalid_parameter(f"AttributeDefinitions is not specified for index: {name}")
     own = {attribute.name: attribute.type for attribute in table.key_schema.attributes}

@@ -1,7 +1,7 @@
-"""What the four item operations share: pending operations that answer a call, capacity, error mapping.
+"""Shared by the single-item operations: submitting them, counting capacity, and turning results into responses.
 
-Called by the item operations. Invariant: a node's verdict is rendered once, here; an outcome that is not known is a 500
-and a refusal a 503, never a success and never a failed condition.
+An unknown outcome becomes a 500, and an operation that could not be run becomes a 503. Neither is ever reported as a
+success or as a failed condition.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from wire import data_pb2
 
 
 def failure_error(failure: Failure) -> DynamoError:
-    """The answer for an operation that ended without a node's verdict."""
+    """Return the client error for an operation that ended without a result from a node."""
     if failure is Failure.UNKNOWN:
         return internal_server_error()
     if failure is Failure.OVERLOADED:
@@ -53,7 +53,7 @@ def failure_error(failure: Failure) -> DynamoError:
 
 
 def result_error(result: data_pb2.Result) -> DynamoError:
-    """The answer for a verdict other than OK."""
+    """Return the client error for a node's result whose status is not OK."""
     status = result.status
     if status == data_pb2.CONDITION_FAILED:
         return conditional_check_failed(result.item)
@@ -73,13 +73,13 @@ def result_error(result: data_pb2.Result) -> DynamoError:
 
 
 def capacity_member(request: dict[str, Any], units: float) -> bytes:
-    """The encoded ConsumedCapacity; the table is named as the request named it (API reference: ConsumedCapacity)."""
+    """Return the ConsumedCapacity JSON. As in DynamoDB, it repeats the table name or ARN from the request."""
     return orjson.dumps(consumed_capacity_json(request["ReturnConsumedCapacity"], request["TableName"], units))
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class ItemPending(Metered):
-    """One item operation that answers `call` when it ends."""
+    """An operation in flight that responds to `call` when it ends."""
 
     __slots__ = ("call", "request", "services")
 
@@ -88,19 +88,19 @@ class ItemPending(Metered):
     request: dict[str, Any]
 
     def complete(self, result: data_pb2.Result) -> None:
-        """Answer with the node's verdict."""
+        """Respond to the call with the node's result, or retry the call if the catalog copy may be stale."""
         status = result.status
         self.count(result)
         if status == data_pb2.OK:
             try:
                 body = self.render(result)
             except Exception:
-                # Once more where errors become answers: rendering is a function of the result alone.
+                # Render again under the guard, which turns the exception into a response. The same result fails again.
                 self.services.run_guarded(self.call, lambda: self.call.succeed(self.render(result)))
                 return
             self.call.succeed(body)
         elif status == data_pb2.TABLE_GONE and not self.call.catalog_confirmed:
-            # Nothing happened; the name may belong to a newer table by now.
+            # The operation had no effect, and the name may now belong to a newer table.
             self.services.retry(self.call)
         elif status == data_pb2.THROTTLED:
             self.call.fail(self.services.capacity.throttled_request(operation_of(self.call), [self]))
@@ -108,7 +108,6 @@ class ItemPending(Metered):
             self.call.fail(result_error(result))
 
     def give_up(self, failure: Failure) -> None:
-        """Answer that there is no verdict."""
         self.services.capacity.count_failure(self, failure)
         self.call.fail(failure_error(failure))
 
@@ -117,12 +116,12 @@ class ItemPending(Metered):
         raise NotImplementedError
 
     def render(self, result: data_pb2.Result) -> bytes:
-        """The body of a successful answer."""
+        """Return the body of a successful response."""
         raise NotImplementedError
 
 
 class WritePending(ItemPending):
-    """PutItem, UpdateItem, DeleteItem. A request that wants collection metrics keeps its key attributes in `Key`."""
+    """A PutItem, UpdateItem or DeleteItem in flight. For collection metrics, `request["Key"]` must hold the key."""
 
     __slots__ = ("table",)
 
@@ -134,7 +133,7 @@ class WritePending(ItemPending):
             note_stored(self.call, result, common_flags(self.request))
 
     def render(self, result: data_pb2.Result) -> bytes:
-        """Attributes, capacity and collection metrics when asked for, else `{}`."""
+        """Return a body with the Attributes, ConsumedCapacity and ItemCollectionMetrics that were requested."""
         item = result.item
         flags = self.flags & ~data_pb2.MEASURE
         if not flags and not item:
@@ -157,7 +156,7 @@ class WritePending(ItemPending):
 
 
 def common_flags(request: dict[str, Any]) -> int:
-    """Flags of a write that follow from parameters all three writes have."""
+    """Return the operation flags for ReturnConsumedCapacity and ReturnValuesOnConditionCheckFailure."""
     flags = 0
     if request.get("ReturnConsumedCapacity") in CAPACITY_MODES:
         flags = data_pb2.RETURN_SIZES
@@ -168,7 +167,7 @@ def common_flags(request: dict[str, Any]) -> int:
 
 
 def all_old_or_none(request: dict[str, Any]) -> int:
-    """The flag for ReturnValues of PutItem and DeleteItem. Raises ValidationException for the values of UpdateItem."""
+    """Return the flag for ReturnValues of PutItem or DeleteItem. Raises ValidationException for other values."""
     given = request.get("ReturnValues", "NONE")
     if given == "NONE":
         return 0
@@ -190,9 +189,9 @@ def read_expressions(call: Call, request: dict[str, Any]) -> Expressions:
 def find_write_target(
     services: Services, call: Call, request: dict[str, Any], *, has_expressions: bool
 ) -> tuple[TableInfo, Expressions | None]:
-    """The active table that a write goes to, and its expressions, checked against it. Raises DynamoError.
+    """Return the active table that a write targets, and the write's validated expressions. Raises DynamoError.
 
-    In DynamoDB's order: a fault in an expression is told even of a table that does not exist.
+    As in DynamoDB, an invalid expression is reported even if the table does not exist.
     """
     expressions = read_expressions(call, request) if has_expressions else None
     table = find_active(services, call, request["TableName"])
@@ -205,7 +204,7 @@ def find_write_target(
 
 
 def _scoped_id(call: Call, request_id: bytes, key: bytes, flags: int) -> bytes:
-    """A client chooses its ids, so one must not lead to the remembered response of another caller, or another item."""
+    """Scope a client-chosen request ID, so that it cannot retrieve the stored response of another caller or item."""
     scope = b"%b\0%d\0%b" % (owner_of(call).encode(), flags & ~data_pb2.RETURN_COLLECTION_SIZE, key)
     return blake2b(request_id + scope, digest_size=len(request_id)).digest()
 
@@ -222,15 +221,15 @@ def submit_write(
     item: bytes,
     flags: int,
 ) -> None:
-    """Send one write to its partition; `call` is answered when it ends."""
+    """Send one write to its partition, and respond to `call` when it ends."""
     partition_map = services.copy.partition_map
     assert partition_map is not None, "a table and the map come from the same catalog"
     if table.indexes and wants_collection_metrics(request, table):
         flags |= data_pb2.RETURN_COLLECTION_SIZE
-    # Finished here: a constructor that takes all of this adds half a microsecond to each write (1.6 instead of 1.1).
+    # The other fields are set below: passing them all to a constructor takes 1.6 microseconds per write, not 1.1.
     pending = WritePending(kind, partition_map.locate(key[:16]), table.table_id, key)
     pending.item = item
-    # A delete costs as much as the item that it finds.
+    # The capacity that a delete consumes depends on the size of the deleted item.
     pending.flags = flags | data_pb2.MEASURE if kind == data_pb2.DELETE else flags
     named = call.client_write
     if named is None:

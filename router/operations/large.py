@@ -1,8 +1,7 @@
-"""Requests of many thousand values: judged and read in threads, so that nobody else waits for them.
+"""Checks and parses requests with many thousands of values on threads, so that they do not block other requests.
 
-Asked by router.operations.registry for every body of some size. Invariants: what cannot be legal is refused by
-counting, before it is read; one such request is read at a time; its operation touches the router on the event loop
-only.
+A request that is too large to be valid is rejected by counting its JSON delimiters ("marks"), before it is parsed. Only
+one large request is parsed at a time. Its operation changes router state only on the event loop.
 """
 
 from __future__ import annotations
@@ -28,14 +27,14 @@ log = get_logger()
 
 _PIECE_BYTES: Final = 64 * 1024
 _RELEASED_AT_ONCE: Final = 1_000
-# Braces and commas of a request around its items, keys and expressions.
+# An allowance for the braces and commas that surround a request's items, keys and expressions.
 _FRAME_MARKS: Final = 8 * 1024
 _ITEM_MARKS: Final = ITEM_BYTES_MAX + _FRAME_MARKS
 _ALL_MARKS: Final = _ITEM_MARKS + EXPRESSION_SUBSTITUTIONS_BYTES_MAX
-# Items, keys and values of up to 100 actions together.
+# Covers the items, keys and values of up to 100 actions together.
 _TRANSACTION_MARKS: Final = TRANSACTION_BYTES_MAX + 100 * _FRAME_MARKS
-# For operations with items, keys or expressions: the marks of one part of a request, and the member that each part
-# begins with when there may be several.
+# Operation -> (the most marks that one part of a request can have, the JSON member that starts each part). The member
+# is empty if the whole request is one part. Only operations with items, keys or expressions are listed.
 _PARTS: Final = {
     b"BatchExecuteStatement": (_ALL_MARKS, b'"Statement"'),
     b"BatchGetItem": (_ITEM_MARKS, b""),
@@ -51,11 +50,11 @@ _PARTS: Final = {
     b"TransactWriteItems": (_TRANSACTION_MARKS, b""),
     b"UpdateItem": (_ALL_MARKS, b""),
 }
-# How long a byte of a text may be in a body: `\u0041`.
+# The longest JSON encoding of one byte of a string, as in `\u0041`.
 _ESCAPED_BYTES_MAX: Final = 6
-# What a PutItem may have beside its item.
+# The members of a PutItem that can hold values in addition to the item.
 _CONDITION_VALUES: Final = (b'"ExpressionAttributeValues"', b'"Expected"')
-# The texts that are parsed, for operations that can have one or two for each of a hundred items.
+# Match the expressions or statements of the operations that can have one or two for each of a hundred items.
 _EXPRESSION: Final = re.compile(rb'Expression"\s*+:\s*+"([^"\\]*+(?:\\.[^"\\]*+)*+)')
 _STATEMENT: Final = re.compile(rb'"Statement"\s*+:\s*+"([^"\\]*+(?:\\.[^"\\]*+)*+)')
 _TEXTS: Final = {
@@ -65,15 +64,15 @@ _TEXTS: Final = {
     b"TransactGetItems": _EXPRESSION,
     b"TransactWriteItems": _EXPRESSION,
 }
-# Marks that are looked for one by one in a piece of a body before all of the piece are counted.
+# The number of marks to locate with `find` in one piece of a body before switching to `count`.
 _FOUND_MAX: Final = 16
 
 
 def _has_more_marks(body: bytes, marks_max: int, begin: int = 0, end: int | None = None) -> bool:
-    """Whether this part of a body has values of more than `marks_max` bytes; looks no further than it must.
+    """Whether the values in `body[begin:end]` must exceed `marks_max` bytes. Stops as soon as that is certain.
 
-    Counted is what stands for one byte at least, by the rule for item sizes: a brace for a value, a character of a text
-    or a level; `"N"` for a digit or a name; commas and brackets likewise.
+    Under DynamoDB's size rules, each mark stands for at least one byte: a brace for a value, a character of a string or
+    a nesting level, and `"N"` for a digit or a name. The same holds for commas and for brackets.
     """
     end = len(body) if end is None else end
     braces = commas = brackets = 0
@@ -88,21 +87,20 @@ def _has_more_marks(body: bytes, marks_max: int, begin: int = 0, end: int | None
 
 
 def is_large(body: bytes) -> bool:
-    """Whether reading it would hold the event loop up. A text of megabytes would not."""
+    """Whether the body has so many values that parsing it would block the event loop. One huge string would not."""
     return len(body) > limits.LIGHT_BODY_BYTES_MAX and any(_is_frequent(mark, body) for mark in (b"{", b",", b"["))
 
 
 def has_much_to_parse(target: bytes, body: bytes) -> bool:
-    """Whether parsing its expressions or statements would hold the event loop up. Equal texts are parsed once."""
+    """Whether parsing the body's expressions or statements would block the event loop. Duplicates count once."""
     pattern = _TEXTS.get(target.rpartition(b".")[2])
     return pattern is not None and sum(map(len, set(pattern.findall(body)))) > limits.LIGHT_TEXTS_BYTES_MAX
 
 
 def _is_frequent(mark: bytes, body: bytes) -> bool:
-    """Whether a body has more of a mark than LIGHT_BODY_VALUES_MAX.
+    """Whether `mark` occurs in `body` more than LIGHT_BODY_VALUES_MAX times.
 
-    Where there are few, `find` goes through a body ten times as fast as `count`; where there are many, it is as much
-    slower.
+    `find` is ten times faster than `count` if the mark is rare, and ten times slower if it is frequent.
     """
     marks = 0
     for begin in range(0, len(body), _PIECE_BYTES):
@@ -120,12 +118,11 @@ def _is_frequent(mark: bytes, body: bytes) -> bool:
 
 
 def too_large() -> DynamoError:
-    """The refusal of what cannot be an item."""
     return validation("Item size has exceeded the maximum allowed size")
 
 
 def has_long_text(target: bytes, body: bytes) -> bool:
-    """Whether a body has a text that is longer than any legal one: read, it would hold the event loop up."""
+    """Whether the body has a string longer than any valid one. Parsing such a string would block the event loop."""
     operation = target.rpartition(b".")[2]
     bytes_max, _ = _PARTS.get(operation, (_ALL_MARKS, b""))
     if not _has_string_longer_than(body, bytes_max * _ESCAPED_BYTES_MAX):
@@ -138,24 +135,24 @@ def has_long_text(target: bytes, body: bytes) -> bool:
 def _has_string_longer_than(body: bytes, size: int) -> bool:
     begin = 0
     while begin + size <= len(body):
-        # From the end: most of a body is never looked at.
+        # Searching backwards skips most of the body.
         quote = body.rfind(b'"', begin, begin + size)
         if quote < 0:
-            # Blanks between two texts are legal, however many; before them may be a few braces.
+            # Any amount of whitespace between strings is valid. Skip the first half, which may hold a few braces.
             return not body[begin + size // 2 : begin + size].isspace()
         begin = quote + 1
     return False
 
 
 def check_size(target: bytes, body: bytes) -> None:
-    """Refuse what has more values than any legal request. Raises ValidationException."""
+    """Raise ValidationException if the body has more values than any valid request."""
     operation = target.rpartition(b".")[2]
     if operation not in _PARTS:
         raise validation("The request has more values than this operation accepts")
     marks_max, divider = _PARTS[operation]
     begin = 0
     while begin < len(body):
-        # An item lies between two dividers; one within an item makes the parts smaller, never an item larger.
+        # Each item is between two dividers. A divider inside an item splits it, which can only undercount its size.
         end = body.find(divider, begin + 1) if divider else -1
         end = len(body) if end < 0 else end
         if _has_more_marks(body, marks_max, begin, end) and not (
@@ -175,9 +172,9 @@ def _has_condition_values(body: bytes) -> bool:
 
 
 def release(value: object) -> None:
-    """Empty the long lists of a request that nobody needs any more, piece by piece.
+    """Free the long lists of a finished request in small pieces.
 
-    To free a million values at once takes a tenth of a second, in which no other thread runs.
+    Freeing a million values at once takes a tenth of a second, during which no other thread can run.
     """
     waiting = [value]
     while waiting:
@@ -192,7 +189,7 @@ def release(value: object) -> None:
 
 
 class _LargeCall:
-    """A call as its operation sees it in the thread: it is answered on the event loop."""
+    """Wraps a call whose operation runs on the parsing thread, so that its response is sent on the event loop."""
 
     __slots__ = ("_call", "_on_loop", "body", "caller", "catalog_confirmed", "subject", "target")
 
@@ -233,17 +230,17 @@ class _LargeCall:
 
 
 class LargeCalls:
-    """Runs such calls. `counting` and `reading` are threads of its own: a refusal does not wait for a long read."""
+    """Runs large calls. Size checks have their own thread (`counting`), so a rejection never waits for parsing."""
 
     def __init__(self, counting: Offload, reading: Offload) -> None:
         self._counting = counting
         self._reading = reading
-        # What the operation in the thread wants done on the loop, in order.
+        # Callbacks that the work on the parsing thread has deferred to the event loop, in order.
         self._effects: list[Callable[[], None]] = []
 
     @staticmethod
     def on_threads(loop: asyncio.AbstractEventLoop) -> LargeCalls:
-        """With threads that start on first use."""
+        """Create an instance whose threads start on first use."""
         return LargeCalls(
             counting=Offload(loop, "bodies-counted", waiting_max=limits.LARGE_CALLS_WAITING_MAX),
             reading=Offload(loop, "bodies-read", waiting_max=limits.LARGE_CALLS_WAITING_MAX),
@@ -251,34 +248,34 @@ class LargeCalls:
 
     @property
     def is_here(self) -> bool:
-        """Whether the caller runs in the thread that reads."""
+        """Whether the current thread is the parsing thread."""
         return self._reading.is_current_thread
 
     def port(self, port: SubmitPort) -> SubmitPort:
-        """The dispatcher for operations that run in the thread."""
+        """Wrap `port` for operations that run on the parsing thread."""
         return _ThreadPort(port, self.on_loop)
 
     def counts(self, counts: CountsPort) -> CountsPort:
-        """The same of the counts of tables."""
+        """Wrap `counts` for operations that run on the parsing thread."""
         return _ThreadCounts(counts, self.on_loop)
 
     def deferred(self, function: Callable[..., None]) -> Callable[..., None]:
-        """The same of a function of the router."""
+        """Wrap `function` so that it always runs on the event loop."""
         return lambda *arguments: self.on_loop(partial(function, *arguments))
 
     def on_loop(self, effect: Callable[[], None]) -> None:
-        """Do it now on the event loop, or after the work that runs in the thread."""
+        """Run `effect` on the event loop: immediately if called there, otherwise after the thread's current work."""
         if self.is_here:
             self._effects.append(effect)
         else:
             effect()
 
     def discard_effects(self) -> None:
-        """Undo the work that is running in the thread: nothing of it has reached the event loop yet."""
+        """Drop the effects of the thread's current work. None of them has reached the event loop yet."""
         self._effects.clear()
 
     def submit(self, call: Call, dispatch: Callable[[Call], None]) -> None:
-        """Refuse a call, or `dispatch` it in the thread; it is answered in any case."""
+        """Check a call's size, then reject it or `dispatch` it on the parsing thread. It always gets a response."""
 
         def size_checked(refusal: Exception | None) -> None:
             if refusal is not None:
@@ -291,13 +288,13 @@ class LargeCalls:
             call.fail(service_unavailable())
 
     def run(self, call: Call, work: Callable[[], None], *, may_refuse: bool = True) -> None:
-        """Do `work` for `call` in the thread, then on the loop what came of it.
+        """Run `work` for `call` on the parsing thread, then run its deferred effects on the event loop.
 
         A full queue gives a 503, which promises that nothing was written. After a write, pass `may_refuse=False`.
         """
 
         def do() -> list[Callable[[], None]]:
-            # The collector would go through the million values again and again, and hold all threads up.
+            # The garbage collector would repeatedly traverse up to a million values, blocking all threads.
             gc.disable()
             try:
                 work()
@@ -326,42 +323,38 @@ class LargeCalls:
         call.fail(error)
 
     def close(self) -> None:
-        """Wait for what is under way."""
+        """Wait for the work in flight, and stop the threads."""
         self._counting.close()
         self._reading.close()
 
 
 class _ThreadPort:
-    """The dispatcher, as operations in the thread see it."""
+    """A SubmitPort for the parsing thread, which defers its calls to the event loop."""
 
     def __init__(self, port: SubmitPort, on_loop: Callable[[Callable[[], None]], None]) -> None:
         self._port = port
         self._on_loop = on_loop
 
     def new_deadline_s(self) -> float:
-        """The deadline of an operation that begins now."""
         return self._port.new_deadline_s()
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
-        """Run `callback` on the loop once after a delay."""
         self._on_loop(partial(self._port.call_later, delay_ms, callback))
 
     def submit(self, pending: Pending) -> None:
-        """Route an operation once the loop has it."""
         self._on_loop(partial(self._port.submit, pending))
 
 
 class _ThreadCounts:
-    """The counts of tables, as operations in the thread see them."""
+    """A CountsPort for the parsing thread, which defers `refresh` to the event loop."""
 
     def __init__(self, counts: CountsPort, on_loop: Callable[[Callable[[], None]], None]) -> None:
         self._counts = counts
         self._on_loop = on_loop
 
     def known(self, table_id: int) -> Counts:
-        """The last count: replaced and never changed, so any thread may read it."""
+        """Return the last counts. They are replaced and never mutated, so any thread may read them."""
         return self._counts.known(table_id)
 
     def refresh(self, table: TableInfo, callback: Callable[[Counts], None]) -> None:
-        """Ask once the loop has it."""
         self._on_loop(partial(self._counts.refresh, table, callback))

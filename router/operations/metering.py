@@ -1,7 +1,6 @@
-"""ConsumedCapacity and ItemCollectionMetrics of an answer, from what the nodes measured.
+"""Builds ConsumedCapacity and ItemCollectionMetrics from the nodes' measurements.
 
-Called by the item, batch and range operations when a request asks for them. Invariant: a table is named as the request
-named it; an index is listed when it took units. Source: API reference, ConsumedCapacity and ItemCollectionMetrics.
+A table is identified by the name or ARN used in the request. An index is listed only if it consumed capacity.
 """
 
 from __future__ import annotations
@@ -20,32 +19,32 @@ _GIGABYTE: Final = 1 << 30
 
 
 class Consumed:
-    """Units that one request took of one table and its indexes; added up over the items of a batch.
+    """The capacity that one request consumed on a table and its indexes, summed over its items.
 
-    A transaction takes twice the units of the table, not those of indexes.
+    A transaction doubles the units of the table, but not those of its indexes.
     """
 
     __slots__ = ("_transactional", "global_units", "local_units", "read_units", "table_units")
 
     def __init__(self, *, transactional: bool = False) -> None:
         self._transactional = transactional
-        # Of `table_units`, in a transaction those that were read.
+        # The part of `table_units` that a transaction spent on reads.
         self.read_units = 0.0
         self.table_units = 0.0
         self.local_units: dict[str, float] = {}
         self.global_units: dict[str, float] = {}
 
     def add_write(self, table: TableInfo, result: data_pb2.Result) -> None:
-        """One item written, or found unfit by its condition."""
+        """Add the units for one write. A write whose condition failed also consumes capacity."""
         self.table_units += write_units(result.old_size, result.new_size, transactional=self._transactional)
         for taken in result.index_units:
             index = next((index for index in table.indexes if index.index_id == taken.index_id), None)
-            # An index that was dropped since is charged to nobody.
+            # An index that has since been deleted is not charged.
             if index is not None and taken.units:
                 self.add_index(index, taken.units)
 
     def add_read(self, size_bytes: int) -> None:
-        """One item read in a transaction; 0: there was none."""
+        """Add the units for one item read in a transaction. `size_bytes` is 0 if the item does not exist."""
         units = read_units(size_bytes, consistent=True, transactional=True)
         self.read_units += units
         self.table_units += units
@@ -55,7 +54,7 @@ class Consumed:
         by_name[index.name] = by_name.get(index.name, 0.0) + units
 
     def add_page(self, index: IndexDefinition | None, *, bytes_read: int, fetched_units: int, consistent: bool) -> None:
-        """A page of Query or Scan: the sum of what was read is rounded up once, what was fetched beside it by item."""
+        """Add a Query or Scan page. Its total size is rounded up once, but items fetched from the table one by one."""
         units = read_units(bytes_read, consistent)
         if index is None:
             self.table_units += units
@@ -64,7 +63,7 @@ class Consumed:
             self.table_units += fetched_units if consistent else 0.5 * fetched_units
 
     def as_json(self, mode: str, table_name: str) -> dict[str, Any] | None:
-        """The ConsumedCapacity structure; `mode` as in ReturnConsumedCapacity."""
+        """Return the ConsumedCapacity structure. `mode` is the value of ReturnConsumedCapacity."""
         kind = ""
         if self._transactional:
             kind = "ReadCapacityUnits" if self.read_units else "WriteCapacityUnits"
@@ -74,16 +73,16 @@ class Consumed:
 
 
 def wants_collection_metrics(request: dict[str, Any], table: TableInfo) -> bool:
-    """Whether a write is to answer ItemCollectionMetrics: asked for, and the table has local indexes."""
+    """Whether a write returns ItemCollectionMetrics: they were requested, and the table has a local index."""
     if request.get("ReturnItemCollectionMetrics") != "SIZE":
         return False
     return any(index.kind is IndexKind.LOCAL for index in table.indexes)
 
 
 def collection_metrics_json(table: TableInfo, attributes: Item, collection_bytes: int) -> dict[str, Any]:
-    """The ItemCollectionMetrics structure; `attributes` hold at least the partition key.
+    """Return the ItemCollectionMetrics structure. `attributes` must include the partition key.
 
-    The service estimates within a gigabyte; the bounds are whole ones around the true size.
+    DynamoDB estimates the size to within a gigabyte, so the bounds are the whole gigabytes around the exact size.
     """
     name = table.key_schema.partition.name
     lower = float(collection_bytes // _GIGABYTE)

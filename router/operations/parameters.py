@@ -1,7 +1,7 @@
-"""Expression parameters: which may stand together, parsed and checked once for each request.
+"""Parses and validates the expression parameters of a request.
 
-Called by the item and range operations. Invariant: the order of complaints is the service's: mixing of old and new
-parameters, then placeholders without expressions, then the expressions themselves.
+Errors are reported in DynamoDB's order: mixed legacy and expression parameters, then placeholders without expressions,
+then errors in the expressions themselves.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _VALUE_PARAMETERS: Final = frozenset(
 
 
 class ParameterNames:
-    """The expression parameters of one operation in the order the service lists them, and those from before them."""
+    """An operation's expression parameters and legacy parameters, in the order of DynamoDB's error messages."""
 
     __slots__ = ("_all", "expressions", "legacy")
 
@@ -45,7 +45,7 @@ class ParameterNames:
         self._all = frozenset((*expressions, *legacy, "ExpressionAttributeNames", "ExpressionAttributeValues"))
 
     def check_combination(self, request: dict[str, Any]) -> bool:
-        """Whether there is any of either kind. Raises ValidationException for parameters that cannot stand together."""
+        """Return whether the request has any of the parameters. Raises ValidationException for an invalid mix."""
         if self._all.isdisjoint(request):
             return False
         given = [name for name in self.expressions if name in request]
@@ -73,7 +73,7 @@ class ParameterNames:
     def _refuse_mixture(self, request: dict[str, Any], given: list[str]) -> None:
         legacy = [name for name in self.legacy if name in request]
         if "KeyConditions" in legacy and "KeyConditionExpression" not in given:
-            # The service's one exception: KeyConditions may stand beside the other expressions of a Query.
+            # DynamoDB's only exception: KeyConditions may be combined with the other expressions of a Query.
             legacy.remove("KeyConditions")
         if legacy:
             raise validation(
@@ -83,7 +83,7 @@ class ParameterNames:
 
 
 def canonical_values(request: dict[str, Any]) -> Item | None:
-    """ExpressionAttributeValues, validated and normalised; None when absent. Older texts name the placeholder."""
+    """Return the validated and normalized ExpressionAttributeValues, or None if the request has none."""
     raw = request.get("ExpressionAttributeValues")
     if raw is None:
         return None
@@ -105,17 +105,17 @@ def _with_placeholder(raw: Any, error: DynamoError) -> DynamoError:
 
 
 class Expressions:
-    """The parsed expressions of one item operation, whether they came as such or as legacy parameters."""
+    """The parsed expressions of one item operation. Legacy parameters are translated to expressions."""
 
     __slots__ = ("condition", "is_legacy", "names", "projection", "texts", "update", "values")
 
     def __init__(self, request: dict[str, Any], body_bytes: int) -> None:
-        """`body_bytes` is the length of the request as it came. Raises ValidationException with the parsers' texts."""
+        """`body_bytes` is the size of the raw request. Raises ValidationException with the parsers' messages."""
         get = request.get
         self.update: Update | None = None
         self.condition: Condition | None = None
         self.projection: Projection | None = None
-        # For Operation.expressions.
+        # The expression strings, which `encode` sends to the leader.
         self.texts: dict[str, str] = {}
         update, condition = get("UpdateExpression"), get("ConditionExpression")
         projection = get("ProjectionExpression")
@@ -125,7 +125,7 @@ class Expressions:
             return
         self.names: dict[str, str] | None = get("ExpressionAttributeNames")
         self.values = canonical_values(request)
-        # As JSON every value takes more than it is counted with: a smaller body need not be measured.
+        # A value's JSON is longer than its counted size, so a body within the limit needs no measuring.
         if body_bytes > EXPRESSION_SUBSTITUTIONS_BYTES_MAX:
             check_substitutions_size(self.names, self.values)
         self._parse(update, condition, projection)
@@ -161,7 +161,7 @@ class Expressions:
         )
 
     def check(self) -> None:
-        """Placeholders, operand types, overlapping paths: all that needs no table. Raises ValidationException."""
+        """Check placeholders, operand types and overlapping paths, which needs no table. Raises ValidationException."""
         check_expressions(
             condition=self.condition,
             update=self.update,
@@ -173,7 +173,7 @@ class Expressions:
         )
 
     def check_keys(self, key_names: Collection[str]) -> None:
-        """Raises ValidationException for an update of a key attribute."""
+        """Raise ValidationException if the update changes a key attribute."""
         if self.update is None:
             return
         check_expressions(
@@ -187,13 +187,13 @@ class Expressions:
         )
 
     def check_paths(self, table: TableInfo) -> None:
-        """No update or projection goes into a key attribute; raises ValidationException."""
+        """Raise ValidationException if the update or projection has a nested path inside a key attribute."""
         for paths in (self.update, self.projection):
             if paths is not None and not paths.flat:
                 check_key_paths(paths.paths, self.names, table.key_schema, table.indexes)
 
     def encode(self) -> bytes:
-        """For Operation.expressions: the texts and placeholders that the leader evaluates; empty without any."""
+        """Encode the expressions and placeholders for the leader (`Operation.expressions`). Empty if there are none."""
         encoded: dict[str, Any] = self.texts
         if not encoded:
             return b""

@@ -1,7 +1,4 @@
-"""PutItem (API reference: PutItem): store a whole item, perhaps on a condition.
-
-Called by router.operations.registry. The canonical item is encoded once, here; the leader stores these bytes.
-"""
+"""PutItem: stores a whole item. The router encodes the item once, and the leader stores those bytes."""
 
 from __future__ import annotations
 
@@ -22,8 +19,8 @@ _PARAMETERS: Final = ParameterNames(("ConditionExpression",), ("Expected", "Cond
 
 
 def put_item(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the operation ends."""
-    # Most requests name the table and the item, and ask for nothing more.
+    """Validate a PutItem request and submit the write, which responds to `call`. Raises DynamoError."""
+    # Fast path: most requests have only a table name and an item.
     has_options = len(request) > 2
     try:
         has_expressions = has_options and _PARAMETERS.check_combination(request)
@@ -38,7 +35,7 @@ def put_item(services: Services, call: Call, request: dict[str, Any]) -> None:
     if table.indexes:
         check_index_keys(table.indexes, item)
         request["Key"] = table.key_schema.key_of_item(item)
-    # Not needed for the answer: a queue of writes should hold each item once.
+    # The response does not need the parsed item, and a queued write should hold only one copy of it.
     del request["Item"]
     record = encode_record(item, size)
     submit_write(services, call, request, table, expressions, kind=data_pb2.PUT, key=key, item=record, flags=flags)

@@ -1,7 +1,6 @@
-"""Query (API reference: Query): a page of one item collection of a table or an index, in sort key order.
+"""Query: reads a page of one item collection of a table or index, in sort key order.
 
-Called by router.operations.registry. All entries of a collection lie in one partition, so a page is one range read and
-the answer is its bytes between a few members.
+A collection is stored in a single partition, so each page takes one range read.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ class _QueryPending(ItemPending):
     plan: RangePlan
 
     def give_up(self, failure: Failure) -> None:
-        """After a split, read the page from the partition that owns the collection now."""
+        """Fail the call, or after a split resend the read to the partition that now owns the collection."""
         if failure is not Failure.MOVED:
             super().give_up(failure)
             return
@@ -67,7 +66,7 @@ class _QueryPending(ItemPending):
 
 
 def query(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the read ends."""
+    """Validate a Query request and submit the read, which responds to `call`. Raises DynamoError."""
     try:
         _PARAMETERS.check_combination(request)
         read = RangeRequest(request, is_query=True)
@@ -95,7 +94,7 @@ def _page_read(
 ) -> _QueryPending:
     pending = _QueryPending(plan.kind, access.partition, plan.entries_id)
     pending.range = keys
-    # Changes of a global index reach the leader of its partition first, and the others a commit later.
+    # Changes to a global index reach the partition's leader first, and its followers one commit later.
     pending.prefers_leader = plan.entries_id != plan.table.table_id
     pending.expressions = plan.expressions
     pending.services = services
@@ -107,7 +106,7 @@ def _page_read(
 
 
 def _read(read: RangeRequest, body_bytes: int) -> KeyConditions:
-    """Everything but the table, in the service's order. Raises DynamoError."""
+    """Parse a Query in DynamoDB's order, without its table, and return its key conditions. Raises DynamoError."""
     request = read.request
     read.read_legacy_filter("QueryFilter")
     read.read_legacy_projection()

@@ -1,7 +1,6 @@
-"""What Query and Scan share: what is read, the operation that reads it, and the answer of one page.
+"""Shared by Query and Scan: the plan of a range read, and the response for one page.
 
-Called by router.operations.query and scan. Invariant: items stay the bytes the node sent; an answer is put together
-from them without decoding.
+Items are copied into the response as the bytes that the node sent, without being decoded.
 """
 
 from __future__ import annotations
@@ -21,17 +20,17 @@ from router.routing.partition_map import RangeSlice
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
-# Of RangeRead.limit on the wire.
+# The largest value that the protobuf field RangeRead.limit can hold.
 _LIMIT_MAX: Final = (1 << 32) - 1
 
 
 class Page:
-    """Answers of one or more partitions, put together in key order."""
+    """The results of one or more partitions, concatenated in key order."""
 
     __slots__ = ("bytes_read", "count", "fetched_units", "items", "last_key", "scanned")
 
     def __init__(self) -> None:
-        # Each a run of item JSONs joined by commas.
+        # Each element holds the JSON of several items, joined by commas.
         self.items: list[bytes] = []
         self.count = 0
         self.scanned = 0
@@ -40,7 +39,7 @@ class Page:
         self.last_key = b""
 
     def add(self, result: data_pb2.Result) -> None:
-        """Put a partition's answer behind those before it."""
+        """Append a partition's result to the page."""
         if result.item:
             self.items.append(result.item)
         self.count += result.count
@@ -52,7 +51,7 @@ class Page:
 
 @dataclass(frozen=True, slots=True)
 class RangePlan:
-    """One Query or Scan, checked: everything but which keys."""
+    """A validated Query or Scan, except for its key range."""
 
     request: dict[str, Any]
     table: TableInfo
@@ -61,30 +60,29 @@ class RangePlan:
     expressions: bytes
     is_consistent: bool
     count_only: bool
-    # Of a local index: the attributes it holds (empty: all), and whether whole items are wanted all the same.
+    # For a local index: its projected attributes (empty for all), and whether to fetch full items from the table.
     projected: tuple[str, ...]
     fetch: bool
     backward: bool = False
 
     @property
     def limit(self) -> int:
-        """Entries of a page at most; 0: any number. No page has as many as the largest number that can be sent."""
+        """The most entries in a page, or 0 for no limit. Capping it is safe, because no page reaches `_LIMIT_MAX`."""
         given: int = self.request.get("Limit", 0)
         return min(given, _LIMIT_MAX)
 
     @property
     def entries_id(self) -> int:
-        """Operation.table_id: whose entries are read, below which keys lie."""
+        """The ID that the entries are stored under: a global index's own ID, otherwise the table's."""
         index = self.index
         return index.index_id if index is not None and index.kind is IndexKind.GLOBAL else self.table.table_id
 
     @property
     def kind(self) -> int:
-        """Operation.kind."""
         return data_pb2.RANGE_STRONG if self.is_consistent else data_pb2.RANGE_EVENTUAL
 
     def range_read(self, part: RangeSlice, limit: int, bytes_max: int) -> data_pb2.RangeRead:
-        """The read of one partition's part; `limit` 0: any number of entries."""
+        """Build the RangeRead for one partition's slice of the key range. A `limit` of 0 means no limit."""
         local = self.index if self.index is not None and self.index.kind is IndexKind.LOCAL else None
         return data_pb2.RangeRead(
             index_id=local.index_id if local is not None else 0,
@@ -100,11 +98,11 @@ class RangePlan:
         )
 
     def units(self, bytes_read: int, fetched_units: int) -> float:
-        """What a page costs the table, including its local index, or the global index that it reads."""
+        """Return the read units that a page consumes on the global index, or on the table and its local index."""
         return read_units(bytes_read, self.is_consistent) + (1.0 if self.is_consistent else 0.5) * fetched_units
 
     def render(self, call: Call, page: Page) -> bytes:
-        """The body of the answer, members in the service's order (alphabetical). Notes its items for the metrics."""
+        """Return the response body, with its members in DynamoDB's alphabetical order, and record its metrics."""
         call.subject.returned = (("ReturnedItemCount", page.count),)
         if (notes := call.subject.notes) is not None:
             notes.units += self.units(page.bytes_read, page.fetched_units)
@@ -134,9 +132,9 @@ class RangePlan:
 
 
 def find_index(call: Call, table: TableInfo, request: dict[str, Any]) -> IndexDefinition | None:
-    """The index that IndexName asks for, None without one.
+    """Return the index that IndexName selects, or None if the request has no IndexName.
 
-    Raises ValidationException when it cannot be read (or NeedsCatalog before that).
+    Raises ValidationException if the index cannot be read, or NeedsCatalog before a strong catalog read.
     """
     name = request.get("IndexName")
     if name is None:

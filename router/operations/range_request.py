@@ -1,7 +1,7 @@
-"""A Query or Scan read from its request: expressions or legacy parameters, start key, selection.
+"""Parses a Query or Scan request: expressions or legacy parameters, the start key and Select.
 
-Called by router.operations.query and scan. Invariant: what can be said without the table is said before it is looked
-up, in the service's order; what comes of both kinds of parameters is the same.
+Checks that need no table run before the table lookup, in DynamoDB's order. Legacy parameters are translated to
+expressions, so both forms produce the same plan.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from topology.catalog.tables import TableInfo
 
 
 class RangeRequest:
-    """What a request says before its table is known."""
+    """The table-independent parts of a Query or Scan request."""
 
     __slots__ = (
         "filter",
@@ -41,21 +41,21 @@ class RangeRequest:
     )
 
     def __init__(self, request: dict[str, Any], *, is_query: bool) -> None:
-        """Reads nothing yet: the order of the steps below is the operation's. Raises ValidationException for Select."""
+        """Check only Select (raises ValidationException). Query and Scan call `read_*` in their own order."""
         check_select(request, is_query=is_query)
         self.request = request
-        # Of a legacy KeyConditions these stay empty: dynamo.queries.legacy reads it.
+        # Stays None for the legacy KeyConditions parameter, which dynamo.queries.legacy parses.
         self.key_conditions: KeyConditions | None = None
         self.filter: Condition | None = None
         self.projection: Projection | None = None
         self.names: dict[str, str] | None = None
         self.values: Item | None = None
         self.start_key: Item | None = None
-        # For Operation.expressions.
+        # The expression strings, which are sent to the replica.
         self.texts: dict[str, str] = {}
 
     def read_legacy_filter(self, name: str) -> None:
-        """QueryFilter or ScanFilter, and ConditionalOperator. Raises DynamoError."""
+        """Parse ConditionalOperator and the filter `name`, which is QueryFilter or ScanFilter. Raises DynamoError."""
         get = self.request.get
         translated = translate_filter(get(name), get("ConditionalOperator"))
         if translated is not None:
@@ -63,7 +63,7 @@ class RangeRequest:
             self._add_translated("filter", translated)
 
     def read_legacy_projection(self) -> None:
-        """AttributesToGet. Raises ValidationException."""
+        """Parse AttributesToGet. Raises ValidationException."""
         attributes = self.request.get("AttributesToGet")
         if attributes is not None:
             translated = translate_attributes_to_get(attributes)
@@ -76,13 +76,13 @@ class RangeRequest:
         self.values = {**(self.values or {}), **translated.values}
 
     def read_start_key(self) -> None:
-        """ExclusiveStartKey. Raises DynamoError."""
+        """Parse ExclusiveStartKey. Raises DynamoError."""
         raw = self.request.get("ExclusiveStartKey")
         if raw is not None:
             self.start_key = canonical_start_key(raw)
 
     def read_expressions(self, body_bytes: int) -> None:
-        """The expressions, when there are any; `body_bytes` as came the request. Raises DynamoError."""
+        """Parse the expressions, if any. `body_bytes` is the size of the raw request. Raises DynamoError."""
         get = self.request.get
         key_condition, filter_text = get("KeyConditionExpression"), get("FilterExpression")
         projection = get("ProjectionExpression")
@@ -108,7 +108,7 @@ class RangeRequest:
             self.texts["projection"] = projection
 
     def layout(self, call: Call, table: TableInfo) -> KeyLayout:
-        """What is read of the table, by IndexName and ConsistentRead. Raises ValidationException, NeedsCatalog."""
+        """Return the key layout of the table or index to read. Raises ValidationException or NeedsCatalog."""
         index = find_index(call, table, self.request)
         if index is None:
             return table_layout(table.key_schema)
@@ -117,9 +117,9 @@ class RangeRequest:
         return layout
 
     def plan(self, table: TableInfo, layout: KeyLayout, *, filters_keys: bool, backward: bool = False) -> RangePlan:
-        """The read, once keys are judged. Raises ValidationException.
+        """Check the projection and filter against the table, and return the plan. Raises ValidationException.
 
-        `filters_keys` says that the filter may be about key attributes, as a Scan's may.
+        Call this after validating the keys. `filters_keys` allows key attributes in the filter, as in a Scan.
         """
         names = self.names
         if self.projection is not None and not self.projection.flat:
@@ -144,7 +144,7 @@ class RangeRequest:
         )
 
     def _encoded(self) -> bytes:
-        """For Operation.expressions: what the replica evaluates; empty without filter and projection."""
+        """Encode the filter and projection for the replica (`Operation.expressions`). Empty if there is neither."""
         encoded: dict[str, Any] = self.texts
         if not encoded:
             return b""

@@ -1,7 +1,7 @@
-"""From an action's name to its operation: parse, validate, run, and turn whatever is raised into an answer.
+"""Dispatches calls: finds the operation, parses and validates the request, and runs it.
 
-Called by router.http.server for every POST. Invariant: every call is answered; an exception that is not the client's
-doing is logged and answered 500, and never reaches the event loop.
+Every call gets a response. An exception that is not a client error is logged and returned as a 500, and never reaches
+the event loop.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ _RUNS: Final[dict[str, Run]] = {
     **CONTROL_OPERATIONS,
     **STREAM_OPERATIONS,
 }
-# Served when every process of the cluster knows them, and refused until then.
+# The cluster level that an operation requires. It is rejected until every process in the cluster supports it.
 _LEVELS: Final = {
     **dict.fromkeys(("ExecuteTransaction", "TransactGetItems", "TransactWriteItems"), TRANSACTIONS_LEVEL),
     **dict.fromkeys(STREAM_OPERATIONS, STREAMS_LEVEL),
@@ -83,11 +83,11 @@ class OperationSet:
     def __init__(self, runs: Mapping[str, Run], levels: Mapping[str, int]) -> None:
         self.runs = runs
         self.levels = levels
-        # Index 0 counts unknown targets: a client's text must not become a label.
+        # Index 0 counts unknown targets, because client input must not become a metric label.
         self.metric_names = ("unknown", *runs)
 
     def extended(self, runs: Mapping[str, Run], levels: Mapping[str, int]) -> OperationSet:
-        """This set with more operations. The existing ones keep their metric indexes."""
+        """Return a copy of this set with more operations. The existing ones keep their metric indexes."""
         if twice := self.runs.keys() & runs.keys():
             raise ValueError(f"operations registered twice: {', '.join(sorted(twice))}")
         return OperationSet({**self.runs, **runs}, {**self.levels, **levels})
@@ -98,7 +98,7 @@ CORE_OPERATIONS: Final = OperationSet(_RUNS, _LEVELS)
 
 
 def target_of(name: str) -> bytes:
-    """The X-Amz-Target of an operation."""
+    """Return the X-Amz-Target header value for an operation."""
     return ((STREAMS_TARGET_PREFIX if name in STREAM_OPERATIONS else TARGET_PREFIX) + name).encode()
 
 
@@ -114,11 +114,11 @@ class _Entry:
 
 
 class _NativeCall:
-    """A native operation that another operation runs: a retry repeats it alone, with the request it was given."""
+    """The call for a native operation that a PartiQL statement runs. A retry repeats only this operation."""
 
     __slots__ = ("body", "catalog_confirmed", "inner", "metric", "name", "request", "subject", "target")
 
-    # A statement is not one write.
+    # A statement is not a single write, so it has no client-assigned write ID.
     client_write = None
 
     def __init__(self, name: str, inner: Call, request: dict[str, Any]) -> None:
@@ -151,7 +151,7 @@ class _NativeCall:
 
 
 class Reader(Protocol):
-    """What strong catalog reads are asked of: a CatalogReader."""
+    """The interface of `CatalogReader` that operations use for strong catalog reads."""
 
     def confirm(self, callback: Confirmed) -> None:
         """Call back after a strong catalog read that begins now or later."""
@@ -173,12 +173,12 @@ class Operations:
         admission: Admission | None = None,
         authorize: Authorize = refuse_checked_callers,
     ) -> None:
-        """`make_services` is called once with this object, whose `retry`, `run_guarded` and `run_native` they refer to.
+        """`make_services` is called once with this object, to bind its `retry`, `run_guarded` and `run_native`.
 
-        `admission` is for the event loop: without one everything begins at once. `authorize` sees every request whose
-        caller is not UNRESTRICTED, just before its operation runs.
+        `admission` may be used only on the event loop. Without it, every request starts immediately. `authorize` is
+        called for every request whose caller is not UNRESTRICTED, just before its operation runs.
         """
-        # Hears of what an operation raised that is not the client's doing.
+        # Called when an operation raises an exception that is not a client error.
         self.on_defect: Callable[[Call, Exception], None] = _log_defect
         self._served = served
         self._admission = admission
@@ -191,13 +191,13 @@ class Operations:
             target_of(name): _Entry(metric, name, run)
             for metric, (name, run) in enumerate(served.runs.items(), start=1)
         }
-        # Those of a later level wait apart, so that nobody else pays for the question.
+        # Operations that require a cluster level are kept separately, so that the others skip the level check.
         self._gated = {target: entry for target, entry in entries.items() if entry.name in served.levels}
         self._entries = {target: entry for target, entry in entries.items() if entry.name not in served.levels}
         self.services = replace(make_services(self), authorize=authorize)
 
     def read_in_threads(self, calls: LargeCalls) -> None:
-        """From now on large requests are read by `calls`. Called once."""
+        """Make `calls` parse large requests on its threads from now on. Call this only once."""
         services, self._large_calls = self.services, calls
 
         def services_of(inner: Operations) -> Services:
@@ -218,7 +218,7 @@ class Operations:
         self._large = lambda call: calls.submit(call, lambda large: inner.dispatch(large.target, large))
 
     def variant(self, change: Callable[[Services], Services]) -> Operations:
-        """The same operations on changed services, for a request that gets a fault."""
+        """Return a copy that runs on modified services, for injecting a fault into a request."""
 
         def services_of(new: Operations) -> Services:
             return replace(
@@ -235,7 +235,7 @@ class Operations:
         entry = self._entries.get(target) or self._gated_entry(target)
         if entry is None:
             if target in self._gated and not call.catalog_confirmed:
-                # A router that has just started, or missed the last step of an upgrade, does not know the level.
+                # This router's cluster level may be stale if it has just started or missed the end of an upgrade.
                 self.retry(call)
             else:
                 call.fail(self._unknown(target))
@@ -249,7 +249,7 @@ class Operations:
                 self._large(call)
                 return
         try:
-            # Hundreds of nested brackets are refused by the parser itself, as bad JSON.
+            # The parser itself rejects hundreds of nested brackets as invalid JSON.
             request = entry.validator.validate(self._loads(call.body))
             admission = self._admission
             if admission is not None and (entry.is_large_read or len(call.body) >= LARGE_BYTES_MIN):
@@ -264,7 +264,7 @@ class Operations:
             self.failed(call, self._serialization_first(entry.validator, call.body, error))
 
     def _gated_entry(self, target: bytes) -> _Entry | None:
-        """The operation if the cluster's level has it by now; levels never fall."""
+        """Return the operation if the cluster has reached its level, and cache it, since levels never decrease."""
         entry = self._gated.get(target)
         if entry is None or self.services.copy.level < self._served.levels[entry.name]:
             return None
@@ -272,10 +272,10 @@ class Operations:
         return entry
 
     def _serialization_first(self, validator: RequestValidator, body: bytes, error: Exception) -> Exception:
-        """A wrong JSON type anywhere in the body comes before every other fault, though operations may see it later."""
+        """Return the body's JSON type error if it has one, otherwise `error`. Type errors take precedence."""
         if isinstance(error, DynamoError) and error.code == "ValidationException":
             try:
-                # Parsed anew: operations normalise values where they are.
+                # Parse the body again, because operations normalize values in place.
                 validator.check_types(self._loads(body))
             except DynamoError as found:
                 return found
@@ -291,9 +291,9 @@ class Operations:
             self.failed(call, self._serialization_first(entry.validator, call.body, error))
 
     def run_native(self, name: str, call: Call, request: dict[str, Any]) -> None:
-        """Run the operation `name` for an inner call; `request` satisfies the service model. Never raises.
+        """Run the operation `name` for an inner call. `request` must satisfy the service model. Never raises.
 
-        `call` is answered exactly once. A catalog read that the operation needs repeats it alone.
+        `call` gets exactly one response. If a catalog read is needed, only this operation is retried.
         """
         self._run_native(_NativeCall(name, call, request))
 
@@ -301,13 +301,13 @@ class Operations:
         try:
             if isinstance(call.inner, InnerCall):
                 call.inner.permit.renew(self.services, call)
-            # A copy: operations take from the request what they need no more.
+            # Pass a copy, because operations delete request members that they no longer need.
             self._served.runs[call.name](self.services, call, dict(call.request))
         except Exception as error:
             self.failed(call, error)
 
     def failed(self, call: Call, error: Exception) -> None:
-        """Turn what an operation raised into the call's answer, or into another try."""
+        """Turn an operation's exception into the call's error response, or into a retry for NeedsCatalog."""
         if isinstance(error, DynamoError):
             call.fail(error)
         elif isinstance(error, NeedsCatalog):
@@ -320,7 +320,7 @@ class Operations:
         if target in self._gated:
             return DynamoError("UnknownOperationException", needs_finished_upgrade(self._gated[target].name))
         prefix, dot, name = target.decode("latin-1").rpartition(".")
-        # The name is given back only when it is one of the service's.
+        # Echo the name only if it is a real DynamoDB operation.
         known: frozenset[str] = frozenset()
         if prefix + dot == TARGET_PREFIX:
             known = operation_names()
@@ -344,7 +344,7 @@ class Operations:
         self._reader.confirm(confirmed)
 
     def run_guarded(self, call: Call, work: Callable[[], None]) -> None:
-        """Run a later step of a call; what it raises becomes the answer."""
+        """Run a later step of a call, and turn any exception into the call's response."""
         try:
             work()
         except Exception as error:
@@ -352,7 +352,7 @@ class Operations:
 
 
 class _ThreadOperations(Operations):
-    """The same for large calls: what reads their bodies runs in a thread, what touches the router on the event loop."""
+    """Operations for large calls: parses on a thread, and defers changes of router state to the event loop."""
 
     def __init__(
         self,
@@ -373,11 +373,11 @@ class _ThreadOperations(Operations):
         return loaded
 
     def confirm(self, callback: Confirmed) -> None:
-        """As the reader's, from either thread."""
+        """Request a strong catalog read. May be called on the event loop or on the parsing thread."""
         self._calls.on_loop(partial(self._catalog_reader.confirm, callback))
 
     def dispatch(self, target: bytes, call: Call) -> None:
-        """Run one call in the thread, also when a catalog read repeats it. Never raises."""
+        """Run a call on the parsing thread, including a retry after a catalog read. Never raises."""
         if self._calls.is_here:
             version = self.services.copy.version
             super().dispatch(target, call)
@@ -385,26 +385,26 @@ class _ThreadOperations(Operations):
                 self._authorize_again(target, call)
             loaded, self._loaded = self._loaded, None
             if target.endswith(b".BatchWriteItem"):
-                # Others go on with parts of their request.
+                # Other operations keep using parts of their parsed request.
                 release(loaded)
         else:
             self._calls.run(call, partial(super().dispatch, target, call))
 
     def _authorize_again(self, target: bytes, call: Call) -> None:
-        """The event loop replaced the catalog meanwhile, so the operation may have found another table."""
+        """Authorize again after the event loop replaced the catalog: the operation may have found another table."""
         entry = self._entries.get(target)
         if entry is None:
             return
         try:
             self._authorize(entry.name, call, entry.validator.validate(loads_in_pieces(call.body)))
         except orjson.JSONDecodeError:
-            pass  # the call has been refused for that
+            pass  # the call has already failed with this error
         except Exception as error:
             self._calls.discard_effects()
             self.failed(call, error)
 
     def run_guarded(self, call: Call, work: Callable[[], None]) -> None:
-        """Run a later step of a call; that of a BatchWriteItem may read the whole request once more."""
+        """Run a later step of a call. BatchWriteItem uses the thread, because it may parse its body again."""
         if call.target.endswith(b".BatchWriteItem"):
             self._calls.run(call, partial(super().run_guarded, call, work), may_refuse=False)
         else:
