@@ -7,9 +7,8 @@ from __future__ import annotations
 
 import encodings.idna  # noqa: F401
 
-import topology.catalog.state_machine.state_machine  # noqa: F401
-
 import access.accounts  # noqa: F401
+import topology.catalog.state_machine  # noqa: F401
 import wire.channels  # noqa: F401
 from local.forking.client import ForkServer
 from topology.settings.cluster import ClusterSettings
