@@ -1,7 +1,7 @@
-"""PutResourcePolicy, GetResourcePolicy, DeleteResourcePolicy (API reference).
+"""PutResourcePolicy, GetResourcePolicy and DeleteResourcePolicy.
 
-router.access enforces policies on clusters with an access file. The setting of a table or stream is
-{"Policy", "RevisionId"}; a revision is the time of its change in ms, at least one more than the one before.
+router.access enforces the policies on clusters with an access file. A policy is stored as {"Policy", "RevisionId"}. The
+revision is the time of the change in milliseconds, and is always greater than the previous revision.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ SETTING = "ResourcePolicy"
 
 
 def new_policy(text: str, current: dict[str, Any] | None, now_ms: int) -> dict[str, str]:
-    """The setting after a put of `text` (canonical); the same text keeps its revision."""
+    """Return the stored form of the canonical policy `text`. An unchanged policy keeps its revision."""
     if current is None:
         return {"Policy": text, "RevisionId": str(now_ms)}
     if current["Policy"] == text:
@@ -28,7 +28,6 @@ def new_policy(text: str, current: dict[str, Any] | None, now_ms: int) -> dict[s
 
 
 def put_resource_policy(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException, PolicyNotFoundException; else answered when it is done."""
     arn, expected = request["ResourceArn"], request.get("ExpectedRevisionId")
     check_policy_arn(arn)
     text = canonical_policy(request["Policy"])
@@ -45,7 +44,6 @@ def put_resource_policy(services: Services, call: Call, request: dict[str, Any])
 
 
 def get_resource_policy(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException, PolicyNotFoundException."""
     arn = request["ResourceArn"]
     check_policy_arn(arn)
     current = find_resource(services, call, arn).setting(SETTING)
@@ -55,10 +53,7 @@ def get_resource_policy(services: Services, call: Call, request: dict[str, Any])
 
 
 def delete_resource_policy(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Deleting what is not there succeeds, unless a revision was expected.
-
-    Raises ValidationException, ResourceNotFoundException, PolicyNotFoundException; else answered when it is done.
-    """
+    """Delete a policy. Deleting a missing policy succeeds, unless the request has an ExpectedRevisionId."""
     arn, expected = request["ResourceArn"], request.get("ExpectedRevisionId")
     check_policy_arn(arn)
 

@@ -1,7 +1,7 @@
-"""Tables and streams named by ResourceArn.
+"""Tables and streams identified by ResourceArn, for the operations on tags and resource policies.
 
-Called by the operations on tags and resource policies. Both are stored in the settings of the table. Those of its
-streams are under STREAM_SETTINGS, by label, so every stream starts without any and is independent of its table.
+Tags and policies are stored in the table's settings. A stream's are stored under STREAM_SETTINGS by its label, so every
+stream starts with none and is independent of its table.
 """
 
 from __future__ import annotations
@@ -26,13 +26,12 @@ _ARN: Final = re.compile(r"arn:aws[a-z-]*:dynamodb:[^:]*:\d*:table/[a-zA-Z0-9_.-
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """A table, or its stream with this label."""
+    """A table, or one of its streams if `label` is not empty."""
 
     table: TableInfo
     label: str
 
     def setting(self, name: str) -> Any:
-        """The value of one of its settings, or None."""
         return self._settings().get(name)
 
     def _settings(self) -> dict[str, Any]:
@@ -41,7 +40,7 @@ class Resource:
         return own
 
     def change(self, services: Services, name: str, value: Any) -> TableChange | None:
-        """The change that sets a setting, or removes it if `value` is empty; None if nothing would change."""
+        """Return the change that sets a setting, or removes it if `value` is empty. None if nothing would change."""
         if (value or None) == (self.setting(name) or None):
             return None
         own = {key: kept for key, kept in self._settings().items() if key != name} | ({name: value} if value else {})
@@ -56,7 +55,7 @@ class Resource:
 
 
 def find_resource(services: Services, call: Call, arn: str, not_found: DynamoError | None = None) -> Resource:
-    """The resource of a checked ARN. Raises ResourceNotFoundException (or `not_found`), AccessDeniedException."""
+    """Look up a validated ARN. Raises ResourceNotFoundException (or `not_found`) or AccessDeniedException."""
     table_arn, label = split_resource_arn(arn)
     table = find_any(services, call, table_arn, not_found)
     if label and find_stream(services, call, arn, not_found).table_id != table.table_id:
@@ -73,7 +72,7 @@ def change_resource(
     render: Callable[[Resource, Resource], bytes],
     not_found: DynamoError | None = None,
 ) -> None:
-    """`change_table` for the resource of a checked ARN."""
+    """Like `change_table`, but for the table or stream that a validated ARN identifies."""
     label = find_resource(services, call, arn, not_found).label
     change_table(
         services,
@@ -86,18 +85,17 @@ def change_resource(
 
 
 def check_tagged_arn(arn: str) -> None:
-    """Raises ValidationException for anything but a table or stream, in the words of the operations on tags."""
+    """Raise the tag operations' ValidationException unless `arn` identifies a table or stream."""
     if _kind_of(arn) not in ("table", "stream"):
         raise validation(f"Invalid TableArn: Invalid ResourceArn provided as input {arn}")
 
 
 def tagged_not_found(arn: str) -> DynamoError:
-    """ResourceNotFoundException of the operations on tags."""
     return resource_not_found(f"Requested resource not found: ResourceArn: {arn} not found")
 
 
 def check_policy_arn(arn: str) -> None:
-    """Raises ValidationException for anything but a table or stream, in the words of the operations on policies."""
+    """Raise the policy operations' ValidationException unless `arn` identifies a table or stream of this account."""
     kind = _kind_of(arn)
     if kind == "index":
         raise invalid_parameter(
@@ -112,7 +110,7 @@ def check_policy_arn(arn: str) -> None:
 
 
 def _kind_of(arn: str) -> str:
-    """`table`, `stream`, `index`, or empty for another ARN. Raises ValidationException if it is no ARN."""
+    """Return "table", "stream", "index", or "" for any other ARN. Raises ValidationException if it is not an ARN."""
     if not arn.startswith("arn:"):
         raise invalid_parameter(f"ARNs must start with 'arn:': {arn}")
     parts = _ARN.fullmatch(arn)
@@ -120,6 +118,6 @@ def _kind_of(arn: str) -> str:
 
 
 def split_resource_arn(arn: str) -> tuple[str, str]:
-    """The table's ARN and the stream's label. A table may itself be called `stream`."""
+    """Return the table's ARN and the stream's label ("" for a table). A table may itself be named `stream`."""
     head, name, *stream = arn.split("/", 3)
     return f"{head}/{name}", stream[1] if stream else ""

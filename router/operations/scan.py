@@ -1,7 +1,7 @@
-"""Scan (API reference: Scan): a page of a whole table or index, or of one segment of it, in ring order.
+"""Scan: reads a page of a table or index, or of one segment, in hash ring order.
 
-Called by router.operations.registry. Which partitions are asked, and when, is decided in router.operations.scan_merge.
-Invariant: at most one answer of each partition is held, and nothing of a page once it is answered.
+`ScanMerge` decides which partitions to read and when. At most one result per partition is held in memory, and none
+after the response is sent.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _PARAMETERS = ParameterNames(
 
 
 class _SlicePending(Metered):
-    """The read of one partition's part."""
+    """The read of one partition's slice of a Scan."""
 
     __slots__ = ("read", "run")
 
@@ -41,16 +41,14 @@ class _SlicePending(Metered):
         self.read = read
 
     def complete(self, result: data_pb2.Result) -> None:
-        """Hand the verdict to the page."""
         self.run.received(self, result)
 
     def give_up(self, failure: Failure) -> None:
-        """Hand the failure to the page."""
         self.run.failed(self, failure)
 
 
 class _ScanRun:
-    """One page under way. Answers its call exactly once; what comes later is ignored."""
+    """One Scan page in flight. Responds to its call exactly once, and ignores results that arrive later."""
 
     __slots__ = ("_access", "_call", "_deadline_s", "_ended", "_merge", "_plan", "_services", "_ticket")
 
@@ -66,7 +64,7 @@ class _ScanRun:
         self._ticket: Ticket | None = None
 
     def begin(self) -> None:
-        """Ask the first partition."""
+        """Start the read of the first partition."""
         (read,) = self._merge.begin()
         self._services.capacity.submit_page(self._pending_for(read, follows_read=False), self._access)
 
@@ -81,13 +79,13 @@ class _ScanRun:
         if result.status == data_pb2.THROTTLED:
             self._call.fail(self._services.capacity.throttled_request(operation_of(self._call), [pending]))
         elif result.status == data_pb2.TABLE_GONE and not self._call.catalog_confirmed:
-            # The name may belong to a newer table by now.
+            # The name may now belong to a newer table.
             self._services.retry(self._call)
         else:
             self._call.fail(result_error(result))
 
     def failed(self, pending: _SlicePending, failure: Failure) -> None:
-        """One partition has split, or has not answered."""
+        """Handle a read without a result: slice the range again after a split, otherwise fail the call."""
         if self._ended:
             return
         if failure is Failure.MOVED:
@@ -128,12 +126,12 @@ class _ScanRun:
         for read in reads:
             self._services.port.submit(self._pending_for(read, follows_read=True))
             if self._ended:
-                # Refused at once: the rest would be read for nobody.
+                # The read failed immediately and ended the call, so the remaining reads would be wasted.
                 return
 
 
 def scan(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the page is whole."""
+    """Validate a Scan request and start its reads. The response is sent when the page is complete."""
     _PARAMETERS.check_combination(request)
     read = RangeRequest(request, is_query=False)
     read.read_legacy_projection()
@@ -154,7 +152,7 @@ def scan(services: Services, call: Call, request: dict[str, Any]) -> None:
     assert isinstance(partition_map, PartitionMap), "a table and the map come from the same catalog"
     slices = [] if key_range.is_empty else partition_map.slices(key_range.start, key_range.end)
     if not slices:
-        # A segment that holds no hash, or nothing of it is left.
+        # The segment covers no hashes, or the start key is at its end.
         call.succeed(plan.render(call, Page()))
         return
     _ScanRun(services, call, plan, slices).begin()

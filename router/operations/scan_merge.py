@@ -1,8 +1,8 @@
-"""Which partitions a page of a Scan asks, with how much room, and how their answers become one page. Pure.
+"""Decides which partitions a Scan page reads and with what limits, and merges their results. Does no I/O.
 
-Called by router.operations.scan, one ScanMerge for each request. Invariant: the page is what one walk over the ring in
-order would give: an answer is merged only when everything before it is, and one that was read with more room than is
-left is thrown away and asked for again with exactly what is left, so that no entry is lost or given twice.
+The page is identical to that of a sequential scan of the ring, so no entry is skipped or returned twice. A result is
+merged only after all earlier ones. If it does not fit in the rest of the page, it is discarded and read again with the
+exact remaining limits.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ _RING_END = 1 << (8 * PARTITION_HASH_BYTES)
 
 
 class SliceRead(NamedTuple):
-    """A read of slice number `position` with the room that the page had when it was asked."""
+    """A read of the slice at `position`, with the limits that remained in the page when it was sent."""
 
     position: int
-    limit: int  # entries; 0: any number
+    limit: int  # in entries; 0 means no limit
     bytes_max: int
-    # How many times the slices had been cut anew.
+    # The number of times the range had been resliced when the read was sent. Identifies obsolete reads.
     recuts: int = 0
 
 
 class ScanMerge:
-    """One page over `slices`, at least one; `limit` entries (0: any number) or `bytes_max`, whichever comes first."""
+    """Builds a page from one or more slices. It ends at `limit` entries (0 means no limit) or at `bytes_max`."""
 
     def __init__(self, slices: Sequence[RangeSlice], limit: int, bytes_max: int) -> None:
         self.page = Page()
@@ -46,18 +46,18 @@ class ScanMerge:
         self._held: dict[int, tuple[SliceRead, data_pb2.Result]] = {}
 
     def begin(self) -> list[SliceRead]:
-        """What to ask first."""
+        """Return the first read to send."""
         return [self._start_read(0)]
 
     def received(self, read: SliceRead, result: data_pb2.Result) -> list[SliceRead]:
-        """Take an answer; what to ask now. Once `ended` is true the page is whole and answers are ignored."""
+        """Merge a result and return the reads to send next. Once `ended` is true, further results are ignored."""
         if self._is_obsolete(read):
             return []
         self._in_flight.discard(read.position)
         self._held[read.position] = (read, result)
         while (held := self._held.pop(self._head, None)) is not None:
             if not self._fits(*held):
-                # It fills the page: what lies behind it is of no use any more.
+                # This slice will fill the page, so the results of later slices are not needed.
                 self._held.clear()
                 return [self._start_read(self._head)]
             if self._merge(held[1]):
@@ -65,12 +65,12 @@ class ScanMerge:
         return [] if self._in_flight else self._next_reads()
 
     def moved(self, read: SliceRead, cut: Callable[[bytes, bytes], list[RangeSlice]]) -> list[SliceRead]:
-        """A partition has split. Use `cut` to slice everything that is not merged yet anew; return what to ask now."""
+        """Handle a split: use `cut` to reslice the unmerged range, and return the reads to send next."""
         if self._is_obsolete(read):
             return []
         self.slices = [*self.slices[: self._head], *cut(self.slices[self._head].start, self.slices[-1].end)]
         self._spans = [_span(part) for part in self.slices]
-        # Positions have changed, so answers that are held or in flight cannot be used.
+        # Positions have changed, so results that are held or in flight cannot be used.
         self._recuts += 1
         self._in_flight.clear()
         self._held.clear()
@@ -95,7 +95,7 @@ class ScanMerge:
         return not result.last_key and within_limit and result.bytes_read < bytes_left
 
     def _merge(self, result: data_pb2.Result) -> bool:
-        """Put the head's answer into the page; whether that ends it."""
+        """Append the next slice's result to the page, and return whether the page is complete."""
         self.page.add(result)
         self._head += 1
         self.ended = bool(result.last_key) or self._head == len(self._spans)
@@ -104,7 +104,7 @@ class ScanMerge:
         return self.ended
 
     def _next_reads(self) -> list[SliceRead]:
-        """As many slices at once as will fill the page, if the rest of the ring is like what was read of it."""
+        """Return enough parallel reads to fill the page, assuming that the rest of the ring is equally dense."""
         left = len(self._spans) - self._head
         self._width = max(1, min(self._estimate(), left, SCAN_PARTITIONS_AT_ONCE_MAX))
         return [self._start_read(position) for position in range(self._head, self._head + self._width)]
@@ -129,7 +129,7 @@ class ScanMerge:
 
 
 def _span(part: RangeSlice) -> int:
-    """How much of the ring a slice covers, at least 1: hashes are uniform, so entries are about in proportion."""
+    """Return a slice's width on the ring, at least 1. Hashes are uniform, so this approximates its share of entries."""
     start = int.from_bytes(part.start[:PARTITION_HASH_BYTES].ljust(PARTITION_HASH_BYTES, b"\x00"), "big")
     end = part.end[:PARTITION_HASH_BYTES].ljust(PARTITION_HASH_BYTES, b"\x00")
     return max(1, (int.from_bytes(end, "big") if part.end else _RING_END) - start)

@@ -1,6 +1,7 @@
-"""StreamSpecification of CreateTable and UpdateTable: a table's own stream comes and goes.
+"""Enables and disables a table's stream, for the StreamSpecification of CreateTable and UpdateTable.
 
-The table's settings keep what DescribeTable shows of it: the view type while it is enabled, the latest label for good.
+The table's settings store what DescribeTable shows: the view type while the stream is enabled, and the latest label
+permanently.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from wire.levels import STREAMS_LEVEL, needs_finished_upgrade
 
 
 def new_stream(services: Services, call: Call, table_name: str, view_type: str, consumer: str = "") -> pb.Stream:
-    """A stream for a catalog command. Raises ValidationException during an upgrade, LimitExceededException."""
+    """Build a stream for a catalog command. Raises LimitExceededException, or ValidationException during an upgrade."""
     streams = services.copy.streams
     if services.copy.level < STREAMS_LEVEL:
         raise denied(call, validation(needs_finished_upgrade("Streams")))
@@ -29,7 +30,7 @@ def new_stream(services: Services, call: Call, table_name: str, view_type: str, 
             f"Subscriber limit exceeded: There is a limit of {limits.STREAMS_MAX} streams, including disabled "
             "streams whose retention period has not expired"
         )
-    # The time is its name: never that of an earlier one, whatever the clocks of other routers said.
+    # The creation time is the stream's label, so it must be later than earlier streams' despite clock skew.
     taken = [stream.created_at_ms + 1 for stream in streams.values() if stream.table_name == table_name]
     new_image, old_image = IMAGES[view_type]
     return pb.Stream(
@@ -40,12 +41,12 @@ def new_stream(services: Services, call: Call, table_name: str, view_type: str, 
 
 
 def stream_settings(stream: pb.Stream, wanted: dict[str, Any]) -> dict[str, Any]:
-    """What the settings of a table say of its new stream."""
+    """Return the table settings that describe a newly enabled stream."""
     return {"StreamSpecification": wanted, "LatestStreamLabel": stream_label(stream.created_at_ms)}
 
 
 def plan_stream(services: Services, call: Call, table: TableInfo, wanted: dict[str, Any], change: TableChange) -> None:
-    """Add to `change` that the table's stream is enabled or disabled. Raises DynamoError."""
+    """Add enabling or disabling the table's stream to `change`. Raises DynamoError."""
     settings = change.settings = dict(table.settings if change.settings is None else change.settings)
     if wanted["StreamEnabled"] == ("StreamSpecification" in settings):
         has = "already has an enabled stream" if wanted["StreamEnabled"] else "has no stream to disable"
@@ -61,7 +62,7 @@ def plan_stream(services: Services, call: Call, table: TableInfo, wanted: dict[s
         return
     enabled = services.copy.streams.get(stream_arn(table.region, table.name, settings["LatestStreamLabel"]))
     if enabled is None:
-        # The table is the one that a conflict brought, and newer than the copy.
+        # `table` came from a conflict result, and is newer than the router's catalog copy.
         raise NeedsCatalog
     change.disable_streams.append(enabled.stream_id)
     del settings["StreamSpecification"]

@@ -1,9 +1,8 @@
-"""Items and bytes of tables and their indexes: counted by reading them, when somebody asks.
+"""Counts the items and bytes of tables and their indexes on demand, by scanning them.
 
-Called by the operations that describe tables. Nothing of it is stored and no write knows of it: replicas are asked for
-pages without items, as Select COUNT reads them, so a count is as true after restarts, failovers and moves, and of data
-of any age. Invariants: a table is counted only because it was asked for, and never for more than a small share of the
-time; whoever asks gets an answer soon, from the last count if the next takes longer.
+Counts are not persisted, and writes do not update them. Replicas return pages without items, as for Select=COUNT, so a
+count is just as accurate after restarts, failovers and moves, and for data of any age. A table is counted only on
+request, and only for a small fraction of the time. If a count is slow, the caller gets the previous one.
 """
 
 from __future__ import annotations
@@ -35,19 +34,19 @@ OnCounts = Callable[[Counts], None]
 
 
 class _LastCount(NamedTuple):
-    """The last count of a table."""
+    """The result and timing of a table's most recent count."""
 
     counts: Counts
     begun_s: float
     took_s: float
 
     def is_due(self, now_s: float) -> bool:
-        """Whether the next count may begin."""
+        """Whether enough time has passed to start another count."""
         return now_s - self.begun_s >= max(limits.COUNT_INTERVAL_MS_MIN / 1000, self.took_s * limits.COUNT_REST_FACTOR)
 
 
 class _Part(NamedTuple):
-    """What is left to count of one partition's part of a table or index."""
+    """The key range of a table or index that remains to be counted in one partition."""
 
     counted_id: int
     plan: RangePlan
@@ -56,14 +55,14 @@ class _Part(NamedTuple):
 
 
 class _Run:
-    """One count of a table and its indexes."""
+    """One count of a table and its indexes, while it is in progress."""
 
     __slots__ = ("begun_s", "counts", "failures", "in_flight", "pages", "parts", "table_id", "waiters")
 
     def __init__(self, table: TableInfo, partitions: PartitionMap, now_s: float) -> None:
         self.table_id = table.table_id
         self.begun_s = now_s
-        # What is still to be asked for, and how many pages are asked for and not there.
+        # The key ranges that have not been requested yet.
         self.parts = deque(_parts_of(table, partitions))
         self.in_flight = 0
         self.pages = 0
@@ -72,7 +71,7 @@ class _Run:
         self.waiters: list[OnCounts] = []
 
     def add(self, part: _Part, result: data_pb2.Result) -> None:
-        """A page of `part`; what it leaves is to be asked for."""
+        """Add one page of `part` to the counts, and queue the rest of its range."""
         items, size_bytes = self.counts.get(part.counted_id, _NOTHING)
         self.counts[part.counted_id] = ItemCounts(items + result.scanned, size_bytes + result.bytes_read)
         self.pages += 1
@@ -81,7 +80,7 @@ class _Run:
 
 
 class _PagePending(Pending):
-    """One page of a count."""
+    """The read of one page for a count."""
 
     __slots__ = ("_counts", "_part", "_run", "_submitted_s")
 
@@ -94,11 +93,9 @@ class _PagePending(Pending):
         self._submitted_s = now_s
 
     def complete(self, result: data_pb2.Result) -> None:
-        """Hand the page on."""
         self._counts.received(self._run, self._part, result, self._submitted_s)
 
     def give_up(self, failure: Failure) -> None:
-        """The partition has split, no replica answers, or all are busy."""
         if failure is Failure.MOVED:
             self._counts.moved(self._run, self._part)
         else:
@@ -106,29 +103,29 @@ class _PagePending(Pending):
 
 
 class TableCounts:
-    """The last counts of the tables that were asked for, and the counts under way, which take turns page by page."""
+    """Caches the last count of each table, and runs new counts round-robin, one page at a time."""
 
     def __init__(self, port: SubmitPort, copy: CatalogCopy, clock: Clock) -> None:
         self._port = port
         self._copy = copy
         self._clock = clock
-        # Oldest first.
+        # Keyed by table ID, with the oldest count first.
         self._known: dict[int, _LastCount] = {}
         self._runs: dict[int, _Run] = {}
-        # Of the runs those with something to ask for, the next one first.
+        # The runs that have a range to request, in round-robin order.
         self._turns: deque[_Run] = deque()
-        # Pages that are asked for, or rest after one.
+        # The number of pages that are in flight or in the cooldown that follows them.
         self._busy = 0
 
     def known(self, table_id: int) -> Counts:
-        """The last count, without asking for another."""
+        """Return the last counts, without starting a new count."""
         known = self._known.get(table_id)
         return {} if known is None else known.counts
 
     def refresh(self, table: TableInfo, callback: OnCounts) -> None:
-        """`callback` gets the newest counts there are, at the latest after limits.COUNT_WAIT_MS_MAX.
+        """Start a count if one is due, and pass the newest counts to `callback` within COUNT_WAIT_MS_MAX.
 
-        Of a table that was never counted and takes longer, what is counted so far.
+        If a table's first count takes longer than that, `callback` gets the partial counts.
         """
         known = self._known.get(table.table_id)
         if known is not None and not known.is_due(self._clock.monotonic()):
@@ -144,9 +141,9 @@ class TableCounts:
         self._submit_pages()
 
     def received(self, run: _Run, part: _Part, result: data_pb2.Result, submitted_s: float) -> None:
-        """The answer to one page."""
+        """Handle the result of one page, and schedule the next."""
         if result.status != data_pb2.OK:
-            # The table or index is gone: whoever asks next knows it.
+            # The table or index was deleted, so abandon this count.
             run.parts.clear()
             run.failures = limits.COUNT_FAILURES_MAX
         elif run.failures < limits.COUNT_FAILURES_MAX:
@@ -155,12 +152,12 @@ class TableCounts:
         if run.pages < limits.COUNT_PAGES_UNPACED_MAX:
             self._cooldown_ended()
         else:
-            # Clients come first: a large table is read with pauses that grow with what the nodes have to do.
+            # Clients take priority: on a large table, pause as long as the page took, which grows with node load.
             took_ms = (self._clock.monotonic() - submitted_s) * 1000
             self._port.call_later(max(1, int(took_ms)), self._cooldown_ended)
 
     def moved(self, run: _Run, part: _Part) -> None:
-        """The partition has split, so the rest of its part is divided among the current owners."""
+        """Handle a split by dividing the rest of `part` among the partitions that now own it."""
         partitions = self._copy.partition_map
         assert partitions is not None, "the count began with a map"
         if run.failures < limits.COUNT_FAILURES_MAX:
@@ -169,7 +166,7 @@ class TableCounts:
         self._cooldown_ended()
 
     def failed(self, run: _Run, part: _Part) -> None:
-        """No answer: asked for again after a while, but not for ever."""
+        """Retry a page that got no result after a delay. Abandon the count after COUNT_FAILURES_MAX failures."""
         run.failures += 1
         if run.failures < limits.COUNT_FAILURES_MAX:
             run.parts.append(part)
@@ -217,7 +214,7 @@ class TableCounts:
         if run.failures < limits.COUNT_FAILURES_MAX:
             known = _LastCount(run.counts, run.begun_s, now_s - run.begun_s)
         else:
-            # Tried again soon; how long it takes is not known better than before.
+            # The count failed. A duration of 0 allows a retry soon, and previous counts are kept if there are any.
             known = _LastCount(run.counts, now_s, 0.0) if before is None else before._replace(begun_s=now_s, took_s=0.0)
         self._known[run.table_id] = known
         if len(self._known) > limits.COUNTED_TABLES_MAX:
@@ -233,7 +230,7 @@ class TableCounts:
 
 
 def _parts_of(table: TableInfo, partitions: PartitionMap) -> list[_Part]:
-    """The table's own rows first, then the indexes that can be read."""
+    """Return the ranges to count: the table's first, then those of its active indexes."""
     whole: list[IndexDefinition | None] = [None]
     whole += [index for index in table.indexes if index.state is IndexState.ACTIVE]
     parts = []

@@ -1,7 +1,4 @@
-"""TableDescription of the API reference, from what the catalog holds.
-
-Called by the control operations. Pure: the time is an argument, and so is what was counted.
-"""
+"""Builds a TableDescription from a table's catalog entry, its counts and the current time."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ from wire import catalog_pb2 as pb
 _NOTHING: Final = ItemCounts(0, 0)
 _UNCOUNTED: Final[Counts] = {}
 
-# Members of a table's settings that only this process and its like read: times of changes, in ms since 1970.
+# Internal keys of a table's settings, holding the times of changes in milliseconds since the epoch.
 LAST_ON_DEMAND_MS = "LastUpdateToPayPerRequestMs"
 LAST_TABLE_CLASS_MS = "LastTableClassUpdateMs"
 
@@ -48,14 +45,13 @@ _SHOWN_STATES = {
 
 
 def billing_mode(settings: dict[str, Any]) -> str:
-    """BillingMode of a table's settings."""
     return str(settings.get("BillingMode", PROVISIONED))
 
 
 def describe(
     table: TableInfo, now_ms: int, status: str | None = None, *, counts: Counts = _UNCOUNTED
 ) -> dict[str, Any]:
-    """`status` overrides the catalog's: CreateTable answers CREATING although it waited for ACTIVE."""
+    """Return a TableDescription. `status` overrides the catalog's, so that CreateTable can report CREATING."""
     counted = counts.get(table.table_id, _NOTHING)
     settings = table.settings
     mode = billing_mode(settings)
@@ -88,7 +84,7 @@ def describe(
         description |= {"LatestStreamLabel": label, "LatestStreamArn": stream_arn(table.region, table.name, label)}
     if settings.get("OnDemandThroughput"):
         description["OnDemandThroughput"] = settings["OnDemandThroughput"]
-    # The service's answer to CreateTable does not tell it yet.
+    # DynamoDB's CreateTable response has WarmThroughput only if the request had it.
     if status != "CREATING" or "WarmThroughput" in settings:
         description["WarmThroughput"] = warm_throughput(settings, mode) | {"Status": _warm_status(status)}
     _add_indexes(description, table, mode, now_ms, status)
@@ -97,7 +93,7 @@ def describe(
 
 
 def _describe_encryption(table: TableInfo) -> dict[str, Any]:
-    """SSEDescription and ArchivalSummary. A table under the AWS owned key has neither."""
+    """Return SSEDescription and ArchivalSummary. A table that uses the AWS owned key has neither."""
     if table.key is None:
         return {}
     status = "ENABLED" if table.encryption == pb.ENCRYPTED else "UPDATING"
@@ -115,25 +111,25 @@ def _describe_encryption(table: TableInfo) -> dict[str, Any]:
 
 
 def describe_deleted(table: TableInfo, now_ms: int, counts: Counts) -> dict[str, Any]:
-    """What DeleteTable answers: the service leaves out how the table was made."""
+    """Return the TableDescription for DeleteTable, which omits the schema and indexes, as in DynamoDB."""
     description = describe(table, now_ms, "DELETING", counts=counts)
     return {name: value for name, value in description.items() if name not in _OMITTED_WHEN_DELETED}
 
 
 def _warm_status(status: str | None) -> str:
-    """A table that is being made has yet to reach the throughput that it was asked to be warm for."""
+    """Return the Status of WarmThroughput. A table that is being created has not reached it yet."""
     return "UPDATING" if status == "CREATING" else "ACTIVE"
 
 
 def warm_throughput(settings: dict[str, Any], mode: str) -> dict[str, int]:
-    """WarmThroughput of a table or index: what it was raised to, never less than it has anyway."""
+    """Return the WarmThroughput of a table or index: the higher of its requested value and its baseline."""
     initial = initial_warm(None if mode == PAY_PER_REQUEST else settings.get("ProvisionedThroughput"))
     raised: dict[str, int] = settings.get("WarmThroughput", {})
     return {name: max(value, raised.get(name, 0)) for name, value in initial.items()}
 
 
 def index_settings(index: IndexDefinition) -> dict[str, Any]:
-    """Projection and throughputs of an index."""
+    """Return the decoded settings of an index, such as its projection and throughput."""
     settings: dict[str, Any] = orjson.loads(index.settings_json) if index.settings_json else {}
     return settings
 
@@ -195,7 +191,7 @@ def _global_index(
     settings = index_settings(index)
     shown = _index(table, index)
     shown["IndexStatus"] = _SHOWN_STATES[index.state]
-    # An index that was made with its table never says this.
+    # An index that was created together with its table never reports Backfilling.
     if table.state == ACTIVE and index.state in (IndexState.CREATING, IndexState.BACKFILLING):
         shown["Backfilling"] = index.state is IndexState.BACKFILLING
     shown["ProvisionedThroughput"] = _throughput(settings, now_ms)

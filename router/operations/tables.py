@@ -1,7 +1,7 @@
-"""Finding the table a request names.
+"""Looks up the table that a request names.
 
-Called by every operation. Invariants: a table is denied only on the word of a catalog read that began after the request
-did; an ARN of another account never names a table of ours.
+A table is reported as missing only after a catalog read that began after the request arrived. An ARN of another account
+never resolves to a local table.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from wire import catalog_pb2 as pb
 
 
 def one_account() -> str:
-    """The advice for a request that names another account."""
+    """Return the hint that is appended to errors about another account's ARN."""
     return f"Trizone has only one account: use {own_account()} in ARNs, or create the cluster with --account-id"
 
 
 def split_table_name(given: str, region: str) -> tuple[str, str]:
-    """(region, table name) of a TableName parameter, which may be an ARN (API reference: TableName of GetItem).
+    """Return (region, table name) for a TableName parameter, which may be an ARN.
 
-    Raises ValidationException for something that begins like an ARN and is not one of a table.
+    Raises ValidationException if it starts with "arn:" but is not a table ARN.
     """
     if not given.startswith("arn:"):
         return region, given
@@ -50,17 +50,17 @@ def own_arn(call: Call, arn: str) -> str:
 
 
 def locate_table(call: Call, given: str) -> tuple[str, str]:
-    """(region, table name). Raises ValidationException, and AccessDeniedException for a table of another account."""
+    """Return (region, table name). Raises ValidationException, or AccessDeniedException for another account's ARN."""
     place = split_table_name(given, call.region)
     own_arn(call, given)
     return place
 
 
 def find_active(services: Services, call: Call, given: str) -> TableInfo | None:
-    """The table for reading and writing items, or None when the copy shows no active one. Hot path.
+    """Return the table for an item read or write, or None if the catalog copy has no such active table. Hot path.
 
-    The request counts in the metrics of that table. Raises AccessDeniedException for a table of another account, and as
-    `check_access` does.
+    Also attributes the request to the table in the metrics. Raises the errors of `locate_table` and `check_access`.
+    Tables with an unusable KMS key are not in `tables.active`, so only the slow path has to check the key.
     """
     tables = services.copy.tables
     table = tables.active.get((call.region, given))
@@ -76,7 +76,7 @@ def find_active(services: Services, call: Call, given: str) -> TableInfo | None:
 
 
 def key_error(table: TableInfo) -> DynamoError | None:
-    """The error for requests that need the data of a table whose KMS key is unusable; None for any other table."""
+    """Return the error for accessing the data of a table whose KMS key is unusable, or None for any other table."""
     if (problem := table.key_problem) is None:
         return None
     if problem.archival != pb.NOT_ARCHIVED:
@@ -87,7 +87,7 @@ def key_error(table: TableInfo) -> DynamoError | None:
 
 
 def check_key(table: TableInfo) -> None:
-    """Raises the table's `key_error`, if it has one."""
+    """Raise the table's `key_error`, if it has one."""
     if error := key_error(table):
         raise error
 
@@ -99,17 +99,17 @@ def check_access(call: Call, table: TableInfo) -> None:
 
 
 def denied(call: Call, error: DynamoError | None = None) -> Exception:
-    """What to raise for a table the copy does not show: a strong read first, then `error`."""
+    """Return NeedsCatalog until a strong catalog read has run, then `error` (default: ResourceNotFoundException)."""
     if call.catalog_confirmed:
         return error or resource_not_found()
     return NeedsCatalog()
 
 
 def find_any(services: Services, call: Call, given: str, not_found: DynamoError | None = None) -> TableInfo:
-    """The table in any state, for the control plane.
+    """Return a table in any state, for control-plane operations.
 
-    Raises ResourceNotFoundException, or `not_found` in its place (and NeedsCatalog before either), and
-    AccessDeniedException for a table of another account.
+    Raises NeedsCatalog or, after a strong catalog read, ResourceNotFoundException (or `not_found`). Raises
+    AccessDeniedException for another account's ARN.
     """
     region, name = locate_table(call, given)
     table = services.copy.tables.find(region, name)

@@ -1,7 +1,6 @@
-"""TagResource, UntagResource, ListTagsOfResource (API reference): the tags of tables and streams.
+"""TagResource, UntagResource and ListTagsOfResource, for tables and streams.
 
-Listed in router.operations.control_plane. All tags fit one page, so no NextToken is given and any that comes is
-ignored, as the service does.
+All tags fit in one page, so NextToken is never returned and is ignored in requests, as in DynamoDB.
 """
 
 from __future__ import annotations
@@ -21,7 +20,6 @@ _Tags = list[dict[str, str]]
 
 
 def tag_resource(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException, ResourceInUseException; else answered when it is done."""
     arn, tags = request["ResourceArn"], request["Tags"]
     check_tagged_arn(arn)
     if not tags:
@@ -31,7 +29,6 @@ def tag_resource(services: Services, call: Call, request: dict[str, Any]) -> Non
 
 
 def untag_resource(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException, ResourceInUseException; else answered when it is done."""
     arn, keys = request["ResourceArn"], request["TagKeys"]
     check_tagged_arn(arn)
     if not keys:
@@ -41,7 +38,6 @@ def untag_resource(services: Services, call: Call, request: dict[str, Any]) -> N
 
 
 def list_tags_of_resource(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException."""
     arn = request["ResourceArn"]
     check_tagged_arn(arn)
     resource = find_resource(services, call, arn, tagged_not_found(arn))
@@ -52,5 +48,5 @@ def _change_tags(services: Services, call: Call, arn: str, changed: Callable[[_T
     def plan(resource: Resource) -> TableChange | None:
         return resource.change(services, "Tags", changed(resource.setting("Tags") or []))
 
-    # The service answers with no body at all.
+    # DynamoDB responds with an empty body.
     change_resource(services, call, arn, plan, lambda _before, _after: b"", tagged_not_found(arn))

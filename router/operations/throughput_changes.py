@@ -1,7 +1,7 @@
-"""What an UpdateTable does to the throughput of a table or index, and the record that is kept of it.
+"""Applies UpdateTable's throughput changes to the settings of a table or index, and records their history.
 
-Called by router.operations.update_table. Pure: the time is an argument. Invariant: at most four decreases in a UTC day,
-then one in an hour (API reference, ProvisionedThroughputDescription); a refused one leaves no trace.
+Four decreases are allowed per UTC day, and one per hour after that (API reference: ProvisionedThroughputDescription). A
+rejected decrease is not recorded.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from dynamo.errors import DynamoError, limit_exceeded, validation
 from dynamo.limits import THROUGHPUT_DECREASE_INTERVAL_S, THROUGHPUT_DECREASES_MAX
 from dynamo.requests.throughput import UNITS, initial_warm, raised_warm
 
-# The member of a table's or an index's settings that holds LastIncreaseMs, LastDecreaseMs, Day and Decreases.
+# The settings key of a table or index that holds LastIncreaseMs, LastDecreaseMs, Day and Decreases.
 HISTORY: Final = "ThroughputHistory"
-# The members that hold the scalable targets and their activities (services.auto_scaling), for reads and for writes.
+# The settings keys of the scalable targets and their activities (services.auto_scaling), for reads and writes.
 SCALING: Final = {"Read": "ReadAutoScaling", "Write": "WriteAutoScaling"}
 SCALING_ACTIVITIES: Final = {"Read": "ReadScalingActivities", "Write": "WriteScalingActivities"}
-# The member that says when an existing table was switched to provisioned capacity, or got a provisioned index.
+# The settings key for the time at which an existing table switched to provisioned mode or got a provisioned index.
 PROVISIONED_SINCE_MS: Final = "ProvisionedSinceMs"
 _DAY_MS: Final = 86_400_000
 
@@ -27,15 +27,15 @@ Settings = dict[str, Any]
 
 
 def decreases_today(history: Mapping[str, Any], now_ms: int) -> int:
-    """NumberOfDecreasesToday; days are those of UTC."""
+    """Return NumberOfDecreasesToday for the current UTC day."""
     count: int = history.get("Decreases", 0) if history.get("Day") == now_ms // _DAY_MS else 0
     return count
 
 
 def with_throughput(settings: Settings, wanted: Mapping[str, int], now_ms: int, index_name: str = "") -> Settings:
-    """The settings with other provisioned units.
+    """Return the settings with new provisioned units.
 
-    Raises ValidationException when nothing would change, LimitExceededException when it is a decrease too many.
+    Raises ValidationException if nothing would change, or LimitExceededException after too many decreases.
     """
     current = settings["ProvisionedThroughput"]
     differences = [wanted[name] - current[name] for name in UNITS]
@@ -53,13 +53,13 @@ def with_throughput(settings: Settings, wanted: Mapping[str, int], now_ms: int, 
 
 
 def with_other_mode(settings: Settings, units: Mapping[str, int] | None) -> Settings:
-    """The settings of a table or index after a switch to these provisioned units, or with None to on-demand."""
+    """Return the settings after a switch to provisioned mode with `units`, or to on-demand mode if `units` is None."""
     kept = {name: one for name, one in settings.items() if name not in ("ProvisionedThroughput", "OnDemandThroughput")}
     return keep_warm_throughput(settings, kept if units is None else kept | {"ProvisionedThroughput": units})
 
 
 def keep_warm_throughput(before: Settings, after: Settings) -> Settings:
-    """`after`, with at least the warm throughput of `before`: no change of units or billing mode lowers it."""
+    """Return `after` with at least the warm throughput of `before`. Changing units or billing mode never lowers it."""
     units = before.get("ProvisionedThroughput")
     warm = {} if units == after.get("ProvisionedThroughput") else initial_warm(units)
     for settings in (before, after):
@@ -68,7 +68,7 @@ def keep_warm_throughput(before: Settings, after: Settings) -> Settings:
 
 
 def with_warm(settings: Settings, current: Mapping[str, int], wanted: Mapping[str, int], name: str = "") -> Settings:
-    """The settings with a higher WarmThroughput. Raises ValidationException for a decrease."""
+    """Return the settings with a higher WarmThroughput. Raises ValidationException for a decrease."""
     return {**settings, "WarmThroughput": raised_warm(current, wanted, name)}
 
 
@@ -84,7 +84,7 @@ def _unchanged(current: Mapping[str, int], index_name: str) -> DynamoError:
 
 
 def next_decrease_ms(history: Mapping[str, Any]) -> int:
-    """The time from which another decrease is allowed."""
+    """Return the earliest time at which another decrease is allowed."""
     if history.get("Decreases", 0) < THROUGHPUT_DECREASES_MAX:
         return 0
     return int(min(history["LastDecreaseMs"] + THROUGHPUT_DECREASE_INTERVAL_S * 1000, (history["Day"] + 1) * _DAY_MS))
@@ -104,7 +104,7 @@ def _check_decrease(history: Mapping[str, Any], count: int, now_ms: int) -> None
 
 
 def _format_time(at_ms: int) -> str:
-    """As in `Thursday, October 8, 2026 at 11:20:48 PM Coordinated Universal Time`."""
+    """Format a time like `Thursday, October 8, 2026 at 11:20:48 PM Coordinated Universal Time`."""
     at = datetime.fromtimestamp(at_ms / 1000, UTC)
     hour = at.hour % 12 or 12
     return f"{at:%A, %B} {at.day}, {at.year} at {hour}:{at:%M:%S %p} Coordinated Universal Time"

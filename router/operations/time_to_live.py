@@ -1,7 +1,7 @@
-"""UpdateTimeToLive and DescribeTimeToLive (API reference): the setting; expired items are swept by the nodes.
+"""UpdateTimeToLive and DescribeTimeToLive. They only manage the setting, and the nodes delete expired items.
 
-Listed in router.operations.control_plane. The setting TimeToLive of a table is {"AttributeName", "Enabled",
-"ChangedAtMs"}. It may be changed as often as one likes, where the service lets half an hour to an hour pass.
+The setting is stored as {"AttributeName", "Enabled", "ChangedAtMs"}. It can be changed at any time, whereas DynamoDB
+requires 30 to 60 minutes between changes.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ SETTING = "TimeToLive"
 
 
 def update_time_to_live(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException, ResourceInUseException; else answered when it is done."""
     wanted = request["TimeToLiveSpecification"]
     if not wanted["AttributeName"]:
         raise validation("TimeToLiveSpecification.AttributeName must be non empty")
@@ -39,7 +38,6 @@ def update_time_to_live(services: Services, call: Call, request: dict[str, Any])
 
 
 def describe_time_to_live(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ResourceNotFoundException, ValidationException."""
     table = find_any(services, call, request["TableName"])
     if table.state != ACTIVE:
         state = "CREATING" if table.state == CREATING else "DELETING"
@@ -48,7 +46,7 @@ def describe_time_to_live(services: Services, call: Call, request: dict[str, Any
 
 
 def time_to_live_of(table: TableInfo) -> dict[str, str]:
-    """TimeToLiveDescription."""
+    """Return the table's TimeToLiveDescription."""
     setting = table.settings.get(SETTING, {})
     if setting.get("Enabled"):
         return {"TimeToLiveStatus": "ENABLED", "AttributeName": setting["AttributeName"]}

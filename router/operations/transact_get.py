@@ -1,7 +1,4 @@
-"""TransactGetItems (API reference: TransactGetItems): up to 100 items as they were at one moment.
-
-Called by router.operations.registry; statements.execute_transaction reads through `read` too.
-"""
+"""TransactGetItems: reads up to 100 items as of a single point in time. ExecuteTransaction also uses `read`."""
 
 from __future__ import annotations
 
@@ -24,12 +21,11 @@ from router.operations.parameters import Expressions
 from router.transactions.outcome import Ending, TransactionOutcome
 
 _NOTHING: Final = b"{}"
-# JSON that is decoded for projections before the event loop gets a turn: some tens of milliseconds at worst.
+# The most JSON to decode for projections before yielding to the event loop: tens of milliseconds at worst.
 _PROJECTED_BYTES_MAX: Final = 1024 * 1024
 
 
 def transact_get_items(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when all items were there together, or one is in conflict."""
     actions = [read_action(call, "Get", one["Get"]) for one in request["TransactItems"]]
     parts = make_parts(services, actions, find_tables(services, call, actions))
     read(services, call, request, parts, [action.expressions for action in actions])
@@ -44,9 +40,9 @@ def read(
     *,
     shows_empty: bool = False,
 ) -> None:
-    """Read all parts as of one moment and answer `call`; `expressions` have the projection of each.
+    """Read all parts as of a single point in time and respond to `call`. `expressions` has each part's projection.
 
-    `shows_empty`: an item without any of the projected attributes is shown, not left out as one that is not there.
+    With `shows_empty`, an item that has none of the projected attributes is returned as empty rather than as missing.
     """
     mode = request.get("ReturnConsumedCapacity")
 
@@ -74,7 +70,7 @@ def _render(
     shown: list[bytes],
     shows_empty: bool,
 ) -> None:
-    """Add the remaining `items` to `shown` and answer the call; in several turns if there is much to project."""
+    """Append the remaining `items` to `shown` and respond. Yields to the event loop between large projections."""
     projected_bytes = 0
     for record, expressions in items[len(shown) :]:
         if projected_bytes >= _PROJECTED_BYTES_MAX:

@@ -1,7 +1,6 @@
-"""TransactWriteItems (API reference: TransactWriteItems): up to 100 writes and checks, all of them or none.
+"""TransactWriteItems: applies up to 100 writes and condition checks atomically. ExecuteTransaction also uses `write`.
 
-Called by router.operations.registry; statements.execute_transaction writes through `write` too. Invariant: the order of
-complaints is the service's: the shape, expressions, tables, then what is wrong with the items.
+Errors are reported in DynamoDB's order: request structure, expressions, tables, then items.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ _NO_ACTION: Final = (
 
 
 def transact_write_items(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when all partitions have applied it, or one has refused."""
+    """Validate and start a transaction. The response is sent when all partitions have applied it, or one rejects it."""
     given: list[dict[str, Any]] = request["TransactItems"]
     if not all(given):
         raise violation_error([_NO_ACTION])
@@ -42,7 +41,7 @@ def transact_write_items(services: Services, call: Call, request: dict[str, Any]
 
 
 def check_payload(actions: Sequence[Action]) -> None:
-    """Refuse more than 4 MB of items, keys and values. Raises ValidationException."""
+    """Raise ValidationException if the items, keys and values total more than 4 MB."""
     size = sum(action.payload_bytes for action in actions)
     if size > TRANSACTION_BYTES_MAX:
         raise validation(f"Transaction payload size cannot exceed 4MB. Payload Size: {size}")
@@ -58,9 +57,9 @@ def write(
     members: dict[str, Any] | None = None,
     inserts: Collection[int] = (),
 ) -> None:
-    """Do all parts or none, and answer `call` with `members` and what `request` wants to be told.
+    """Apply all parts atomically, and respond with `members` plus the capacity and metrics that were requested.
 
-    `inserts` as cancellation.fail has it.
+    `inserts` has the positions of the PartiQL INSERTs, whose failed condition is reported as DuplicateItem.
     """
     mode = request.get("ReturnConsumedCapacity")
     client_flags = [part.operation.flags for part in parts] if call.subject.notes is not None else []
@@ -101,7 +100,7 @@ def _consumed(parts: Sequence[Part], mode: str | None, outcome: TransactionOutco
 
 
 def _metrics(parts: Sequence[Part], outcome: TransactionOutcome) -> dict[str, Any]:
-    """One entry for each collection: a later write of the same one replaces what was said before."""
+    """Return ItemCollectionMetrics with one entry per collection, taken from the last write to it."""
     metrics: dict[str, dict[bytes, dict[str, Any]]] = {}
     for part in parts:
         operation = part.operation

@@ -1,7 +1,4 @@
-"""UpdateItem (API reference: UpdateItem): change attributes of an item, or create it.
-
-Called by router.operations.registry. The leader evaluates the expressions against the item; here they are only checked.
-"""
+"""UpdateItem: changes or creates an item. The router validates the expressions, and the leader evaluates them."""
 
 from __future__ import annotations
 
@@ -28,7 +25,6 @@ _RETURN_FLAGS = {
 
 
 def update_item(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the operation ends."""
     try:
         has_expressions = _PARAMETERS.check_combination(request)
         key_attributes = canonical_item(request["Key"])

@@ -1,8 +1,8 @@
-"""UpdateTable (API reference): billing, throughput, indexes, stream, table class, deletion protection, encryption.
+"""UpdateTable: billing, throughput, indexes, streams, table class, deletion protection and encryption.
 
-Listed in router.operations.control_plane. Invariant: a request is carried out whole, in one catalog command, or not at
-all. What is only a setting is in force at once; the answer says UPDATING as the service's does, of the table and of
-each index whose units change, with the throughput from before.
+A request is applied atomically, as one catalog command. Changes to settings take effect immediately. Even so, as in
+DynamoDB, the response shows the previous throughput, and reports UPDATING for the table and for each index whose units
+change.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from wire.levels import REGIONS_LEVEL, needs_finished_upgrade
 
 # The task that handles SSESpecification. The task "UpdateTable" handles ReplicaUpdates.
 UPDATE_ENCRYPTION: Final = "UpdateTable.SSESpecification"
-# Changes whose answer shows the table ACTIVE unless units change: in force with the answer, in the service too.
+# Parameters that take effect immediately in DynamoDB too. The response shows ACTIVE unless an index is changing.
 _IMMEDIATE: Final = frozenset(
     {"TableName", "AttributeDefinitions", "OnDemandThroughput", "WarmThroughput", "GlobalSecondaryIndexUpdates"}
     | {SETTINGS_REPLICATION}
@@ -45,10 +45,7 @@ _IMMEDIATE: Final = frozenset(
 
 
 def update_table(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """`call` is answered when the catalog group has decided and this router shows it.
-
-    Raises ValidationException, ResourceNotFoundException, ResourceInUseException, LimitExceededException.
-    """
+    """Validate and apply an UpdateTable request. The response is sent once this router's catalog copy shows it."""
     check_update_table(request)
     if "ReplicaUpdates" in request:
         if services.copy.level < REGIONS_LEVEL:
@@ -78,7 +75,7 @@ def update_table(services: Services, call: Call, request: dict[str, Any]) -> Non
 
 
 def plan_update(table: TableInfo, request: dict[str, Any], now_ms: int) -> TableChange:
-    """The change for a valid request, apart from its stream, replicas and encryption. Raises DynamoError."""
+    """Plan the change for a valid request, except for its stream, replicas and encryption. Raises DynamoError."""
     was_on_demand = billing_mode(table.settings) == throughput.PAY_PER_REQUEST
     mode = request.get("BillingMode", billing_mode(table.settings))
     settings = dict(table.settings)
@@ -111,7 +108,7 @@ def _check_settled(table: TableInfo) -> None:
 def _with_billing(
     settings: dict[str, Any], request: dict[str, Any], was_on_demand: bool, now_ms: int
 ) -> dict[str, Any]:
-    """The settings with the request's BillingMode and ProvisionedThroughput."""
+    """Return the settings with the request's BillingMode and ProvisionedThroughput applied."""
     mode = request.get("BillingMode", billing_mode(settings))
     wanted = request.get("ProvisionedThroughput")
     if mode == throughput.PAY_PER_REQUEST:
@@ -132,7 +129,7 @@ def _must_be_specified() -> DynamoError:
 
 
 def _switch_indexes(table: TableInfo, change: TableChange, was_on_demand: bool, mode: str) -> None:
-    """With the table's billing mode changes that of its global indexes: nothing is assigned to them by itself."""
+    """Switch the global indexes along with the table's billing mode. Provisioned units must be given explicitly."""
     is_on_demand = mode == throughput.PAY_PER_REQUEST
     if is_on_demand == was_on_demand:
         return
@@ -146,7 +143,7 @@ def _switch_indexes(table: TableInfo, change: TableChange, was_on_demand: bool, 
 def _with_plain_members(
     table: TableInfo, settings: dict[str, Any], request: dict[str, Any], now_ms: int
 ) -> dict[str, Any] | None:
-    """The settings with the members that are only stored; None when nothing differs from the table's."""
+    """Apply the parameters that are simply stored. Return the new settings, or None if they equal the table's."""
     if "DeletionProtectionEnabled" in request:
         settings["DeletionProtectionEnabled"] = request["DeletionProtectionEnabled"]
     if DISASSOCIATION_PROTECTION in request:
@@ -179,7 +176,7 @@ def _render(before: TableInfo, after: TableInfo, request: dict[str, Any], now_ms
 
 
 def _keep_units(shown: dict[str, Any], old: dict[str, Any]) -> bool:
-    """Show the units of a table or an index from before the change; whether they are others than those after it."""
+    """Copy the units from `old` into the table or index description `shown`, and return whether they differed."""
     units, before = shown["ProvisionedThroughput"], old["ProvisionedThroughput"]
     differs = any(units[name] != before[name] for name in throughput.UNITS)
     units |= {name: before[name] for name in (*throughput.UNITS, "NumberOfDecreasesToday")}

@@ -1,1 +1,1 @@
-"""The rules of UpdateTable and DescribeTable for replicas of global tables. Pure."""
+"""Pure rules that UpdateTable and DescribeTable apply to the replicas of global tables."""

@@ -1,4 +1,4 @@
-"""What a TableDescription says of a table's other regions. Pure."""
+"""Builds the parts of a TableDescription that describe the table's other regions."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from topology.catalog.tables import TableInfo
 from topology.status.table_status import INACCESSIBLE
 from wire import catalog_pb2 as pb
 
-# Members of a table's settings. The first has, by region, why a replica that was asked for here was not made.
+# Keys of a table's settings. FAILED_REPLICAS maps a region to the reason why creating a replica there failed.
 FAILED_REPLICAS: Final = "FailedReplicas"
 DISASSOCIATION_PROTECTION: Final = "DisassociationProtectionEnabled"
-# The one member of each of these structures.
+# Maps each override structure to its only member.
 OVERRIDES: Final = {
     "ProvisionedThroughputOverride": "ReadCapacityUnits",
     "OnDemandThroughputOverride": "MaxReadRequestUnits",
@@ -24,14 +24,14 @@ _MODE: Final = {"GlobalTableSettingsReplicationMode": "ENABLED_WITH_OVERRIDES"}
 
 
 def member_status(member: pb.Member) -> str:
-    """ReplicaStatus or WitnessStatus."""
+    """Return the member's ReplicaStatus or WitnessStatus."""
     if member.state == pb.MEMBER_LEAVING:
         return "DELETING"
     return pb.MemberState.Name(member.state).removeprefix("MEMBER_")
 
 
 def failed_replicas(table: TableInfo) -> dict[str, dict[str, Any]]:
-    """Their ReplicaDescriptions by region."""
+    """Return the ReplicaDescription of each replica whose creation failed, by region."""
     return {
         region: {"RegionName": region, "ReplicaStatus": "CREATION_FAILED", "ReplicaStatusDescription": reason}
         for region, reason in table.settings.get(FAILED_REPLICAS, {}).items()
@@ -39,7 +39,7 @@ def failed_replicas(table: TableInfo) -> dict[str, dict[str, Any]]:
 
 
 def describe_regions(table: TableInfo) -> dict[str, Any]:
-    """Nothing for an ordinary table."""
+    """Return the TableDescription fields for replicas and witnesses. An ordinary table has none."""
     group, replicas = table.global_table, failed_replicas(table)
     if group is None:
         return {"Replicas": list(replicas.values())} if replicas else {}

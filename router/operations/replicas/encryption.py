@@ -1,6 +1,6 @@
-"""What the replicas of a global table tell each other about encryption, as shared settings. Pure.
+"""The shared settings that coordinate encryption among the replicas of a global table.
 
-Invariants: once one member is encrypted, all have to be; each replica has a KMS key of its own region, or none.
+Once one member is encrypted, all must be. Each replica uses either a KMS key from its own region or none.
 """
 
 from __future__ import annotations
@@ -11,16 +11,16 @@ from router.operations.replicas.shared_settings import Key, settings_for
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
-# For all members, and never taken back.
+# Applies to all members, and is never unset.
 IS_ENCRYPTED: Final = "IsEncrypted"
-# For one member: the ARN of the KMS key that it has to use. Empty or absent: the AWS owned key.
+# Per member: the ARN of the KMS key that it must use. Empty or absent means the AWS owned key.
 KEY_ARN: Final = "KmsKeyArn"
-# For one member, and only set by that member: since when the KMS has refused its key.
+# Per member, and set only by that member: the time at which KMS started to reject its key.
 INACCESSIBLE_SINCE_MS: Final = "InaccessibleSinceMs"
 
 
 def founding_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
-    """What a table shares when it becomes the first member of `group`."""
+    """Return the encryption settings that a table shares when it becomes the first member of `group`."""
     values = unshared_values(table, group)
     if table.key is not None and not group.is_legacy:
         values[Key("", KEY_ARN, group.own_id)] = table.key.arn
@@ -28,7 +28,7 @@ def founding_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
 
 
 def unshared_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
-    """What has become true of this replica, and is not in `group` yet."""
+    """Return the changes to this replica's encryption state that `group` does not have yet."""
     shared = settings_for(group, group.own_id)[""]
     values: dict[Key, Any] = {}
     if table.encryption != pb.NOT_ENCRYPTED and IS_ENCRYPTED not in shared:
@@ -45,12 +45,12 @@ def is_encrypted(group: pb.GlobalTable) -> bool:
 
 
 def key_arn_for(group: pb.GlobalTable, member_id: int) -> str:
-    """The KMS key that a replica has to use; empty for the AWS owned key."""
+    """Return the ARN of the KMS key that a replica must use, or "" for the AWS owned key."""
     return str(settings_for(group, member_id)[""].get(KEY_ARN, ""))
 
 
 def key_to_adopt(table: TableInfo) -> str | None:
-    """The result of `key_arn_for` if this replica has another key and may change it; otherwise None."""
+    """Return the key ARN that this replica must switch to ("" for the AWS owned key), or None to keep its key."""
     group = table.global_table
     # The replicas of a legacy global table choose their keys independently.
     if group is None or group.is_legacy or table.key_problem is not None:

@@ -1,4 +1,4 @@
-"""Whether a table may gain or lose replicas, and which overrides one may have. Pure; refusals are DynamoErrors."""
+"""Validates adding and removing replicas, and their overrides. The functions are pure and raise DynamoError."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
 
 REPLICAS_MAX: Final = 32
-# Those that are gone too: they are remembered for as long as the table is global.
+# Includes removed members, which stay in the list for as long as the table is global.
 MEMBERS_MAX: Final = 256
-# A job keeps one for each partition and peer, of up to 90 bytes, in one item. Beyond its size nothing could be saved.
+# A replication job stores a cursor of up to 90 bytes per partition and peer, and all must fit in one item.
 CURSORS_MAX: Final = 4096
 
 
 def quoted(name: str) -> str:
-    """As the service's texts about global tables have it."""
+    """Put a name in the typographic quotes that DynamoDB uses in its global table errors."""
     return f"\N{LEFT SINGLE QUOTATION MARK}{name}\N{RIGHT SINGLE QUOTATION MARK}"
 
 
 def name_taken(name: str) -> DynamoError:
-    """The slip of the pen is the service's."""
+    """Return the error for a replica whose table name is in use. The typo in the message is DynamoDB's."""
     return validation(
         f"Failed to create a the new replica of table with name: {quoted(name)} because one or more replicas already "
         "existed as tables."
@@ -37,13 +37,13 @@ def name_taken(name: str) -> DynamoError:
 
 
 def check_not_leaving(table: TableInfo, member: pb.Member) -> None:
-    """One that leaves can neither be changed nor change others."""
+    """Raise ResourceInUseException if `member` is being removed. It can neither be changed nor change others."""
     if member.state == pb.MEMBER_LEAVING:
         raise resource_in_use(f"{IN_USE}The replica in {member.region} is being removed: {table.name}")
 
 
 def check_replica_limits(group: pb.GlobalTable, added: int, partitions: int) -> None:
-    """For so many more replicas, in a cluster that can split into so many partitions."""
+    """Raise LimitExceededException unless `added` more replicas fit. `partitions` is the cluster's partition limit."""
     replicas_max = min(REPLICAS_MAX, 1 + CURSORS_MAX // partitions)
     if len(replicas_of(group)) + added > replicas_max or len(group.members) + added > MEMBERS_MAX:
         raise limit_exceeded(
@@ -53,7 +53,7 @@ def check_replica_limits(group: pb.GlobalTable, added: int, partitions: int) -> 
 
 
 def check_addition(table: TableInfo, wanted: ReplicaUpdates, partitions: int) -> None:
-    """Of Create actions."""
+    """Validate the Create actions of a ReplicaUpdates request."""
     group = table.global_table
     if table.region in wanted.witnesses:
         raise validation(
@@ -79,7 +79,7 @@ def check_addition(table: TableInfo, wanted: ReplicaUpdates, partitions: int) ->
 
 
 def check_members_exist(table: TableInfo, wanted: ReplicaUpdates) -> None:
-    """That Update or Delete actions name members."""
+    """Check that every Update or Delete action names an existing replica or witness."""
     group = table.global_table
     if group is None:
         raise validation(
@@ -98,7 +98,7 @@ def _check_among(kind: str, named: Collection[str], known: Collection[str]) -> N
 
 
 def check_removal(table: TableInfo, group: pb.GlobalTable, wanted: ReplicaUpdates, now_ms: int) -> None:
-    """Of Delete actions that name members."""
+    """Validate Delete actions. `check_members_exist` must have passed."""
     if group.is_strong:
         if len(wanted.replicas) < len(peers_of(group)):
             raise _only_one_deleted()
@@ -113,7 +113,7 @@ def check_removal(table: TableInfo, group: pb.GlobalTable, wanted: ReplicaUpdate
 
 
 def check_leaving(group: pb.GlobalTable, now_ms: int) -> None:
-    """Of the own member, by DeleteTable or Disassociate."""
+    """Check that this region's replica may leave the global table, through DeleteTable or Disassociate."""
     if group.is_strong:
         raise _only_one_deleted()
     is_needed = own_member(group).state == pb.MEMBER_ACTIVE and not group.is_legacy
@@ -124,7 +124,7 @@ def check_leaving(group: pb.GlobalTable, now_ms: int) -> None:
 
 
 def check_separable(table: TableInfo) -> None:
-    """That disassociation, and protection from it, apply to the table."""
+    """Check that the table supports disassociation and disassociation protection."""
     if table.global_table is None or table.global_table.is_legacy:
         raise invalid_parameter(f"Table {table.name} is not a replica of a global table of version 2019.11.21")
     if table.global_table.is_strong:
@@ -143,7 +143,7 @@ def check_disassociation(table: TableInfo, wanted: ReplicaUpdates) -> None:
 
 
 def overrides_of(group: pb.GlobalTable, member_id: int, action: Mapping[str, Any]) -> dict[Key, Any]:
-    """The settings of a Create or Update action. An empty override, or -1, brings back what all replicas have."""
+    """Return the overrides in a Create or Update action. An empty override or -1 restores the shared value."""
     shared = settings_for(group, 0)
     mode = billing_mode(shared[""])
     values: dict[Key, Any] = {}

@@ -1,6 +1,6 @@
-"""The settings that the replicas of a global table share: each by itself, the last writer wins.
+"""The settings that the replicas of a global table share. For each setting, the last writer wins.
 
-Pure. Invariant: `join_settings` gives the same in any order and however often, so regions that have talked agree.
+`join_settings` is commutative, associative and idempotent, so regions that have exchanged their settings agree.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ import orjson
 from dynamo.errors import limit_exceeded
 from wire import catalog_pb2 as pb
 
-# Keys and projection of a global index; None once it is deleted.
+# The setting with the keys and projection of a global index. Its value is None once the index is deleted.
 DEFINITION: Final = "Definition"
-# A deleted index is remembered, or a region that was away would bring it back.
+# A deleted index keeps a tombstone, because a region that was offline would otherwise restore it.
 INDEX_NAMES_MAX: Final = 500
 
 
 class Key(NamedTuple):
-    """Names a setting, as the fields of SharedSetting."""
+    """Identifies a setting, with the same fields as SharedSetting."""
 
     index_name: str
     name: str
@@ -28,7 +28,7 @@ class Key(NamedTuple):
 
 
 def join_settings(group: pb.GlobalTable, received: Iterable[pb.SharedSetting]) -> None:
-    """Take the later of each into `group`; drop those of members that are gone, and of earlier indexes of a name."""
+    """Merge settings into `group`, newest first. Drops those of removed members and of earlier same-name indexes."""
     by_age = sorted([*group.settings, *received], key=lambda one: (one.changed_at_ms, one.value_json))
     latest = {Key(one.index_name, one.name, one.member_id): one for one in by_age}
     gone = {member.id for member in group.members if member.state == pb.MEMBER_GONE}
@@ -42,7 +42,7 @@ def join_settings(group: pb.GlobalTable, received: Iterable[pb.SharedSetting]) -
 
 
 def share(group: pb.GlobalTable, values: Mapping[Key, Any], now_ms: int) -> None:
-    """Set these in `group`, later than all that it has whatever the clocks say. Raises LimitExceededException."""
+    """Set `values` in `group`, timestamped after all its settings despite clock skew. Raises LimitExceededException."""
     known = {one.index_name for one in group.settings}
     if len(known) > INDEX_NAMES_MAX and any(key.index_name not in known for key in values):
         raise limit_exceeded(
@@ -58,7 +58,7 @@ def share(group: pb.GlobalTable, values: Mapping[Key, Any], now_ms: int) -> None
 
 
 def _compatible(definitions: Iterable[pb.SharedSetting]) -> Iterator[str]:
-    """The indexes that agree with those before them: with two types for one attribute, no item could have it."""
+    """Yield the indexes whose key types agree with the earlier ones. No item could satisfy two conflicting types."""
     types: dict[str, str] = {}
     for one in definitions:
         if (definition := orjson.loads(one.value_json)) is not None:
@@ -69,8 +69,8 @@ def _compatible(definitions: Iterable[pb.SharedSetting]) -> Iterator[str]:
 
 
 def settings_for(group: pb.GlobalTable, member_id: int, *, only_overrides: bool = False) -> dict[str, dict[str, Any]]:
-    """What holds for a member, by the name of each global index and under "" for the table."""
-    # An override of null was taken back.
+    """Return a member's effective settings, keyed by global index name, with the table's own under ""."""
+    # A null override is one that was removed.
     applicable = [one for one in group.settings if one.member_id in (0, member_id)]
     applicable = [one for one in applicable if not one.member_id or one.value_json != b"null"]
     applicable.sort(key=lambda one: (one.changed_at_ms, one.member_id))

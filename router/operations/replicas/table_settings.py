@@ -1,4 +1,4 @@
-"""Between the settings of one table and those that it shares: which they are, and what following them means. Pure."""
+"""Converts between a table's own settings and the settings that it shares with its replicas."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ from topology.catalog.tables import TableInfo, definition_of
 from wire import catalog_pb2 as pb
 
 _WHOLE: Final = ("BillingMode", LAST_ON_DEMAND_MS, "TableClass", LAST_TABLE_CLASS_MS, "TimeToLive")
-# Shared member by member: a replica may have its own for reads.
+# These are shared field by field, because a replica can override its read capacity.
 _STRUCTURES: Final = {
     "ProvisionedThroughput": UNITS,
     "OnDemandThroughput": ("MaxReadRequestUnits", "MaxWriteRequestUnits"),
     "WarmThroughput": ("ReadUnitsPerSecond", "WriteUnitsPerSecond"),
 }
-# Replicas follow these like `_WHOLE`, but whoever changes them shares them, under a `scaling_key`.
+# Replicas adopt these like `_WHOLE`, but the code that changes them must share them, under a `scaling_key`.
 _SCALING: Final = (*SCALING.values(), *SCALING_ACTIVITIES.values())
 
 
 def index_definition(index: IndexDefinition) -> Settings:
-    """What makes it the same index in another region."""
+    """Return the keys and projection of an index, which must match in every region."""
     return {
         "Partition": [[key.name, key.type] for key in index.partition],
         "Sort": [[key.name, key.type] for key in index.sort],
@@ -41,7 +41,7 @@ def index_definition(index: IndexDefinition) -> Settings:
 
 
 def index_request(kind: IndexKind, name: str, definition: Settings, settings: Settings) -> IndexRequest:
-    """The reverse of `index_definition`."""
+    """Build an IndexRequest from the output of `index_definition`."""
     projection = definition["Projection"]
     return IndexRequest(
         name=name,
@@ -55,7 +55,7 @@ def index_request(kind: IndexKind, name: str, definition: Settings, settings: Se
 
 
 def shared_index(shared: Mapping[str, Settings], name: str) -> pb.Index:
-    """A global index of `settings_for`, for a catalog command."""
+    """Build the catalog message for the global index `name`. `shared` is the result of `settings_for`."""
     return index_message(
         index_request(IndexKind.GLOBAL, name, shared[name][DEFINITION], with_shared_settings({}, shared, name))
     )
@@ -75,7 +75,7 @@ def _index_values(index: IndexDefinition, settings: Settings | None = None) -> d
 
 
 def values_of(table: TableInfo) -> dict[Key, Any]:
-    """All that a table has to share."""
+    """Return all shareable settings of a table and its global indexes."""
     values = _values(table.settings)
     for index in table.global_indexes:
         if index.state is not IndexState.DELETING:
@@ -84,12 +84,12 @@ def values_of(table: TableInfo) -> dict[Key, Any]:
 
 
 def scaling_key(index_name: str, name: str, member_id: int) -> Key:
-    """Where auto scaling shares a setting: each replica scales its own reads, and all scale their writes together."""
+    """Return the key of an auto scaling setting. Reads are scaled per replica, and writes for all replicas together."""
     return Key(index_name, name, member_id if name.startswith("Read") else 0)
 
 
 def scaling_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
-    """The auto scaling that a table brings into a group. Only the first member decides on that of writes."""
+    """Return the auto scaling settings that a table brings into a group. Only the first member's cover writes."""
     own = own_member(group)
     resources = {"": table.settings} | {index.name: index_settings(index) for index in table.global_indexes}
     values = {
@@ -102,14 +102,14 @@ def scaling_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
 
 
 def with_shared_change(table: TableInfo, group: pb.GlobalTable, change: pb.ChangeTable, now_ms: int) -> pb.GlobalTable:
-    """The group with what a client's change makes different. Raises LimitExceededException."""
+    """Return a copy of `group` with the settings that a client's change modifies. Raises LimitExceededException."""
     before = values_of(table)
     after = _values(orjson.loads(change.settings_json) if change.settings_json else table.settings)
     changed = {one.index_id: orjson.loads(one.settings_json) for one in change.index_settings}
     for index in (*table.global_indexes, *(definition_of(one, table.key_schema) for one in change.add_indexes)):
         if index.state is not IndexState.DELETING and index.index_id not in change.delete_indexes:
             after |= _index_values(index, changed.get(index.index_id))
-    # Nothing but its definition is remembered of a deleted index.
+    # For a deleted index, only the tombstone of its definition is shared.
     kept = {"", *(key.index_name for key in after)}
     keys = [key for key in before | after if key.index_name in kept or key.name == DEFINITION]
     result = deepcopy(group)
@@ -118,12 +118,12 @@ def with_shared_change(table: TableInfo, group: pb.GlobalTable, change: pb.Chang
 
 
 def with_shared_settings(settings: Settings, shared: Mapping[str, Settings], index_name: str = "") -> Settings:
-    """The settings of a table or of an index, with what `settings_for` gave in the place of their own."""
+    """Return the settings of a table or index, overwritten by `shared`, which is the result of `settings_for`."""
     values = shared[index_name]
     if billing_mode(shared[""]) == PAY_PER_REQUEST:
         unused = "ProvisionedThroughput"
     else:
-        # An index has none when it was added in one region while another left on-demand billing.
+        # An index has no units if one region added it while another switched to provisioned capacity.
         unused, values = "OnDemandThroughput", dict.fromkeys(UNITS, 1) | values
     whole = (*_WHOLE, *_SCALING)
     result = {name: value for name, value in settings.items() if name not in whole and name not in _STRUCTURES}

@@ -1,7 +1,6 @@
-"""ExecuteStatement, BatchExecuteStatement and ExecuteTransaction (API reference): PartiQL on native operations.
+"""The PartiQL operations: ExecuteStatement, BatchExecuteStatement and ExecuteTransaction.
 
-Called by router.operations.registry. Invariant: a statement reads and writes only by running native operations, so it
-can do nothing that they cannot.
+A statement reads and writes only by running native operations, so it can do nothing that they cannot.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""BatchExecuteStatement (API reference): up to 25 statements, each with an answer or an error of its own.
+"""BatchExecuteStatement: runs up to 25 statements, each with its own result or error.
 
-Called by router.operations.registry. Invariant: every statement is prepared before the first one runs, so a table that
-must be looked up in the catalog never repeats a write; each SELECT reads one item by its key.
+All statements are prepared before the first one runs, so a retry after a catalog read never repeats a write. Each
+SELECT must read one item by its key.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _CODES = {
     "ReplicatedWriteConflictException": "TransactionConflict",
     "RequestLimitExceeded": "RequestLimitExceeded",
     "ResourceNotFoundException": "ResourceNotFound",
-    # Of the codes that a statement can have, the one that says that nothing happened.
+    # ThrottlingError is the only retryable statement error code that promises that nothing was written.
     "ServiceUnavailable": "ThrottlingError",
     "ThrottlingException": "ThrottlingError",
     "TransactionConflictException": "TransactionConflict",
@@ -47,7 +47,7 @@ _Start = Callable[[Callable[[StatementResult], None], Callable[[DynamoError], No
 
 
 def batch_execute_statement(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the last statement ends."""
+    """Prepare and start the statements of a batch. The response is sent when the last one ends."""
     statements: list[dict[str, Any]] = request["Statements"]
     batch = _Batch(call, request, len(statements))
     bound: dict[int, BoundStatement] = {}
@@ -72,7 +72,7 @@ def batch_execute_statement(services: Services, call: Call, request: dict[str, A
 
 
 def _prepare(services: Services, call: Call, bound: BoundStatement, capacity: str | None) -> _Start:
-    """What runs the statement. Raises DynamoError, or NeedsCatalog."""
+    """Authorize and plan a statement, and return a function that starts it. Raises DynamoError or NeedsCatalog."""
     permit = Permit(bound.request | {"ReturnConsumedCapacity": capacity or "NONE"}, -1)
     permit.renew(services, call)
     table = find_table(services, call, bound)
@@ -86,7 +86,7 @@ def _prepare(services: Services, call: Call, bound: BoundStatement, capacity: st
 
 
 class _Batch:
-    """The answers of one batch as they come in."""
+    """Collects the results of a batch's statements and sends the response."""
 
     def __init__(self, call: Call, request: dict[str, Any], statements: int) -> None:
         self._call = call
@@ -97,12 +97,12 @@ class _Batch:
         self._running = 0
 
     def refused(self, position: int, error: DynamoError) -> None:
-        """A statement that does not run."""
+        """Record the error of a statement that was rejected before it ran."""
         self._responses[position] = {"Error": _error_json(error)}
 
     def run(self, starts: list[tuple[int, BoundStatement, _Start]]) -> None:
-        """Start every statement that is left; the last to end answers the call."""
-        # One more than there are, so that an answer that comes at once does not end the batch.
+        """Start the prepared statements. The last one to end responds to the call."""
+        # Count one extra, so that a statement that ends immediately cannot end the batch early.
         self._running = len(starts) + 1
         for position, bound, start in starts:
             table = bound.statement.table
@@ -133,7 +133,7 @@ class _Batch:
 
 
 def _error_json(error: DynamoError) -> dict[str, Any]:
-    """The BatchStatementError structure."""
+    """Convert an error to a BatchStatementError structure."""
     shown: dict[str, Any] = {"Code": _CODES.get(error.code, "InternalServerError"), "Message": error.message}
     item = error.members.get("Item")
     if item is not None:

@@ -1,7 +1,6 @@
-"""ExecuteStatement (API reference): one PartiQL statement.
+"""ExecuteStatement: runs one PartiQL statement.
 
-Called by router.operations.registry. The usual shapes, one item by its key and a write without RETURNING, are answered
-without decoding what the native operation gave.
+A SELECT of one item by its key takes a fast path, which does not decode the native operation's response.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ _VERBS = {
 
 
 def execute_statement(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the last native operation of the statement ends."""
+    """Plan and start a statement. The response is sent when its last native operation ends."""
     permit = Permit(request, services.copy.version)
     bound = bind_request(request)
     statement = bound.statement
@@ -74,7 +73,7 @@ def execute_statement(services: Services, call: Call, request: dict[str, Any]) -
 
 
 def _lone_item(plan: SelectPlan) -> Read | None:
-    """The read of a plan that gives one item as it is stored or projected; None for any other plan."""
+    """Return the plan's read if it is a single GetItem that needs no post-processing, otherwise None."""
     read = plan.reads[0]
     if len(plan.reads) > 1 or read.operation != "GetItem" or read.residual is not None or plan.columns is not None:
         return None

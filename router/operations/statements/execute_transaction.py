@@ -1,8 +1,8 @@
-"""ExecuteTransaction (API reference): up to 100 statements that all read, or all write, together.
+"""ExecuteTransaction: runs up to 100 statements atomically. They must be all reads or all writes.
 
-Called by router.operations.registry. Invariants: each statement becomes the action of a native transaction, and those
-operations do the rest. The order of complaints is the service's: statement by statement what cannot be asked for; then
-all that do not fit their tables, each with a reason of its own, before anything is read or written.
+Each statement becomes an action of a native transaction. Errors are reported in DynamoDB's order, before anything is
+read or written: first the earliest invalid statement, then a cancellation reason for every statement that does not
+match its table.
 """
 
 from __future__ import annotations
@@ -47,19 +47,19 @@ from router.operations.transact_get import read
 from router.operations.transact_write import check_payload, write
 from topology.catalog.tables import TableInfo
 
-# By the operation of a planned write.
+# Maps the operation of a planned write to its transaction action.
 _ACTIONS: Final = {"PutItem": "Put", "UpdateItem": "Update", "DeleteItem": "Delete", "ConditionCheck": "ConditionCheck"}
 
 
 class _Member(NamedTuple):
-    """One statement; without a table when there is none of its name."""
+    """One statement of a transaction. `table` is None if its table does not exist."""
 
     statement: Select | Insert | UpdateStatement | Delete | Exists
     values: Item
     table: TableInfo | None
-    # ReturnValuesOnConditionCheckFailure.
+    # The value of ReturnValuesOnConditionCheckFailure.
     returned: str | None = None
-    # Of a SELECT; writes are planned when all statements are known to be possible.
+    # Set only for a SELECT. Writes are planned later, after all statements have been validated.
     get: Action | None = None
 
     @property
@@ -68,12 +68,12 @@ class _Member(NamedTuple):
 
 
 def execute_transaction(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises DynamoError; else `call` is answered when the transaction ends."""
+    """Validate the statements and start their transaction. The response is sent when it ends."""
     token = claim_token(call, request, request["TransactStatements"], services.copy.catalog.resets)
     members: list[_Member] = []
     for position, given in enumerate(request["TransactStatements"]):
         for parameter in given.get("Parameters", ()):
-            # What no statement takes is told without the place.
+            # An invalid parameter value is reported without the statement's position.
             canonical_value(parameter)
         try:
             members.append(_read_member(services, call, given))
@@ -95,7 +95,7 @@ def execute_transaction(services: Services, call: Call, request: dict[str, Any])
 
 
 def _read_member(services: Services, call: Call, given: dict[str, Any]) -> _Member:
-    """Raises ValidationException for what a transaction cannot ask for."""
+    """Parse and bind one statement. Raises ValidationException if it is not allowed in a transaction."""
     statement = parse_statement(given["Statement"], in_transaction=True)
     assert isinstance(statement, Select | Insert | UpdateStatement | Delete | Exists), (
         "there are five kinds of statements"
@@ -130,7 +130,7 @@ def _read_member(services: Services, call: Call, given: dict[str, Any]) -> _Memb
 
 
 def _make_parts(services: Services, call: Call, members: Sequence[_Member]) -> tuple[list[Action], list[Part]]:
-    """Raises TransactionCanceledException with a reason for every statement that does not fit its table."""
+    """Plan the actions. Raises TransactionCanceledException if any statement does not match its table."""
     actions, parts, reasons = [], [], []
     for position, member in enumerate(members):
         try:

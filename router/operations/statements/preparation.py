@@ -1,7 +1,7 @@
-"""From a statement of a request to a plan on its table, before anything runs.
+"""Parses, authorizes and plans a statement for ExecuteStatement and BatchExecuteStatement.
 
-Called by the two operations. Invariant: the order of complaints is the service's: the statement's text, its parameters,
-its table, what it asks of the table.
+Errors are reported in DynamoDB's order: the statement's text, its parameters, a missing table, then mismatches with the
+table's schema.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from router.operations.call import Call, Services
 from router.operations.tables import denied, find_active
 from topology.catalog.tables import TableInfo
 
-# In the request that a Permit authorizes: the Read of a SELECT that runs next. Validation drops it from a client's.
+# A key that Permit adds to a request, holding the SELECT's next Read. Validation drops it from client requests.
 CURRENT_READ: Final = "CurrentRead"
 
 
 @dataclass(frozen=True, slots=True)
 class BoundStatement:
-    """A statement with its values. `request` is the structure that has Statement and Parameters."""
+    """A parsed statement with its parameter values. `request` is the JSON object with Statement and Parameters."""
 
     statement: Select | Insert | UpdateStatement | Delete
     values: Item
@@ -34,9 +34,9 @@ class BoundStatement:
 
 
 class Permit:
-    """The authorization of one statement, which holds for one version of the catalog and one read of a SELECT.
+    """The authorization of one statement, valid for one catalog version and one read of a SELECT.
 
-    A statement runs as native operations that look its table up again, perhaps after it was replaced by another.
+    A statement runs as native operations, which look up its table again and may find that it has been replaced.
     """
 
     __slots__ = ("_request", "_version")
@@ -47,27 +47,27 @@ class Permit:
         self._version = version
 
     def begin_read(self, read: Read) -> None:
-        """Name the read that runs next. The authorization of the request covers only the first."""
+        """Set the read that runs next. The request's initial authorization covers only the first read."""
         if CURRENT_READ in self._request:
             self._version = -1
         self._request = {**self._request, CURRENT_READ: read}
 
     def renew(self, services: Services, call: Call) -> None:
-        """Authorize the statement unless that was done for this catalog. Raises DynamoError, NeedsCatalog."""
+        """Authorize the statement, unless already done at this catalog version. Raises DynamoError or NeedsCatalog."""
         if call.caller is not UNRESTRICTED and (version := services.copy.version) != self._version:
             services.authorize("ExecuteStatement", call, self._request)
             self._version = version
 
 
 def bind_request(request: dict[str, Any]) -> BoundStatement:
-    """Parse and bind. Raises ValidationException or SerializationException."""
+    """Parse a statement and bind its parameters. Raises ValidationException or SerializationException."""
     statement = parse_statement(request["Statement"])
     assert isinstance(statement, Select | Insert | UpdateStatement | Delete), "there are four kinds of statements"
     return BoundStatement(statement, bind(statement, request.get("Parameters", [])), request)
 
 
 def find_table(services: Services, call: Call, bound: BoundStatement) -> TableInfo:
-    """The statement's table. Raises ResourceNotFoundException (NeedsCatalog before a strong read)."""
+    """Return the statement's table. Raises ResourceNotFoundException, or NeedsCatalog before a strong catalog read."""
     table = find_active(services, call, bound.statement.table)
     if table is None:
         raise denied(call)
@@ -75,7 +75,7 @@ def find_table(services: Services, call: Call, bound: BoundStatement) -> TableIn
 
 
 def plan_select(bound: BoundStatement, select: Select, table: TableInfo, *, single_item: bool = False) -> SelectPlan:
-    """The reads of a SELECT. Raises ValidationException."""
+    """Plan the native reads for a SELECT. Raises ValidationException."""
     index = None
     if select.index is not None:
         index = table.index(select.index)
@@ -94,7 +94,7 @@ def plan_select(bound: BoundStatement, select: Select, table: TableInfo, *, sing
 def plan_write(
     bound: BoundStatement, statement: Insert | UpdateStatement | Delete, table: TableInfo, capacity: str | None
 ) -> Write:
-    """The native write, with what its answer is to show. Raises ValidationException."""
+    """Plan the native write for a statement, including its Return* options. Raises ValidationException."""
     write = plan_one_write(statement, bound.values, table.key_schema)
     returned = bound.request.get("ReturnValuesOnConditionCheckFailure")
     if returned is not None and not write.duplicate and "ConditionExpression" in write.request:

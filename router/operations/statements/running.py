@@ -1,7 +1,7 @@
-"""Running the native operations of one planned statement.
+"""Runs the native operations of one planned statement.
 
-Called by the two operations. Invariant: a run ends exactly once, with an answer or with an error; one read at a time,
-so that no more than a page of each waits in memory.
+A run ends exactly once, with a result or an error. Its reads are sequential, so it holds only one native page at a
+time.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _NESTING = "Nesting Levels have exceeded supported limits"
 
 
 class InnerCall:
-    """The call of a native operation: it lives in the client's call and answers to functions."""
+    """The call that a statement passes to a native operation. Its response goes to callbacks, not to the client."""
 
     __slots__ = (
         "_fail",
@@ -52,7 +52,7 @@ class InnerCall:
         self.caller = outer.caller
         self.target = outer.target
         self.metric = outer.metric
-        # Not in the metrics, because only the client's request counts.
+        # A separate Subject keeps this call out of the metrics, which count only the client's request.
         self.subject = Subject()
         self.subject.notes = outer.subject.notes
         self.catalog_confirmed = outer.catalog_confirmed
@@ -62,17 +62,15 @@ class InnerCall:
         self._fail = fail
 
     def succeed(self, body: bytes) -> None:
-        """Hand the answer on."""
         self._succeed(body)
 
     def fail(self, error: DynamoError) -> None:
-        """Hand the error on."""
         self._fail(error)
 
 
 @dataclass(slots=True)
 class StatementResult:
-    """What a statement gave: rows, what they cost, and where the next page begins."""
+    """The rows that a statement returned, the capacity that it consumed, and the start of its next page."""
 
     items: list[Item]
     capacity: dict[str, Any] | None = None
@@ -81,7 +79,7 @@ class StatementResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """What the request asks of every read."""
+    """The request options that apply to every read of a SELECT."""
 
     consistent: bool = False
     capacity: str | None = None
@@ -89,7 +87,7 @@ class Options:
 
 
 class SelectRun:
-    """The reads of one SELECT, one after the other, until the page is full or nothing is left."""
+    """Runs the reads of one SELECT in sequence, until the page is full or all reads are done."""
 
     def __init__(
         self,
@@ -113,7 +111,7 @@ class SelectRun:
         self._bytes = 0
 
     def start(self, position: Position | None) -> None:
-        """Begin, at `position` when the request continues an earlier page. Raises ValidationException."""
+        """Start reading, at `position` if the request continues an earlier page. Raises ValidationException."""
         if position is None:
             self._run(None)
             return
@@ -138,7 +136,7 @@ class SelectRun:
         self._services.run_native(read.operation, self._inner, request)
 
     def _succeeded(self, body: bytes) -> None:
-        # A defect of ours becomes this statement's error and stays away from the stream the answer came on.
+        # Guarded, so that a bug fails only this statement and not the node stream that delivered the result.
         self._services.run_guarded(self._inner, lambda: self._handle_page(body))
 
     def _read_failed(self, error: DynamoError) -> None:
@@ -193,7 +191,7 @@ def run_write(
     done: Callable[[StatementResult], None],
     failed: Callable[[DynamoError], None],
 ) -> None:
-    """Run the native write; its Attributes are the one row of the answer."""
+    """Run a statement's native write. Its returned Attributes, if any, become the only row of the result."""
 
     def on_response(body: bytes) -> None:
         page = orjson.loads(body)
@@ -210,7 +208,7 @@ def run_write(
 
 
 def _write_error(write: Write, error: DynamoError) -> DynamoError:
-    """The error of a native write as a statement tells it."""
+    """Convert the error of a native write to the error that PartiQL reports."""
     if write.duplicate and error.code == "ConditionalCheckFailedException":
         return duplicate_item()
     if error.code == "ValidationException" and error.message.startswith(f"{_NESTING}:"):
@@ -219,7 +217,7 @@ def _write_error(write: Write, error: DynamoError) -> DynamoError:
 
 
 def added_capacity(left: dict[str, Any] | None, right: dict[str, Any]) -> dict[str, Any]:
-    """The sum of two ConsumedCapacity structures of one table."""
+    """Return the sum of two ConsumedCapacity structures for the same table."""
     if left is None:
         return right
     total = dict(left)

@@ -1,7 +1,7 @@
-"""ListStreams and DescribeStream (API reference).
+"""ListStreams and DescribeStream.
 
-Both read the catalog first, and shards are asked of their leaders: a reader that has finished a shard must find its
-children. Invariant: shards are in the order of their ids, in which a parent comes before its child.
+Both start with a strong catalog read, and shards are fetched from the partition leaders, so that a reader that has
+finished a shard always finds its children. Shards are sorted by ID, which puts a parent before its children.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from topology.catalog.streams import StreamInfo
 
 
 def list_streams(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """A name without streams, or without a table, gives an empty list. Raises ValidationException."""
+    """Respond with a page of streams. The list is empty if TableName has no streams or does not exist."""
     _check_limit(request)
     if (start := request.get("ExclusiveStartStreamArn")) is not None:
         request["ExclusiveStartStreamArn"] = stream_arn_in(call, start)
@@ -37,7 +37,7 @@ def list_streams(services: Services, call: Call, request: dict[str, Any]) -> Non
 
 
 def describe_stream(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException; else answered when all partitions have."""
+    """Fetch a stream's shards from all partitions, and respond with one page of them."""
     _check_limit(request)
     if "ShardFilter" in request and "ShardId" not in request["ShardFilter"]:
         raise validation("ShardId is required for a ShardFilter of type CHILD_SHARDS")
@@ -69,7 +69,7 @@ def _description(stream: StreamInfo, request: dict[str, Any], stored: ShardsByPa
 
 
 def _page(request: dict[str, Any], member: str, key: str, listed: list[dict[str, Any]]) -> dict[str, Any]:
-    """The part of `listed` that a request asks for, in the order of `key`, and where to go on."""
+    """Return the requested page of `listed`, sorted by `key`, with a LastEvaluated member if there is more."""
     after, limit = request.get(f"ExclusiveStart{key}"), request.get("Limit", STREAM_LIST_MAX)
     page, has_more = page_after(listed, itemgetter(key), after, limit)
     return {member: page, f"LastEvaluated{key}": page[-1][key]} if has_more else {member: page}

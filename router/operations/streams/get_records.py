@@ -1,6 +1,6 @@
-"""GetRecords (API reference): rows from the nearest replica, written as JSON here.
+"""GetRecords: reads stream rows from the nearest replica and encodes them as JSON.
 
-Invariant: the next iterator stands behind the last record that was given, so a replica that lags skips nothing.
+The next iterator points just past the last record returned, so reading from a lagging replica never skips records.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _EVENTS: Final = {
 
 
 def limit_of(request: dict[str, Any]) -> int:
-    """The number of records that a request asks for. Raises ValidationException."""
+    """Return the number of records requested. Raises ValidationException if it is above the maximum."""
     limit: int = request.get("Limit", STREAM_RECORDS_MAX)
     if limit > STREAM_RECORDS_MAX:
         raise invalid_parameter(f"Limit should be less than or equal to {STREAM_RECORDS_MAX}")
@@ -39,7 +39,7 @@ def limit_of(request: dict[str, Any]) -> int:
 
 
 def get_records(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ExpiredIteratorException, ResourceNotFoundException; else answered with the page."""
+    """Validate a GetRecords request and read one page from the shard's partition. Raises DynamoError."""
     limit = limit_of(request)
     now_ms, delay_ms = services.clock.wall_ms(), services.copy.stream_delay_ms
     iterator = decode_iterator(request["ShardIterator"], now_ms)
@@ -63,7 +63,7 @@ def get_records(services: Services, call: Call, request: dict[str, Any]) -> None
         _Response(services, call, stream, iterator, page, limit).write_slice()
 
     def send() -> None:
-        # The records of a shard stay in its partition, however often that splits.
+        # A shard's records stay in its partition, no matter how often that partition splits.
         fan_out = FanOut(services, call, on_results)
         fan_out.send(data_pb2.STREAM_READ, stream, {iterator.partition: 0}, stream_read.SerializeToString())
 
@@ -75,7 +75,7 @@ def _unknown_partition() -> DynamoError:
 
 
 class _Response:
-    """The JSON of one page, written in slices: writes that come meanwhile do not wait for all of it."""
+    """Encodes a page of records in slices, so that a large page does not delay writes on the event loop."""
 
     def __init__(
         self,
@@ -93,7 +93,7 @@ class _Response:
         self._unwritten = self._records(stream, iterator, page, limit)
 
     def write_slice(self) -> None:
-        """Write a slice, and answer behind the last one."""
+        """Encode one slice of records, then schedule the next slice or send the response."""
         services = self._services
         part = list(islice(self._unwritten, limits.STREAM_RECORDS_PER_SLICE))
         self._written += part
@@ -108,7 +108,7 @@ class _Response:
         self._call.succeed(b'{"Records":[%b]%b}' % (listed, end))
 
     def _records(self, stream: StreamInfo, at: ShardIterator, page: data_pb2.StreamPage, limit: int) -> Iterator[bytes]:
-        """Those that fit; behind the last one `_next` says where to go on."""
+        """Yield the encoded records that fit in the page, then set `_next` to the position after the last one."""
         source, has_ms = f"{stream.arn}/{at.partition}/", bool(stream.consumer)
         writer = records.RecordWriter(source, stream.region, stream.view_type, stream.key_schema, has_ms=has_ms)
         count = 0

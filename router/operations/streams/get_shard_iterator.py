@@ -1,6 +1,6 @@
-"""GetShardIterator (API reference).
+"""GetShardIterator: resolves a position in a shard.
 
-The partition's leader is asked, behind a read barrier: else LATEST could show writes from before the call.
+It queries the partition's leader behind a read barrier. Otherwise LATEST could return writes from before the call.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from router.operations.streams.shards import ShardsByPartition
 from wire import data_pb2
 
 _NOT_IN_SHARD: Final = "Invalid SequenceNumber for the shard"
-# Members that belong to these types and to no other.
+# Parameters that are required for the listed iterator types, and forbidden for all others.
 _TYPES_WITH: Final = {
     "SequenceNumber": ("AT_SEQUENCE_NUMBER", "AFTER_SEQUENCE_NUMBER"),
     "Timestamp": ("AT_TIMESTAMP",),
@@ -27,7 +27,7 @@ _TYPES_WITH: Final = {
 
 
 def get_shard_iterator(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException; TrimmedDataAccessException may be the answer."""
+    """Validate a GetShardIterator request, fetch the partition's shards and respond with an iterator."""
     _check(request, services.clock.wall_ms())
     not_found = resource_not_found("Requested resource not found: Stream does not exist")
     stream = find_stream(services, call, request["StreamArn"], not_found)
@@ -78,14 +78,14 @@ def _check(request: dict[str, Any], now_ms: int) -> None:
     number = request.get("SequenceNumber", "0")
     if not (number.isascii() and number.isdigit()):
         raise validation(_NOT_IN_SHARD)
-    # A client's clock is finer than `now_ms`.
+    # Allow one extra millisecond, because a client's timestamp has a finer resolution than `now_ms`.
     if request.get("Timestamp", 0) > (now_ms + 1) / 1000:
         raise validation("Timestamp must not be in the future")
 
 
 def _start(request: dict[str, Any], stored: data_pb2.StreamShards, shard: data_pb2.Shard) -> tuple[int, int]:
-    """Position and place from which on records are wanted."""
-    # By the leader's trims: a replica that lags may still have older records.
+    """Return the log position of the first record to read, and the record's index within that position."""
+    # Use the leader's trim point, because a lagging replica may still have older records.
     horizon = (stored.trimmed_position, stored.trimmed_changes)
     match request["ShardIteratorType"]:
         case "TRIM_HORIZON":
@@ -93,7 +93,7 @@ def _start(request: dict[str, Any], stored: data_pb2.StreamShards, shard: data_p
         case "LATEST":
             return stored.last_position + 1, 0
         case "AT_TIMESTAMP":
-            # It is compared with ApproximateCreationDateTime, which is rounded down to seconds.
+            # Round up, because records are matched by ApproximateCreationDateTime, which is rounded down to seconds.
             return max(horizon, (shard.start, 0), (math.ceil(request["Timestamp"]) * 1000 << 16, 0))
     position, place = divmod(int(request["SequenceNumber"]), PLACES)
     if not shard.start <= position <= (shard.end or stored.last_position):

@@ -1,7 +1,7 @@
-"""Finding the stream that a request names, and asking partitions about it.
+"""Looks up the stream that a request names, and queries its partitions.
 
-Invariants: a stream is denied only on the word of a catalog read that began after the request did. A partition is
-denied only after all known partitions have named their children.
+A stream is reported as missing only after a catalog read that began after the request arrived. A partition is reported
+as missing only after all known partitions have reported their children.
 """
 
 from __future__ import annotations
@@ -25,24 +25,24 @@ _STREAM_ARN: Final = re.compile(r"arn:[^:]+:dynamodb:[^:]*:[^:]*:table/[a-zA-Z0-
 
 
 def stream_arn_in(call: Call, given: str) -> str:
-    """The canonical form of a stream's ARN. Raises ValidationException, AccessDeniedException."""
+    """Return the canonical form of a stream ARN. Raises ValidationException or AccessDeniedException."""
     if not _STREAM_ARN.fullmatch(given):
         raise validation("Invalid StreamArn")
     return own_arn(call, given)
 
 
 def find_stream(services: Services, call: Call, arn: str, not_found: DynamoError | None = None) -> StreamInfo:
-    """Raises as `stream_arn_in` does, and ResourceNotFoundException or `not_found` (NeedsCatalog before that)."""
+    """Look up a stream. Raises ResourceNotFoundException (or `not_found`), NeedsCatalog, or an invalid ARN's error."""
     streams = services.copy.streams
     stream = streams.get(arn) or streams.get(stream_arn_in(call, arn))
-    # A Kinesis destination's hidden stream has no resource policy, so it would bypass that of the table's stream.
+    # A Kinesis destination's hidden stream has no resource policy, so reading it would bypass the table stream's.
     if stream is None or (stream.consumer and call.caller.is_checked):
         raise denied(call, not_found or resource_not_found(f"Requested resource not found: Stream: {arn} not found"))
     return stream
 
 
 def children_of(services: Services, partition: int) -> list[int]:
-    """The partitions that were split from this one, as far as the router knows."""
+    """Return the partitions that were split from `partition`, according to the router's map."""
     return [child for child, parent in _map(services).parents.items() if parent == partition]
 
 
@@ -54,7 +54,7 @@ def with_partition(
     unknown: Callable[[], DynamoError],
     then: Callable[[], None],
 ) -> None:
-    """Call `then` once the router's map has a partition that a client has named. Raises NeedsCatalog, or `unknown`."""
+    """Call `then` once the router's map contains `partition`. Raises NeedsCatalog, or `unknown()` if there is none."""
     if partition in _map(services).splits:
         then()
         return
@@ -66,7 +66,7 @@ def with_partition(
             raise unknown()
         then()
 
-    # The catalog records a split some time after it has happened. Until then only the parent can name the child.
+    # The catalog records a split some time after it happens. Until then, only the parent can report the child.
     fetch_shards(services, call, stream, None, on_results)
 
 
@@ -77,13 +77,13 @@ def fetch_shards(
     partitions: Sequence[int] | None,
     on_results: Callable[[ShardsByPartition], None],
 ) -> None:
-    """Ask the leaders of some partitions (None: of all) for their shards. Afterwards the map has their children."""
+    """Fetch shards from the leaders of `partitions` (None for all). This also adds their children to the map."""
     splits = _map(services).splits
 
     def decode(results: dict[int, bytes]) -> None:
         on_results({partition: data_pb2.StreamShards.FromString(encoded) for partition, encoded in results.items()})
 
-    # Each further round follows a split, and the number of partitions is limited.
+    # The retries are bounded: each one follows a split, and the number of partitions is limited.
     fan_out = FanOut(services, call, decode, lambda: fetch_shards(services, call, stream, partitions, on_results))
     fan_out.send(data_pb2.STREAM_SHARDS, stream, splits if partitions is None else {p: splits[p] for p in partitions})
 
@@ -95,7 +95,7 @@ def _map(services: Services) -> PartitionMap:
 
 
 class FanOut:
-    """One operation for several partitions: `on_results` gets what each said, or the call gets the first error."""
+    """Sends one operation to several partitions. Passes all results to `on_results`, or fails on the first error."""
 
     def __init__(
         self,
@@ -114,7 +114,7 @@ class FanOut:
         self._has_failed = False
 
     def send(self, kind: int, stream: StreamInfo, partitions: Mapping[int, int], item: bytes = b"") -> None:
-        """`partitions` has the `Pending.splits` of each."""
+        """Send the operation. `partitions` maps each partition ID to its `Pending.splits`."""
         self._expected = len(partitions)
         for partition, splits in partitions.items():
             part = _Part(kind, partition, stream.stream_id)
@@ -127,7 +127,7 @@ class FanOut:
             self._services.run_guarded(self._call, lambda: self._on_results(self._results))
 
     def fail(self, error: DynamoError, *, has_split: bool = False) -> None:
-        """A partition gives no answer. Only the first failure counts."""
+        """Handle a partition's error or split. Only the first failure has an effect."""
         if self._has_failed:
             return
         self._has_failed = True
@@ -143,12 +143,10 @@ class _Part(Pending):
     fan_out: FanOut
 
     def complete(self, result: data_pb2.Result) -> None:
-        """Pass the answer on."""
         if result.status == data_pb2.OK:
             self.fan_out.add_result(self.partition, result.item)
         else:
             self.fan_out.fail(result_error(result))
 
     def give_up(self, failure: Failure) -> None:
-        """Say that there is none."""
         self.fan_out.fail(failure_error(failure), has_split=failure is Failure.MOVED)

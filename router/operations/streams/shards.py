@@ -1,8 +1,8 @@
-"""The shards of a stream as DescribeStream lists them, from what each partition has stored. Pure.
+"""Builds DescribeStream's list of shards from the shards that each partition has stored.
 
-The shards of one partition form a line. A split closes a shard and gives it two children, one in each partition.
-Partitions trim independently, so two rules keep a reader from missing a branch or reading an item out of order:
-the ancestors of a trimmed shard count as trimmed, and a shard names its parent only while its sibling is listed too.
+The shards of one partition form a chain. A split closes a shard and gives it two children, one in each partition.
+Partitions trim independently, so two rules keep a reader from missing a branch or reading an item out of order: the
+ancestors of a trimmed shard count as trimmed, and a shard names its parent only while its sibling is listed too.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ ShardsByPartition = Mapping[int, data_pb2.StreamShards]
 
 
 def listed_shards(stored: ShardsByPartition) -> list[dict[str, Any]]:
-    """The shards that have not been trimmed. `stored` has every partition."""
+    """Return the shards that have not been trimmed. `stored` must include every partition."""
     # The start of the last trimmed shard of each partition, or 0.
     trimmed = {partition: one.trimmed_shard_start for partition, one in stored.items()}
     # Shards that were closed by a split and have lost a child.
@@ -44,7 +44,7 @@ def _partition_shards(partition: int, stored: data_pb2.StreamShards, trimmed_sta
         parent = shard_id(trimmed_start, partition)
     elif stored.parent_shard_start:
         parent = shard_id(stored.parent_shard_start, stored.parent_partition)
-    # Consumers begin AT_SEQUENCE_NUMBER with what they are told here: it must not be trimmed.
+    # Consumers pass StartingSequenceNumber to AT_SEQUENCE_NUMBER, so it must not be before the trim point.
     horizon = sequence_number(stored.trimmed_position, stored.trimmed_changes)
     for shard in stored.shards:
         if shard.start <= trimmed_start:
