@@ -1,1 +1,1 @@
-"""The transport between regions: calls with delay, pause and failover, over one gRPC stream for each remote router."""
+"""Calls between regions, with delay, pause and failover, over one gRPC stream per remote router."""

@@ -1,4 +1,4 @@
-"""What both ends of a call between regions share: its limits, its failure, and the port to the network."""
+"""The limits, types and transport interface that both ends of a cross-region call share."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from wire import regions_pb2 as pb
 
 BODY_BYTES_MAX: Final = 16 << 20
 MESSAGE_BYTES_MAX: Final = BODY_BYTES_MAX + 4096
-# Under way in one process, to or from one region.
+# Limits on the calls in flight in one process, per region and direction.
 CALLS_MAX: Final = 4096
 BYTES_MAX: Final = 4 * BODY_BYTES_MAX
 
 
 class RegionCall(NamedTuple):
-    """What a method is asked."""
+    """The argument of a cross-region method: the source and target regions, and the request body."""
 
     source: str
     target: str
@@ -26,7 +26,7 @@ class RegionCall(NamedTuple):
 
 
 class RegionUnreachable(DynamoError):
-    """A call has no answer. Unless it `may_have_happened`, its method has not run and never will."""
+    """A call got no response. Unless `may_have_happened` is true, its method has not run and never will."""
 
     def __init__(self, message: str, *, may_have_happened: bool = False) -> None:
         super().__init__("ServiceUnavailable", message, status=503)
@@ -34,15 +34,15 @@ class RegionUnreachable(DynamoError):
 
 
 class RegionTransport(Protocol):
-    """The way to other routers: the network, or that of a simulation."""
+    """Carries calls to other routers, over the real network or a simulated one."""
 
     async def __call__(self, address: str, request: pb.RegionRequest, /) -> pb.RegionAnswer:
-        """What `Regions.serve` answers at `host:port`. Raises RegionUnreachable; the caller limits the time."""
+        """Call `Regions.serve` at `address` (host:port). Raises RegionUnreachable. The caller sets the timeout."""
         ...
 
 
 class InFlightCalls:
-    """Calls and their bytes by region, so that one that hangs takes no room of the others."""
+    """Limits the calls and bytes in flight per region, so that a hung region cannot starve the others."""
 
     def __init__(self) -> None:
         self._calls: Counter[str] = Counter()
@@ -50,7 +50,7 @@ class InFlightCalls:
 
     @contextmanager
     def holding(self, region: str, size_bytes: int) -> Iterator[None]:
-        """Count one. Raises RegionUnreachable without room for it."""
+        """Count a call as in flight during the block. Raises RegionUnreachable if the region is at its limit."""
         if self._calls[region] >= CALLS_MAX or self._bytes[region] + size_bytes > BYTES_MAX:
             raise RegionUnreachable("too many calls are in flight")
         self._calls[region] += 1

@@ -1,7 +1,7 @@
-"""Calls from one region to another, whether that is in this cluster or elsewhere.
+"""Calls from one region to another, in the same cluster or in a different one.
 
-Invariants: a method runs at most once for a call, so the next router is tried only when it surely has not; a method is
-cancelled when its time is over or its caller's connection ends.
+A method runs at most once per call, so the next router is tried only if the method has certainly not run. A method is
+cancelled when it times out or its caller's connection ends.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ __all__ = ["RegionCall", "RegionUnreachable", "Regions"]
 
 log = get_logger()
 
-# These methods pass a paused link: they show it and resume it.
+# Methods with this prefix work on a paused link, because they are needed to inspect and resume it.
 _STATUS_PREFIX = "status."
 _TIMED_OUT = "it did not answer in time"
 
 
 class Regions:
-    """Both ends, in one router or worker."""
+    """Sends and serves the cross-region calls of one router or worker."""
 
     def __init__(
         self,
@@ -43,7 +43,7 @@ class Regions:
         methods: Mapping[str, Callable[[RegionCall], Awaitable[bytes]]],
         transport: RegionTransport,
     ) -> None:
-        """`address` is where others reach this process, if they do. `confirm` brings `copy` up to date."""
+        """`address` is this process's gRPC address, if it has one. `confirm` brings `copy` up to date."""
         self._own = settings.regions.own
         self._own_routers = [router.grpc_address for router in settings.routers if router.grpc_address]
         self._others = {other.name: other.routers for other in settings.regions.others}
@@ -56,15 +56,15 @@ class Regions:
         self._sent, self._served = InFlightCalls(), InFlightCalls()
 
     def is_local(self, region: str) -> bool:
-        """Whether this cluster serves it."""
+        """Whether this cluster serves `region`."""
         return region not in self._others
 
     def check_together(self, regions: Collection[str]) -> None:
-        """Raises ValidationException unless these regions can reach each other, as far as this cluster knows."""
+        """Raise ValidationException unless `regions` can reach each other, according to this cluster's settings."""
         _check_names(*regions)
         unnamed = sorted(one for one in regions if self.is_local(one) and one != self._own)
         if unnamed and not all(map(self.is_local, regions)):
-            # Each cluster would take that name for a region of its own.
+            # Every cluster treats an unlisted region as local, so they would disagree about where it is.
             known = ", ".join(sorted((self._own, *self._others)))
             raise validation(f"Region {unnamed[0]} is not one of the connected regions: {known}")
 
@@ -79,10 +79,10 @@ class Regions:
         is_delayed: bool = True,
         at_first_router: bool = False,
     ) -> bytes:
-        """What `method` answers in `target`. Raises its DynamoError, or RegionUnreachable.
+        """Call `method` in the region `target` and return its response. Raises its DynamoError, or RegionUnreachable.
 
-        A delay that is set between the two comes on top of `timeout_s`. A local target is served by this process,
-        unless `at_first_router`.
+        Any delay configured on the link does not count toward `timeout_s`. A local target is served by this process,
+        unless `at_first_router` sends the call to the cluster's first available router.
         """
         _check_names(source, target)
         if len(body) > BODY_BYTES_MAX:
@@ -111,14 +111,14 @@ class Regions:
             raise RegionUnreachable(message, may_have_happened=error.may_have_happened) from None
 
     async def serve(self, request: pb.RegionRequest) -> pb.RegionAnswer:
-        """The answer for another process, whose token has been accepted."""
+        """Serve a request from another process. Its token must already have been verified."""
         source, target = request.source, request.target
         if not (REGION_NAME.fullmatch(source) and REGION_NAME.fullmatch(target)):
             return pb.RegionAnswer(refused=f"invalid region name; expected {REGION_NAME_RULE}")
         if not self.is_local(target):
             return pb.RegionAnswer(passed=f"the router belongs to region {self._own}")
         if request.is_from_elsewhere and self.is_local(source):
-            # What it has for the source would never leave this cluster.
+            # This cluster treats the source region as local, so calls back to it would never leave the cluster.
             return pb.RegionAnswer(passed=f"the router's settings do not list {source} under regions.others")
         if not self._reaches_nodes():
             return pb.RegionAnswer(passed="it does not reach its nodes")
@@ -126,7 +126,7 @@ class Regions:
 
     async def _require_link(self, request: pb.RegionRequest, here: str) -> None:
         if self._copy.level < REGIONS_LEVEL:
-            # A process that has just started does not know the level.
+            # A process that has just started has not loaded the cluster level yet.
             try:
                 await self._confirm()
             except DynamoError as error:
@@ -198,7 +198,7 @@ def _check_names(*regions: str) -> None:
 
 def _error_response(error: DynamoError) -> pb.RegionAnswer:
     if isinstance(error, RegionUnreachable) and error.may_have_happened:
-        # Of a call that the method made itself. As a plain ServiceUnavailable it would say that nothing has happened.
+        # A nested call had an unknown outcome. A plain ServiceUnavailable would claim that nothing happened.
         return pb.RegionAnswer(lost=error.message)
     return pb.RegionAnswer(
         error=pb.RegionError(code=error.code, message=error.message, status=error.status, members=error.members)

@@ -1,7 +1,7 @@
-"""Refuses clients that address a region which is another cluster.
+"""Rejects client requests for a region that another cluster serves.
 
-Stands between the front doors and the operations. Invariant: such a request is neither forwarded nor served from an
-empty name space of that name, where a write would seem to succeed and never reach its region.
+The check runs between the endpoints and the operations. Such a request is neither forwarded nor served from an empty
+local namespace, where a write would appear to succeed but never reach its region.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from topology.settings.regions import RegionSettings
 class _OwnRegionsOnly:
     def __init__(self, operations: Dispatching, settings: RegionSettings) -> None:
         self._operations = operations
-        # Code and first sentence are the service's for a request that is signed for another region than its endpoint's.
+        # The error code and first sentence match DynamoDB's for a request that is signed for the wrong region.
         self._refusals = {
             other.name: f"Credential should be scoped to a valid region. This endpoint serves {settings.own};"
             f" {other.name} is served by {other.endpoint or 'another cluster'}"
@@ -31,5 +31,5 @@ class _OwnRegionsOnly:
 
 
 def reject_remote_regions(operations: Dispatching, settings: RegionSettings) -> Dispatching:
-    """The operations behind that check; themselves where no region is elsewhere."""
+    """Wrap `operations` in the region check, or return them unchanged if no other cluster is configured."""
     return _OwnRegionsOnly(operations, settings) if settings.others else operations

@@ -1,7 +1,7 @@
-"""The caller's end of the streams to other routers: one for each address, opened by its first call.
+"""The client side of the streams to other routers. There is one per address, opened by the first call.
 
-Invariants: no request is written before the router has accepted the hello, so one that hangs leaves few calls in doubt;
-nobody waits for a router that is known to be away, which is dialled in the background until it is back.
+No request is written until the router has accepted the hello, so a hung router leaves few calls in doubt. Calls to a
+router that is known to be down fail immediately, while a background task reconnects.
 """
 
 from __future__ import annotations
@@ -30,17 +30,17 @@ REDIAL_PAUSE_S: Final = 0.25
 
 
 class PipeTransport:
-    """router.regions.calls.RegionTransport over gRPC. The streams end with `tasks`."""
+    """Implements RegionTransport over gRPC. The streams are closed when `tasks` stops."""
 
     def __init__(self, hello: pb.RegionHello, tasks: TaskOwner, certificates: Certificates | None = None) -> None:
         self._certificates = certificates
         self._hello = hello
         self._tasks = tasks
-        # Addresses come from the settings only.
+        # Bounded, because addresses come only from the settings.
         self._connections: dict[str, _Connection] = {}
 
     async def __call__(self, address: str, request: pb.RegionRequest, /) -> pb.RegionAnswer:
-        """Ask the router at `address`; sets the request's id."""
+        """Send `request` to the router at `address` and return its response. Sets `request.id`."""
         connection = self._connections.get(address)
         if connection is None:
             connection = self._connections[address] = _Connection(address, self._hello, self._certificates)
@@ -49,7 +49,7 @@ class PipeTransport:
 
 
 class _Connection:
-    """The calls to one router."""
+    """Multiplexes the calls to one router over a stream, and reconnects when the stream ends."""
 
     def __init__(self, address: str, hello: pb.RegionHello, certificates: Certificates | None) -> None:
         self._certificates = certificates
@@ -59,7 +59,7 @@ class _Connection:
         self._awaited: dict[int, asyncio.Future[pb.RegionAnswer]] = {}
         self._unsent: dict[int, pb.RegionRequest] = {}
         self._has_unsent = asyncio.Event()
-        # Why the router is away; empty: it is connected, or dialled for the first time.
+        # The reason why the router is unreachable. Empty while connected, and during the first connection attempt.
         self._problem = ""
 
     async def call(self, request: pb.RegionRequest) -> pb.RegionAnswer:
@@ -82,7 +82,7 @@ class _Connection:
             await asyncio.sleep(REDIAL_PAUSE_S)
 
     async def _run_stream(self, pipe: PipeCall) -> str:
-        """Use one stream; why it ended. The connection's keep-alive ends that of a router that hangs."""
+        """Run one stream until it ends, and return the reason. Keepalive pings end the stream to a hung router."""
         try:
             async with asyncio.timeout(HELLO_S_MAX):
                 await pipe.write(pb.RegionRequest(hello=self._hello))
@@ -110,7 +110,7 @@ class _Connection:
                     awaited.set_result(response)
         finally:
             writer.cancel()
-            # It fails only for what has ended the reading too.
+            # The writer's exception can be ignored, because whatever caused it has also ended the reading.
             await asyncio.gather(writer, return_exceptions=True)
 
     async def _write(self, pipe: PipeCall) -> None:

@@ -1,1 +1,1 @@
-"""The front door for the SDK: to gRPC what router.http is to HTTP."""
+"""The gRPC endpoint for the SDK, the counterpart of router.http."""

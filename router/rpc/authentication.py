@@ -1,4 +1,4 @@
-"""The signature that opens an SDK session, in the metadata of its stream (docs/reference/grpc.md)."""
+"""Verifies the signature in the stream metadata that opens an SDK session (docs/reference/grpc.md)."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from wire.tls_roles import ROUTER
 
 
 def access_key_of(metadata: Iterable[tuple[str, str]]) -> str:
-    """The access key that a session names, unverified."""
+    """Return the access key in a session's metadata, without verifying it."""
     return parse_scope(dict(metadata).get("authorization", "").encode("latin-1", "replace")).access_key
 
 
 def log_in(gate: Gate, context: PipeContext) -> Login:
-    """Verify the opening of a session. Raises DynamoError."""
+    """Verify the signature of a new session. Raises DynamoError."""
     given = dict(context.invocation_metadata())
-    # A proxy may rewrite the authority, so the signed host travels in a header of its own.
+    # A proxy may rewrite the authority, so the signed host is sent in a separate header.
     given["host"] = given.get("x-trizone-host", "")
     headers = [(name.encode("latin-1", "replace"), value.encode("latin-1", "replace")) for name, value in given.items()]
     path = CLIENT_SESSION.encode()
@@ -28,7 +28,7 @@ def log_in(gate: Gate, context: PipeContext) -> Login:
 
 
 def wrong_region() -> DynamoError:
-    """The error for a session that was signed for another region than its first frame names."""
+    """Return the error for a session whose signature and first frame name different regions."""
     return DynamoError("InvalidSignatureException", "Credential should be scoped to the region of the session.")
 
 

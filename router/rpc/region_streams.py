@@ -1,7 +1,7 @@
-"""The receiving end of the streams of other regions, and of this cluster's other routers and workers.
+"""The server side of the streams from other regions, and from this cluster's other routers and workers.
 
-Served by router.rpc.server. Invariants: nothing runs before the hello is accepted; streams, calls and unsent answers
-are bounded; at a stop calls under way are answered, and new ones are passed on to the next router.
+No call runs before the hello is accepted. Streams, calls and unsent responses are all bounded. During shutdown, calls
+in flight still get their responses, and new calls are told to try the next router.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def _refusal(own: pb.RegionHello, caller: pb.RegionHello) -> str:
 
 
 class RegionStreams:
-    """Those of one router; `own` is the hello that it says itself."""
+    """Accepts the region streams of one router. Each caller's hello is checked against `own`."""
 
     def __init__(self, own: pb.RegionHello, serve: Serve) -> None:
         self._own = own
@@ -52,19 +52,18 @@ class RegionStreams:
         self._is_leaving = False
 
     def add_to(self, server: PipeServer) -> None:
-        """Be served there, whatever the limit of clients' requests is."""
+        """Register the region stream on `server`, with a message size limit independent of the one for clients."""
         handler: Any = self._serve_stream
         server.add_generic_rpc_handlers((stream_handler(REGION_PIPE, pb.RegionRequest.FromString, handler),))
         server.limit_messages(REGION_PIPE, MESSAGE_BYTES_MAX)
 
     def leave(self) -> None:
-        """End every stream as soon as its calls are answered."""
+        """Start shutting down: end each stream as soon as its calls have their responses."""
         self._is_leaving = True
         for stream in self._streams:
             stream.leave()
 
     async def _serve_stream(self, requests: AsyncIterator[pb.RegionRequest], context: PipeContext) -> None:
-        """Serve one stream until it ends."""
         if self._is_leaving or len(self._streams) >= STREAMS_MAX:
             raise CallAborted(grpc.StatusCode.UNAVAILABLE, "the router is not accepting more connections")
         stream = _Stream(self._serve)
@@ -81,7 +80,7 @@ class RegionStreams:
 
 
 class _Stream:
-    """The calls of one other process."""
+    """Serves the calls that arrive on one stream from another process."""
 
     def __init__(self, serve: Serve) -> None:
         self._serve = serve
@@ -103,7 +102,7 @@ class _Stream:
                 await self._write(context)
                 reader.cancel()
         except ExceptionGroup as errors:
-            # The server knows a status for each.
+            # Unwrap the group, because the server maps individual exceptions to gRPC statuses.
             raise errors.exceptions[0] from None
 
     async def _read(self, requests: AsyncIterator[pb.RegionRequest], tasks: asyncio.TaskGroup) -> None:

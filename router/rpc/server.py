@@ -1,8 +1,7 @@
-"""The gRPC server for SDK clients: one stream for each, read and written by one task each.
+"""The gRPC server for SDK clients. Each client has one stream, with one reader task and one writer task.
 
-Owned by server.client_ports. A thin shell around router.rpc.session. Invariants: nothing is awaited for a single
-call; sessions are bounded, and one whose client does not read is cut; at a stop clients are told first, and due answers
-leave.
+This is a thin I/O layer around `Session`, and awaits nothing per call. The number of sessions is bounded, and a client
+that does not read is disconnected. At shutdown, clients are notified first and pending responses are sent.
 """
 
 from __future__ import annotations
@@ -42,12 +41,11 @@ PING_TIMEOUT_S = 20.0
 
 
 class RpcServer:
-    """Accepts sessions and hands their calls to the operations.
+    """Accepts sessions and passes their calls to the operations.
 
-    `greeting` says who this router is; `cluster_time` is the newest hybrid time that a node has told.
-    `http1_refusal` is what clients of DynamoDB are answered here. `regions` and `health` are served at the same
-    port. `gate` checks signatures; without one, every session is accepted. `shared_region` replaces the
-    region of every session.
+    `greeting` identifies this router. `cluster_time` returns the newest hybrid time reported by a node. `http1_refusal`
+    is the response to HTTP/1 clients that use this port by mistake. `regions` and `health` share the port. `gate`
+    checks signatures, and without it every session is accepted. `shared_region` overrides every session's region.
     """
 
     def __init__(
@@ -85,14 +83,14 @@ class RpcServer:
         self._frame_bytes_max = request_bytes_max + limits.CALL_FRAME_OVERHEAD_BYTES
         self._sessions_max = sessions_max
         self._sessions: set[Session] = set()
-        # Streams that have not sent their first frame. They do not take the places of sessions.
+        # The number of streams that have not sent their first frame. They are limited separately from sessions.
         self._opening = 0
         self._server: PipeServer | None = None
         self._address = ""
         self._is_leaving = False
 
     async def start(self, host: str, port: int) -> None:
-        """Listen. Raises OSError when the port is taken."""
+        """Start listening. Raises OSError if the port is in use."""
         server = PipeServer(
             message_bytes_max=self._frame_bytes_max,
             http1_refusal=self._http1_refusal,
@@ -114,7 +112,7 @@ class RpcServer:
         self._address = f"{host}:{port}"
 
     async def stop(self, drain_ms: int) -> None:
-        """Send clients elsewhere, let answers that are due leave for at most `drain_ms`, close everything."""
+        """Tell clients to switch routers, wait up to `drain_ms` for pending responses, then close all connections."""
         self._is_leaving = True
         if self._server is None:
             return
@@ -125,15 +123,13 @@ class RpcServer:
             self._regions.leave()
         await self._server.stop(drain_ms / 1000)
 
-    # --- one session ------------------------------------------------------------------------------------------------
-
     async def _serve(self, frames: AsyncIterator[api_pb2.CallFrame], context: PipeContext) -> None:
-        """Serve one client until its stream ends."""
-        # First, so that strangers use up no limit that clients need. Theirs are those of wire.http2.unauthenticated.
+        """Authenticate one client and serve it until its stream ends."""
+        # Authenticate first, so that unauthenticated peers cannot use up the session limits. wire.http2 limits them.
         try:
             identify, signed_region = self._authenticate(context)
         except CallAborted:
-            # A gRPC client that is still writing its first frame would report the failed write, and not the status.
+            # Wait for the first frame. A gRPC client that is still writing would report a write error, not the status.
             with suppress(CallAborted):
                 await _first_frame(frames)
             raise
@@ -158,9 +154,9 @@ class RpcServer:
             raise CallAborted(grpc.StatusCode.UNAVAILABLE, "this router is not accepting more sessions")
 
     def _authenticate(self, context: PipeContext) -> tuple[Callable[[], Caller], str]:
-        """A function for the session's current caller, and the region of its signature if that is checked.
+        """Return a function that yields the session's current caller, and the signed region ("" if not checked).
 
-        The function raises DynamoError once the session's key has ended.
+        The function raises DynamoError once the session's key has expired or been revoked.
         """
         gate, metadata = self._gate, context.invocation_metadata()
         if gate is None:
@@ -202,7 +198,7 @@ class RpcServer:
         if self._gate is not None:
             tasks.append(asyncio.create_task(_watch_key(session, reader, identify), name=f"key:{context.peer()}"))
         try:
-            # After a half-close or a bad frame, the calls in flight are still answered.
+            # After a half-close or an invalid frame, the calls in flight still get their responses.
             reader.add_done_callback(lambda _: session.finish())
             await asyncio.wait((writer,))
         finally:
@@ -229,7 +225,7 @@ class RpcServer:
         async for frame in frames:
             _update_caller(session, identify)
             session.handle_frame(frame)
-            # Back-pressure: gRPC's window fills, and the client has to wait.
+            # Backpressure: while nothing is read, gRPC's flow-control window fills and the client has to wait.
             await session.has_capacity.wait()
 
     async def _write(self, session: Session, context: PipeContext) -> None:
@@ -246,7 +242,7 @@ class RpcServer:
 
 
 async def _first_frame(frames: AsyncIterator[api_pb2.CallFrame]) -> api_pb2.CallFrame | None:
-    """None if the stream has none. Raises CallAborted."""
+    """Return the stream's first frame, or None if the stream is empty. Raises CallAborted on timeout."""
     try:
         async with asyncio.timeout(limits.HEADER_READ_MS_MAX / 1000):
             return await anext(aiter(frames), None)
@@ -255,7 +251,7 @@ async def _first_frame(frames: AsyncIterator[api_pb2.CallFrame]) -> api_pb2.Call
 
 
 def _update_caller(session: Session, identify: Callable[[], Caller]) -> None:
-    """Apply the current access file to a session. Raises CallAborted if its key has ended."""
+    """Apply the current access file to a session. Raises CallAborted if its key is no longer valid."""
     try:
         session.caller = identify()
     except DynamoError as error:
@@ -264,7 +260,7 @@ def _update_caller(session: Session, identify: Callable[[], Caller]) -> None:
 
 
 async def _watch_key(session: Session, reader: asyncio.Task[None], identify: Callable[[], Caller]) -> None:
-    """End an idle session too when its key ends."""
+    """Check the session's key periodically, so that even an idle session ends when its key becomes invalid."""
     try:
         while True:
             await asyncio.sleep(limits.SESSION_CHECK_MS / 1000)
@@ -278,7 +274,7 @@ def _unauthenticated(error: DynamoError) -> CallAborted:
 
 
 def _status_of(error: Exception, peer: str) -> CallAborted:
-    """The status of a session whose reader or writer failed."""
+    """Return the gRPC status for a session whose reader or writer failed."""
     if isinstance(error, FrameRefused | CallAborted):
         log.warning("session_refused", peer=peer, reason=str(error))
         return error if isinstance(error, CallAborted) else CallAborted(grpc.StatusCode.RESOURCE_EXHAUSTED, str(error))

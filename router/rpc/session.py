@@ -1,8 +1,7 @@
-"""One client's stream: its calls, and the answers that wait to leave.
+"""The state of one client's stream: its calls in flight and its unsent responses.
 
-Made by router.rpc.server for every stream; a call is the operations' `Call`. Invariants: a call is answered once;
-answers of one loop turn leave in one frame; what a client that does not read can make this process hold is bounded, for
-nothing more is read from it.
+Each call gets one response, and the responses of one event loop turn share a frame. If a client stops reading, the
+server stops reading from it, which bounds the memory that the client can tie up.
 """
 
 from __future__ import annotations
@@ -22,23 +21,23 @@ from router.operations.call import ClientWrite
 from router.operations.registry import target_of
 from wire import api_pb2
 
-# Writes that their partition remembers by the id that the client gives them.
+# The writes that accept a client-assigned request ID, which their partition uses to detect retries.
 NAMED_WRITES = frozenset(("PutItem", "UpdateItem", "DeleteItem"))
 REQUEST_ID_BYTES = 16
-# Nodes set their hybrid clocks by what writes are dated: no router ever told a client a time that is a day ahead.
+# How far `issued_at` may be ahead: one day. It advances the nodes' hybrid clocks, so implausible times are rejected.
 ISSUED_AHEAD_MAX = (24 * 3600 * 1000) << 16
-# Of an encoded answer beyond its body.
+# The encoded size of a response in addition to its body.
 _RESPONSE_OVERHEAD_BYTES = 16
 
 _TARGETS = {name: target_of(name) for name in NAMED_WRITES | {"GetItem", "Query", "Scan"}}
 
 
 class FrameRefused(Exception):
-    """A frame that ends its session."""
+    """Raised for a frame that is invalid and ends its session."""
 
 
 class RpcCall:
-    """One call of a client; implements router.operations.call.Call."""
+    """One call from an SDK client. Implements router.operations.call.Call."""
 
     __slots__ = (
         "body",
@@ -67,34 +66,30 @@ class RpcCall:
         self.client_write: ClientWrite | None = None
         self.received_at = 0.0
         self.is_answered = False
-        # Counted among the large reads under way.
+        # Whether this call counts toward the session's limit of concurrent large reads.
         self.is_large = False
 
     @property
     def region(self) -> str:
-        """The region of the session."""
         return self.session.region
 
     @property
     def host(self) -> str:
-        """The address that the client came to."""
         return self.session.host
 
     def succeed(self, body: bytes) -> None:
-        """Answer with this JSON."""
         if not self.is_answered:
             self.is_answered = True
             self.session.add_response(self, body)
 
     def fail(self, error: DynamoError) -> None:
-        """Answer an error."""
         if not self.is_answered:
             self.is_answered = True
             self.session.add_error(self, error)
 
 
 class Session:
-    """What the server keeps of one client."""
+    """Turns one client's frames into calls, and their responses into frames."""
 
     def __init__(
         self,
@@ -107,14 +102,14 @@ class Session:
         cluster_time: Callable[[], int],
         rate_limit: RateLimit | None = None,
     ) -> None:
-        # The server sets it before each frame.
+        # The server updates this before each frame.
         self.caller: Caller = NOBODY
         self._rate_limit = rate_limit
         self.region = region
         self.host = host
         self.in_flight = 0
         self.is_leaving = False
-        # Set while there is something to write, and while there is room for more calls.
+        # `has_responses` wakes the writer task. `has_capacity` is cleared to pause the reader task.
         self.has_responses = asyncio.Event()
         self.has_capacity = asyncio.Event()
         self.has_capacity.set()
@@ -131,14 +126,12 @@ class Session:
         self._is_ended = False
         self._is_finishing = False
 
-    # --- calls ------------------------------------------------------------------------------------------------------
-
     def handle_frame(self, frame: api_pb2.CallFrame) -> None:
-        """Run the calls of one frame. Raises FrameRefused when it has more than may be in flight. Hot path."""
+        """Run a frame's calls. Raises FrameRefused if they exceed the limit of calls in flight. Hot path."""
         received_at = self._now_s()
         calls = frame.calls
         if len(calls) > limits.SESSION_CALLS_IN_FLIGHT_MAX:
-            # Even refusing each of them would hold up every other client.
+            # Even rejecting the calls one by one would delay every other client.
             raise FrameRefused(f"the frame has {len(calls)} calls; the limit is {limits.SESSION_CALLS_IN_FLIGHT_MAX}")
         self.in_flight += len(calls)
         self._counts.in_flight += len(calls)
@@ -178,42 +171,41 @@ class Session:
                 dispatch(target, call)
 
     def _run_held(self) -> None:
-        """Begin large reads in their order, while few are under way and their answers have room.
+        """Start queued large reads in order, while the concurrency limit and the response buffer allow.
 
-        Never called by an answer, which may come while an operation begins: the writer calls it after each frame.
+        A response never calls this, because it can arrive while an operation is starting. The writer task calls it
+        after each frame instead.
         """
         while self._held and self._large_reads < limits.SESSION_LARGE_READS_MAX and self.has_capacity.is_set():
             call = self._held.popleft()
-            # A client that reads slowly can make a call wait for hours.
+            # Use the current permissions, because a client that reads slowly can keep a call queued for hours.
             call.caller = self.caller
             call.is_large = True
             self._large_reads += 1
             self._operations.dispatch(call.target, call)
 
     def revoke(self) -> None:
-        """The session's key has ended. Reads that have not begun fail with an error that the client retries."""
+        """Shut down because the session's key is no longer valid. Queued reads fail with a retryable error."""
         self.caller = NOBODY
         while self._held:
             self._held.popleft().fail(service_unavailable())
         self.leave()
 
     def finish(self) -> None:
-        """No more calls come: the session is over when those that it has taken are answered."""
+        """Mark the end of the client's calls. The session ends once all calls in flight have their responses."""
         self._is_finishing = True
         self.has_responses.set()
 
     def end(self) -> None:
-        """Nothing more is read: what has not begun never will, and the writer ends."""
+        """End the session immediately: drop the queued reads and stop the writer task."""
         self._is_ended = True
         self.has_responses.set()
         self.in_flight -= len(self._held)
         self._counts.in_flight -= len(self._held)
         self._held.clear()
 
-    # --- answers ----------------------------------------------------------------------------------------------------
-
     def add_response(self, call: RpcCall, body: bytes) -> None:
-        """Put a success into the next frame. Hot path."""
+        """Add a successful response to the next frame. Hot path."""
         if len(body) > limits.SDK_RESPONSE_BYTES_MAX:
             self.add_error(call, _response_too_large(len(body)))
             return
@@ -221,8 +213,8 @@ class Session:
         self._record_response(call, "", len(body))
 
     def add_error(self, call: RpcCall, error: DynamoError) -> None:
-        """Put an error into the next frame."""
-        # A message may quote what the client sent, with what is no text.
+        """Add an error response to the next frame."""
+        # The message may quote client input that is not valid Unicode.
         message = error.message.encode("utf-8", "replace").decode()
         failure = api_pb2.Failure(code=error.code, message=message, members=error.members, status=error.status)
         self._frame.answers.add(id=call.id, failure=failure)
@@ -251,12 +243,12 @@ class Session:
 
     @property
     def is_over(self) -> bool:
-        """Whether it has ended, or is to end and every answer has left."""
+        """Whether the session has ended, or is closing and has sent all of its responses."""
         is_closing = self.is_leaving or self._is_finishing
         return self._is_ended or (is_closing and not self.in_flight and not self.has_responses.is_set())
 
     def next_frame(self) -> api_pb2.AnswerFrame:
-        """The oldest answers; `has_responses` stays set while there are more."""
+        """Remove and return the oldest frame of responses. `has_responses` stays set while there are more."""
         if self._full_frames:
             frame, size = self._full_frames.popleft()
         else:

@@ -1,6 +1,6 @@
 """gRPC's standard health and reflection services, for load balancers, probes and tools such as grpcurl.
 
-Served by router.rpc.server. Health is evaluated when it is asked for, so it agrees with the HTTP health checks.
+Health is evaluated on each request, so it always agrees with the HTTP health checks.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Health:
         self._watches = 0
 
     def handler(self) -> grpc.GenericRpcHandler:
-        """The methods Check and Watch."""
+        """Return the gRPC handler for the methods Check and Watch."""
         coding = (HealthCheckRequest.FromString, HealthCheckResponse.SerializeToString)
         methods: dict[str, Any] = {
             "Check": grpc.unary_unary_rpc_method_handler(self._check, *coding),
@@ -80,7 +80,7 @@ class Health:
 
 
 class _Descriptors:
-    """Protobuf's default pool, which does not find methods by name, although reflection must."""
+    """Wraps protobuf's default descriptor pool to also find methods by name, which reflection requires."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(descriptor_pool.Default(), name)
@@ -94,7 +94,7 @@ class _Descriptors:
 
 
 def reflection_handlers() -> list[grpc.GenericRpcHandler]:
-    """Server reflection in both versions. It lists the public services."""
+    """Return handlers for both versions of server reflection. Only the public services are listed."""
     listed = [DATABASE_SERVICE, services.HEALTH_SERVICE, reflection.SERVICE_NAME]
     servicer = reflection.aio.ReflectionServicer(listed, _Descriptors())
     parse = reflection_pb2.ServerReflectionRequest.FromString

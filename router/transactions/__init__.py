@@ -1,1 +1,1 @@
-"""Transactions over several partitions, as a router carries them through."""
+"""The router's side of transactions, which coordinates their partitions."""

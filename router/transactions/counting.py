@@ -1,7 +1,7 @@
-"""Counts the transactions of a router: how they end, and since when the open ones wait.
+"""Metrics for a router's transactions: their outcomes, and the age of the open ones.
 
-Wraps what server.core hands to the operations, so that router.transactions itself counts nothing. Invariant: written on
-the event loop, read by scrapes in their own thread.
+server.core wraps the outcome callbacks, so the transaction code itself counts nothing. The counters are written on the
+event loop, and read by metrics scrapes on another thread.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ Ended = Callable[[TransactionOutcome], None]
 
 
 class TransactionCounts:
-    """Those of one kind: writes or reads."""
+    """The metrics for either the read transactions or the write transactions of a router."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
-        # By router.transactions.outcome.Ending, in small letters.
+        # Keyed by the lowercase name of the `Ending`.
         self.endings: Counter[str] = Counter()
         # Transactions that ended because an item was locked by another one.
         self.conflicts = 0
@@ -29,7 +29,7 @@ class TransactionCounts:
         self._began_s: dict[int, float] = {}
 
     def watched(self, ended: Ended) -> Ended:
-        """Call this instead of `ended`; the transaction begins now."""
+        """Count a transaction as starting now, and return a callback to use in place of `ended`."""
         number = next(self._numbers)
         self._began_s[number] = self._now_s()
 
@@ -46,12 +46,12 @@ class TransactionCounts:
 
     @property
     def open(self) -> int:
-        """How many have not ended."""
+        """The number of open transactions."""
         return len(self._began_s)
 
     @property
     def oldest_ms(self) -> float:
-        """For how long the oldest of them has been open."""
-        # Copied in one step: another thread changes it.
+        """The age of the oldest open transaction, or 0 if there is none."""
+        # Copy in one step, because the event loop's thread modifies the dictionary.
         began_s = list(self._began_s.values())
         return (self._now_s() - began_s[0]) * 1000 if began_s else 0.0

@@ -1,4 +1,4 @@
-"""How transactions end, for the operations that asked for them."""
+"""The outcome that a transaction reports to the operation that started it."""
 
 from __future__ import annotations
 
@@ -10,27 +10,27 @@ from wire import data_pb2
 
 
 class Ending(Enum):
-    """What became of a transaction."""
+    """The ways in which a transaction can end."""
 
-    COMMITTED = auto()  # all of it is applied
-    REPEATED = auto()  # an earlier one with the same token and the same parameters is
-    CANCELLED = auto()  # nothing happened; `results` tell why
-    IN_PROGRESS = auto()  # nothing happened: an earlier one with the same token is under way
-    MISMATCH = auto()  # nothing happened: the token stands for other parameters
+    COMMITTED = auto()  # all actions were applied
+    REPEATED = auto()  # an earlier transaction with the same token and parameters was applied
+    CANCELLED = auto()  # no effect; `results` has the reasons
+    IN_PROGRESS = auto()  # no effect; an earlier transaction with the same token is still in flight
+    MISMATCH = auto()  # no effect; the token was already used with different parameters
     FAILED = auto()  # see `failure`
 
 
 class TransactionOutcome:
-    """The end of one transaction."""
+    """How a transaction ended, with the results of its actions."""
 
     __slots__ = ("ending", "failure", "results", "units")
 
     def __init__(self, ending: Ending, results: Mapping[int, data_pb2.Result], failure: Failure | None = None) -> None:
         self.ending = ending
-        # By the place of the action. Of a committed write only those that were asked to tell more than success; of a
-        # read all, with the records found.
+        # Keyed by action position. A read has the result of every action, with the record found. A committed write has
+        # results only for the actions whose flags requested more than a status.
         self.results = results
-        # UNKNOWN: it may have happened or may still happen.
+        # Set if `ending` is FAILED. With UNKNOWN, the transaction may have committed or may still commit.
         self.failure = failure
         # The capacity that was charged (router.capacity.transactions).
         self.units = 0.0

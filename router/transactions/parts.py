@@ -1,7 +1,4 @@
-"""A transaction taken apart: which partitions take part, and with which actions. Pure.
-
-Used by router.transactions.writing and router.transactions.reading.
-"""
+"""Divides the actions of a transaction among its partitions."""
 
 from __future__ import annotations
 
@@ -14,18 +11,18 @@ from wire.fields import framed
 
 HASH_BYTES: Final = PARTITION_HASH_BYTES
 _ACTIONS: Final[int] = data_pb2.Transaction.ACTIONS_FIELD_NUMBER
-# The partition that owns a hash, according to the router's current map.
+# Returns the partition that owns a hash, according to the router's current map.
 Locate = Callable[[bytes], int]
 
 
 def partitions_of(actions: Iterable[data_pb2.Operation]) -> tuple[int, ...]:
-    """All partitions of the actions; first the one with the smallest key, so that a repeat finds the same one."""
+    """Return the actions' partitions. The one with the smallest key is first, so a retry finds its token there."""
     ordered = sorted((action.key, action.partition) for action in actions)
     return tuple(dict.fromkeys([partition for _, partition in ordered]))
 
 
 def regroup(actions: Sequence[data_pb2.Operation], locate: Locate) -> tuple[int, ...]:
-    """Address each action to the partition that owns its item now, and return `partitions_of` them."""
+    """Readdress each action to the partition that now owns its item, and return the new partitions."""
     for action in actions:
         action.partition = locate(action.key[:HASH_BYTES])
     return partitions_of(actions)
@@ -37,8 +34,8 @@ def parts_of(
     actions: Sequence[data_pb2.Operation],
     token: data_pb2.TokenClaim | None = None,
 ) -> dict[int, bytes]:
-    """What each partition is sent: a serialized Transaction with its own actions."""
-    # Serialized messages behind each other are their merger.
+    """Return a serialized Transaction for each partition, containing only that partition's actions."""
+    # Concatenating serialized protobuf messages merges them, so the common fields are encoded only once.
     common = data_pb2.Transaction(id=transaction_id, partitions=partitions, token=token).SerializeToString()
     by_partition: dict[int, list[data_pb2.Operation]] = {partition: [] for partition in partitions}
     for action in actions:
@@ -47,5 +44,5 @@ def parts_of(
 
 
 def serialized(actions: Iterable[data_pb2.Operation]) -> bytes:
-    """A Transaction with nothing but these."""
+    """Return a serialized Transaction that has only its `actions` field set."""
     return b"".join([framed(_ACTIONS, action.SerializeToString()) for action in actions])

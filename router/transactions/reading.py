@@ -1,8 +1,8 @@
-"""TransactGetItems over partitions: two rounds that write nothing, and prove that all items were there together.
+"""Read transactions: a consistent snapshot of items in several partitions, without locks or writes.
 
-Made once for each router, used by router.operations. The first round reads and lets each partition watch the items, the
-second asks whether any has changed since. Invariant: when none has, all were as read at every moment between the
-rounds. Where one node leads all partitions, it is first asked to do it in one round (node.leader.colocated_reads).
+The first round reads the items and has each partition watch them. The second round checks whether any has changed. If
+none has, all the values were current at every moment between the rounds. If one node leads all the partitions, a single
+round on that node is tried first (node.leader.colocated_reads).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from wire import data_pb2
 
 
 class _Read(Pending):
-    """Reads and watches the items of one partition."""
+    """Round one: reads and watches the items in one partition."""
 
     __slots__ = ("transaction",)
 
@@ -33,7 +33,7 @@ class _Read(Pending):
 
 
 class _Validate(Pending):
-    """Asks one partition whether they are unchanged."""
+    """Round two: checks that the watched items in one partition are unchanged."""
 
     __slots__ = ("transaction",)
 
@@ -47,7 +47,7 @@ class _Validate(Pending):
 
 
 class _Colocated(Pending):
-    """Reads all items on the node that leads their partitions."""
+    """Reads all items in one round, on the node that leads all their partitions. Falls back to two rounds."""
 
     __slots__ = ("actions", "ended", "reader")
 
@@ -67,7 +67,7 @@ class _Colocated(Pending):
 
 
 class TransactionReader:
-    """The read transactions of one router."""
+    """Runs the read transactions of one router."""
 
     def __init__(
         self,
@@ -82,9 +82,9 @@ class TransactionReader:
         self._random_bytes = random_bytes
 
     def read(self, actions: Sequence[data_pb2.Operation], ended: Ended) -> None:
-        """Read all items as of one moment; `ended` is called once, perhaps before this returns.
+        """Read all items as of a single point in time. `ended` is called once, possibly before this returns.
 
-        Each action is a GET_STRONG with its place as `id`, its partition and key.
+        Each action must be a GET_STRONG with its partition and key, and with its position as `id`.
         """
         partitions = [action.partition for action in actions]
         if not self._have_one_leader(partitions):
@@ -96,12 +96,11 @@ class TransactionReader:
         self.port.submit(pending)
 
     def new_id(self) -> bytes:
-        """The id of a read that begins now."""
         return new_id(self.port.cluster_time, self._random_bytes(8))
 
 
 class _ReadTransaction:
-    """One of them, until its client is answered."""
+    """One two-round read transaction, including its retries."""
 
     __slots__ = (
         "_actions",
@@ -127,14 +126,14 @@ class _ReadTransaction:
         self._deadline_s = deadline_s
         self._id = b""
         self._results: dict[int, data_pb2.Result] = {}
-        # By partition since when it watches what was read there.
+        # Partition -> the hybrid time at which it started to watch the items.
         self._watch_times: dict[int, int] = {}
         self._waiting: set[int] = set()
         self._conflicts = 0
         self._is_over = False
 
     def begin(self) -> None:
-        """Read all of them, once more perhaps."""
+        """Start or restart the first round, under a new ID."""
         self._id = self._reader.new_id()
         self._results = {}
         self._waiting = set(self._partitions)
@@ -149,7 +148,7 @@ class _ReadTransaction:
         self._reader.port.submit(pending)
 
     def handle_read(self, read_id: bytes, partition: int, response: data_pb2.TransactionAnswer) -> None:
-        """What one partition has."""
+        """Handle a partition's first-round response. After the last one, finish, retry or start the second round."""
         if self._is_over or read_id != self._id:
             return
         self._results.update({result.id: result for result in response.actions[:]})
@@ -169,7 +168,7 @@ class _ReadTransaction:
                 self._submit(again)
 
     def handle_validation(self, read_id: bytes, partition: int, *, is_unchanged: bool) -> None:
-        """Whether one partition still has what was read."""
+        """Handle a partition's second-round response. After the last one, finish or retry."""
         if self._is_over or read_id != self._id:
             return
         if not is_unchanged:
@@ -185,7 +184,7 @@ class _ReadTransaction:
             self._try_again()
 
     def _try_again(self) -> None:
-        """Conflicts pass, within milliseconds as a rule; what else is wrong does not.
+        """Retry with backoff after conflicts, which usually clear within milliseconds. Cancel on any other error.
 
         A split ends the watches on the items that it moves, which looks like a conflict.
         """
@@ -199,7 +198,7 @@ class _ReadTransaction:
             self._finish(TransactionOutcome(Ending.CANCELLED, self._results))
 
     def failed(self, read_id: bytes, failure: Failure) -> None:
-        """A partition has split, or gave no answer until the deadline."""
+        """Handle a read without a result: restart after a split, otherwise fail the transaction."""
         if self._is_over or read_id != self._id:
             return
         if failure is Failure.MOVED:

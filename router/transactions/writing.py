@@ -1,9 +1,9 @@
-"""TransactWriteItems over partitions: votes, then the end, as topology.base.transaction_outcome says.
+"""Write transactions: collects the partitions' votes, then sends them the outcome (see
+topology.base.transaction_outcome).
 
-Made once for each router, used by router.operations. Invariants: a transaction is called off only when a partition has
-voted no, for else a leader that recovers may find that all said yes; it is called committed when all partitions have
-applied it, so that every strong read from then on sees it. MOVED counts as a no, because that partition has not voted
-and never will vote yes.
+A transaction is cancelled only after a partition has voted no. Otherwise a leader that recovers it could find that all
+voted yes. It is reported as committed only after all partitions have applied it, so that every later strong read sees
+it. MOVED counts as a no, because that partition has not voted and will never vote yes.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ _NO_RESULTS: dict[int, data_pb2.Result] = {}
 
 
 class TransactionPort(SubmitPort, Protocol):
-    """The dispatcher, as transactions see it."""
+    """A SubmitPort that also provides the cluster time, which transaction IDs are based on."""
 
     @property
     def cluster_time(self) -> int:
-        """The newest hybrid time that a live node has told; 0 when there is none."""
+        """The newest hybrid time reported by a live node, or 0 if there is none."""
         ...
 
 
 class _Vote(Pending):
-    """Asks one partition for its vote."""
+    """Requests one partition's vote."""
 
     __slots__ = ("transaction",)
 
@@ -45,10 +45,10 @@ class _Vote(Pending):
         response = data_pb2.TransactionAnswer.FromString(result.item)
         if response.vote == data_pb2.VOTE_FORGOTTEN:
             if self.in_doubt:
-                # An earlier sending may have been voted on, and more.
+                # The partition may have voted on an earlier attempt, and the transaction may even have committed.
                 self.transaction.vote_failed(self.key, Failure.UNKNOWN)
                 return
-            # This router had heard nothing for so long that its id was too old: there will never be a yes to it.
+            # This router's cluster time was stale, so the ID is too old and the partition will never vote yes.
             response.vote = data_pb2.VOTE_NO
         self.transaction.voted(self.key, self.partition, response)
 
@@ -60,7 +60,7 @@ class _Vote(Pending):
 
 
 class _End(Pending):
-    """Tells one partition how a transaction ends."""
+    """Sends a transaction's outcome to one partition."""
 
     __slots__ = ("ended",)
 
@@ -74,35 +74,36 @@ class _End(Pending):
 
 
 class _Applied(Pending):
-    """Tells a partition what all have applied. A lost one is found by its leader."""
+    """Notifies a partition of fully applied transactions. If this is lost, its leader finds out by itself."""
 
     __slots__ = ()
 
     def complete(self, _result: data_pb2.Result) -> None:
-        """Nobody waits for it."""
+        """Ignore the result."""
 
     def give_up(self, _failure: Failure) -> None:
-        """Nobody waits for it."""
+        """Ignore the failure."""
 
 
 class TransactionWriter:
-    """The write transactions of one router."""
+    """Runs the write transactions of one router."""
 
     def __init__(self, port: TransactionPort, random_bytes: Callable[[int], bytes], locate: Locate) -> None:
         self._port = port
         self.locate = locate
         self._random_bytes = random_bytes
-        # Partition -> ids of transactions that all have applied, as far as it was not told.
+        # Partition -> IDs of fully applied transactions that it has not been notified of yet.
         self._applied: dict[int, list[bytes]] = {}
-        # By token the digests of what was asked for under it: while it is under way, and lately, with the hybrid time.
+        # Token key -> request digest. `_done` has the recently committed tokens, each with its hybrid time.
         self._in_flight: dict[bytes, bytes] = {}
         self._done: OrderedDict[bytes, tuple[bytes, int]] = OrderedDict()
 
     def write(self, actions: Sequence[data_pb2.Operation], token: data_pb2.TokenClaim | None, ended: Ended) -> None:
-        """Do all of the actions or none; `ended` is called once, perhaps before this returns.
+        """Apply the actions atomically. `ended` is called once, possibly before this returns.
 
-        Each action has its place as `id`, its partition, and an item of its own. `token.key` is what the client's token
-        comes to; where it is kept is found here. If a partition has split, the actions are readdressed in place.
+        Each action must target a different item, and have its partition set and its position as `id`. `token.key` is
+        the hashed client token, to which this class adds the prefix that places it in a partition. After a split, the
+        actions are readdressed in place.
         """
         partitions = partitions_of(actions)
         if token is None:
@@ -125,7 +126,7 @@ class TransactionWriter:
         _WriteTransaction(self, actions, partitions, token, note_end).begin()
 
     def _refusal(self, token: data_pb2.TokenClaim) -> Ending | None:
-        """What this router knows against a token; the first partition knows the rest."""
+        """Check a token against this router's own records. The first partition makes the complete check."""
         digest = self._in_flight.get(token.key)
         if digest is not None:
             return Ending.IN_PROGRESS if digest == token.digest else Ending.MISMATCH
@@ -133,14 +134,11 @@ class TransactionWriter:
         is_unexpired = (self._port.cluster_time - time) >> 16 <= TOKEN_MS
         return Ending.MISMATCH if digest != token.digest and is_unexpired else None
 
-    # ------------------------------------------------------------------ for its transactions
     def new_id(self) -> bytes:
-        """The id of a transaction that begins now."""
         return new_id(self._port.cluster_time, self._random_bytes(8))
 
     @property
     def port(self) -> TransactionPort:
-        """What carries operations."""
         return self._port
 
     def end(
@@ -151,7 +149,10 @@ class TransactionWriter:
         ended: Callable[[Failure | None], None],
         deadline_s: float = 0.0,
     ) -> None:
-        """Let all partitions apply a transaction; with time 0 forget it. `ended` gets the first failure."""
+        """Commit a transaction at `time` in all partitions, or abort it if `time` is 0.
+
+        After all partitions have ended, `ended` receives the first failure, or None.
+        """
         waiting = set(partitions)
         failures: list[Failure] = []
 
@@ -186,7 +187,7 @@ class TransactionWriter:
 
 
 class _WriteTransaction:
-    """One of them, until its client is answered."""
+    """One write transaction, including its retries under new IDs."""
 
     __slots__ = (
         "_actions",
@@ -219,13 +220,13 @@ class _WriteTransaction:
         self._id = b""
         self._votes: dict[int, data_pb2.TransactionAnswer] = {}
         self._has_no_vote = False
-        # Behind a no the other reasons were waited for.
+        # Whether the wait for the remaining votes after a no vote has expired.
         self._has_waited = False
-        # Votes are not waited for any more.
+        # Once true, further votes are ignored.
         self._is_over = False
 
     def begin(self) -> None:
-        """Ask for all votes."""
+        """Start an attempt under a new ID, and request every partition's vote."""
         self._id = self._writer.new_id()
         self._votes = {}
         self._has_no_vote = self._has_waited = False
@@ -234,11 +235,11 @@ class _WriteTransaction:
             first_hash = min(action.key for action in self._actions)[:16]
             claim = data_pb2.TokenClaim(key=first_hash + self._token.key, digest=self._token.digest)
         for partition, item in parts_of(self._id, self._partitions, self._actions, claim).items():
-            # With its id, by which answers to an earlier try are known.
+            # The key carries the attempt's ID, which distinguishes late responses to earlier attempts.
             vote = _Vote(data_pb2.TRANSACT, partition, 0, self._id)
             vote.item = item
-            # A partition whose clock is behind stamps its vote later: what it forgets is then older than what it says
-            # of its time, and no router's next transaction is too old for it.
+            # This advances the clock of a partition that lags. The IDs that it evicts are then older than the time that
+            # it reports, so it never rejects a router's next transaction as too old.
             vote.issued_at = begun_of(self._id)
             vote.deadline_s = self._deadline_s
             vote.transaction = self
@@ -249,14 +250,14 @@ class _WriteTransaction:
         self._ended(outcome)
 
     def voted(self, transaction_id: bytes, partition: int, response: data_pb2.TransactionAnswer) -> None:
-        """A partition's answer."""
+        """Record a partition's vote, and commit or cancel if the outcome can now be reported."""
         if self._is_over or transaction_id != self._id:
             return
         had_no_vote = self._has_no_vote
         self._votes[partition] = response
         self._has_no_vote = had_no_vote or response.vote == data_pb2.VOTE_NO
         if len(self._votes) == len(self._partitions):
-            # Also when a leader has brought it to its end: each answer has a share of what the client is told.
+            # All votes are needed even if a leader has finished the transaction: each has part of the response.
             time = commit_time(self._votes, self._partitions)
             if time:
                 self._commit(time)
@@ -265,11 +266,11 @@ class _WriteTransaction:
         elif self._has_waited:
             self._cancel_if_known()
         elif self._has_no_vote and not had_no_vote:
-            # The client is told all reasons, if they are known soon.
+            # Wait briefly for the other votes, so that the client gets all cancellation reasons.
             self._writer.port.call_later(limits.OTHER_VOTES_MS_MAX, partial(self._waited, transaction_id))
 
     def moved(self, transaction_id: bytes, partition: int) -> None:
-        """A partition has split and no longer owns all of its items.
+        """Retry because a partition has split and no longer owns all of its items.
 
         The other votes are discarded. Even a failed condition proves nothing until the token has been checked.
         """
@@ -278,7 +279,7 @@ class _WriteTransaction:
             self._retry()
 
     def _retry(self) -> None:
-        """Cancel this attempt, then start another. Started earlier, it could run into this one's locks or token."""
+        """Abort this attempt, then start another. Starting sooner could conflict with this one's locks or token."""
         # Late votes are ignored from here on.
         cancelled, self._id = self._id, b""
         if others := self._may_hold_locks:
@@ -299,15 +300,16 @@ class _WriteTransaction:
             self._cancel_if_known()
 
     def _cancel_if_known(self) -> None:
-        """Call it off, unless only a partition that has not voted can tell that its token stands for an earlier one.
+        """Cancel, unless the partition that stores the token has not voted yet.
 
-        Conditions fail because of what that one did: its client would be told that nothing has happened.
+        An earlier transaction with the same token may have committed and caused these conditions to fail. Cancelling
+        would then wrongly tell the client that nothing was written.
         """
         if self._token is None or self._partitions[0] in self._votes:
             self._cancel()
 
     def vote_failed(self, transaction_id: bytes, failure: Failure) -> None:
-        """A partition has not voted until the deadline. A leader will find out what becomes of the others' votes."""
+        """Handle a vote that did not arrive by the deadline. A leader will resolve any locks that are left."""
         if self._is_over or transaction_id != self._id:
             return
         if self._has_no_vote and (self._token is None or self._partitions[0] in self._votes):
@@ -333,17 +335,17 @@ class _WriteTransaction:
             self._writer.end(self._id, self._partitions, time, applied)
 
     def _release_locks(self) -> None:
-        """One has said no: free the items of the others."""
+        """Abort in the partitions that may hold locks. Safe only after a no vote."""
         if others := self._may_hold_locks:
             self._writer.end(self._id, others, 0, lambda _failure: None)
 
     def _cancel(self) -> None:
-        """One has said no: tell the client why."""
+        """Handle a no vote: report the reasons or the token's state, or retry if there is no reason to report."""
         votes = self._votes
         results = {result.id: result for response in votes.values() for result in response.actions}
         is_token_free = all(response.token == data_pb2.TOKEN_FREE for response in votes.values())
         if is_token_free and all(result.status == data_pb2.OK for result in results.values()):
-            # No reason but that a leader thought this router dead.
+            # The no vote came only from a leader that presumed this router dead.
             self._retry()
             return
         self._release_locks()
@@ -365,13 +367,13 @@ class _WriteTransaction:
         return [one for one in self._partitions if one not in votes or votes[one].vote != data_pb2.VOTE_NO]
 
     def _finish_earlier(self, response: data_pb2.TransactionAnswer) -> None:
-        """Call the earlier transaction a success only when all of it can be seen."""
+        """Report REPEATED, but only after all partitions have applied the earlier transaction with this token."""
 
         def applied(failure: Failure | None) -> None:
             if failure is None:
                 self._ended(TransactionOutcome(Ending.REPEATED, _NO_RESULTS))
             else:
-                # Whatever kept it from being seen: that nothing has happened would not be true.
+                # Always UNKNOWN: the earlier transaction committed, so the error must not claim that nothing happened.
                 self._ended(TransactionOutcome(Ending.FAILED, _NO_RESULTS, Failure.UNKNOWN))
 
         self._writer.end(response.done_id, response.done_partitions, response.done_time, applied)
