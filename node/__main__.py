@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import sys
 
-from node.configuration import read_options
-from node.startup import run_or_rebuild
+from node.process.configuration import read_options
+from node.process.startup import run_or_rebuild
 from replication.raft.engine import check_engine
 from runtime import logs
 from runtime.garbage import tune_allocator_for_tls

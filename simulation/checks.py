@@ -15,10 +15,10 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from node.host import NodeHost
-from node.replica import Replica
+from node.hosting.host import NodeHost
+from node.hosting.replica import Replica
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.membership import Membership
 from replication.messages import Kind, Message, PeerMessage
 from replication.ports import Family

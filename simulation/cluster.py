@@ -1,7 +1,7 @@
 """The simulated cluster: three to five founding nodes and two routers in three zones, and all that runs on them.
 
-Made by simulation.run. Invariant: what runs is the real code, wired as node.process and server.router_process wire it;
-clocks, randomness, disks and networks are those of the seed.
+Made by simulation.run. Invariant: what runs is the real code, wired as node.process.wiring and server.router_process
+wire it; clocks, randomness, disks and networks are those of the seed.
 """
 
 from __future__ import annotations

@@ -9,10 +9,12 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from types import ModuleType
 
-from node import base_pages, identity
 from node.encryption import store, upkeep
-from node.indexing import backfill, feeder, leader
+from node.evaluation import raw_pages as base_pages
+from node.indexing import backfill, feeder
+from node.leader import indexes as leader
 from node.machine import requests, transactions
+from node.storage import identity
 from router import limits
 from services.archive import chain, runs
 from services.backups import copying, shipping

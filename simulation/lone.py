@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.group import ReplicaParts, ReplicationSettings
 from replication.log.journal import GroupJournal
 from replication.messages import Kind, LogEntry, Message
@@ -78,7 +78,7 @@ class ListInstaller:
 class Lone:
     """A replica n1 whose peers are played by the test; implements replication.ports.Host.
 
-    `sent` collects every message, durable ones too: when they leave is node.durability's matter.
+    `sent` collects every message, durable ones too: when they leave is node.hosting.durability's matter.
     """
 
     def __init__(

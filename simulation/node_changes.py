@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable
 
-from node.membership.directory import store_nodes
+from node.hosting.node_directory import store_nodes
 from node.membership.joining import join
 from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS, ZONES, NodeChange

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping
 
-from node.host import NodeHost
-from node.membership.directory import stored_nodes
+from node.hosting.host import NodeHost
+from node.hosting.node_directory import stored_nodes
 from replication.log.group_records import stored_groups
 from simulation.process import Machine, Process
 from simulation.splits.ranges import stray_record, unrest_of_ranges

@@ -1,8 +1,8 @@
 """One storage node of the simulation: a machine with its disk, and the process that runs on it between two crashes.
 
-Created by simulation.run, broken by simulation.faults. The process runs the real node.host.NodeHost on virtual time;
-what it is given of its own is a clock that may drift, links, a loop and a store whose syncs take time. Invariant: a
-paused process does nothing at all, a dead one has no effect any more, and a power loss takes what no finished sync
+Created by simulation.run, broken by simulation.faults. The process runs the real node.hosting.host.NodeHost on virtual
+time; what it is given of its own is a clock that may drift, links, a loop and a store whose syncs take time. Invariant:
+a paused process does nothing at all, a dead one has no effect any more, and a power loss takes what no finished sync
 covers.
 """
 
@@ -16,20 +16,20 @@ from typing import Any
 
 from prometheus_client import CollectorRegistry
 
-from node.disk_space import Gauge
+from node.base.counters import NodeMetrics
+from node.base.disk_space import Gauge
+from node.base.interfaces import HostSettings, outcome_of
 from node.encryption.keys import StoreKeys
 from node.encryption.rows import is_encrypted
 from node.encryption.store import EncryptedStore
-from node.host import NodeHost
-from node.identity import DataMismatch, claim, identity_in
+from node.hosting.host import NodeHost
+from node.hosting.timer import HostTimer
 from node.machine.state import PartitionState
 from node.membership.founding import FirstDirectories, identify_directory
-from node.metrics import NodeMetrics
-from node.ports import HostSettings, outcome_of
-from node.service import transfer_all
-from node.sessions import RouterSession
+from node.process.grpc_service import transfer_all
+from node.sessions.router import RouterSession
 from node.storage.errors import StoreError
-from node.timer import HostTimer
+from node.storage.identity import DataMismatch, claim, identity_in
 from replication.log import marks as rebuild
 from replication.messages import PeerMessage
 from runtime.root_key import RootKey
@@ -66,7 +66,7 @@ class SyncFailed(Exception):
 
 
 class Process(Life):
-    """One life of a node process; implements node.ports.Links and node.ports.Loop."""
+    """One life of a node process; implements node.base.interfaces.Links and node.base.interfaces.Loop."""
 
     def __init__(self, machine: Machine, number: int) -> None:
         randomness = machine.world.random_stream(f"{machine.node_id}/{number}")
@@ -165,7 +165,8 @@ class Process(Life):
         partitions = self.host.replicas
         return {group_id: one.state for group_id, one in partitions.items() if group_id != CATALOG_PARTITION}
 
-    # ------------------------------------------------------------------ node.ports.Links, node.ports.Loop
+    # ------------------------------------------------------------------ node.base.interfaces.Links,
+    # node.base.interfaces.Loop
     def send(self, target: str, group_id: int, message: PeerMessage) -> None:
         """Queue for the stream to `target`."""
         if self.is_alive:
@@ -303,7 +304,7 @@ class Machine:
             started(process)
 
     def _claim(self, store: SimulatedStore, **nonce: int) -> SimulatedStore:
-        """What node.process does with a store before it opens any replica. A disk is never too full for that."""
+        """What node.process.wiring does with a store before it opens any replica. A disk is never too full for that."""
         is_new, is_full, store.is_full = identity_in(store) is None, store.is_full, False
         claim(store, node_id=self.node_id, cluster_id=CLUSTER_ID, partitions=dict(self.placement), **nonce)
         if self.node_id in self.founders:

@@ -13,17 +13,17 @@ from collections.abc import Callable, Mapping
 from types import SimpleNamespace
 from typing import Any, cast
 
-from node.disk_space import DiskSpace
-from node.evaluate import Decision
+from node.base.disk_space import DiskSpace
+from node.base.interfaces import compute_at_once
+from node.base.transaction_statistics import TransactionStatistics
+from node.evaluation.writes import Decision
+from node.hosting.replica import Replica
 from node.leader.admission import NodeWrites
 from node.machine.state import PartitionState
-from node.ports import compute_at_once
-from node.range_slices import RangeSlices
-from node.replica import Replica
-from node.sessions import RouterSession, Rows
-from node.storage.memory import MemoryStore
+from node.reads.range_slices import RangeSlices
+from node.sessions.router import RouterSession, Rows
+from node.storage.in_memory import MemoryStore
 from node.storage.shared_prefixes import SharedPrefixes
-from node.transaction_statistics import TransactionStatistics
 from replication.outcomes import ProposalOutcome
 from replication.raft.replica import RaftReplica
 from router.routing.pending import Failure, Pending
@@ -88,7 +88,7 @@ class Session(RouterSession):
 
 
 class Partition:
-    """One partition and its leader; stands for a whole Raft group, as node.replica sees it.
+    """One partition and its leader; stands for a whole Raft group, as node.hosting.replica sees it.
 
     It also implements node.machine.state.Births.
     """

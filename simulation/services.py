@@ -1,6 +1,6 @@
 """What runs on a node beside its host: the daemons and the service that routers and other nodes talk to.
 
-Attached by simulation.cluster to every node process that starts. Invariant: wired as node.process does it; only
+Attached by simulation.cluster to every node process that starts. Invariant: wired as node.process.wiring does it; only
 channels and clocks are of the simulation.
 """
 
@@ -11,10 +11,10 @@ from typing import Any, TypeVar
 
 from node.background.expiry import ExpirySweeper
 from node.background.leaders import LeaderDaemon
-from node.background.replicas import ReplicaDaemon
+from node.background.replica_mover import ReplicaDaemon
 from node.encryption.upkeep import EncryptionUpkeep
-from node.membership.sizes import Disk, Share, Size
-from node.service import NodeService
+from node.process.grpc_service import NodeService
+from node.storage.replica_sizes import Disk, Share, Size
 from runtime.machine import Machine
 from runtime.pacing import Pacer
 from runtime.tasks import TaskOwner

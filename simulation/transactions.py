@@ -15,7 +15,7 @@ from simulation.world import World
 from wire import data_pb2, log_pb2
 
 if TYPE_CHECKING:
-    from node.replica import Replica
+    from node.hosting.replica import Replica
     from simulation.network import Network
     from simulation.process import Machine, Process
 

@@ -85,7 +85,7 @@ COMMAND_LEVELS: Mapping[str, int] = MappingProxyType(
 # Nodes accept the messages that combine the appends of several groups.
 SHARED_APPENDS_LEVEL = 2
 
-# The storage format of each level (node.identity). A program refuses a data folder whose format it cannot read.
+# The storage format of each level (node.storage.identity). A program refuses a data folder whose format it cannot read.
 STORAGE_FORMATS: Mapping[int, int] = MappingProxyType(
     {0: 5, 1: 6, 2: 7, 3: 8, 4: 9, 5: 10, 6: 11, 7: 12, 8: 13, 9: 14, 10: 15}
 )

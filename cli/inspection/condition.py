@@ -17,7 +17,7 @@ from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable
 from local.data_dir.folder import ClusterFolder
-from node.identity import READABLE_FORMATS, STORAGE_FORMAT
+from node.storage.identity import READABLE_FORMATS, STORAGE_FORMAT
 from runtime.plurals import counted
 from topology.settings.cluster import ClusterSettings, NodeSettings, RouterSettings
 from topology.settings.dax import CacheNodeSettings

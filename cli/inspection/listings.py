@@ -19,9 +19,9 @@ from cli.inspection.replicas import Replica, partitions_in
 from cli.inspection.stores import is_evidence
 from local.base.text_tables import FittedTable
 from local.security.root_key import is_encrypted
-from node.damage import must_rebuild, noted_damage
-from node.identity import identity_in
+from node.storage.damaged_store import must_rebuild, noted_damage
 from node.storage.errors import StoreError
+from node.storage.identity import identity_in
 from node.storage.linked_folder import lock_holder
 from node.storage.rocks import RocksView
 from wire import catalog_pb2

@@ -174,7 +174,8 @@ def entry_key_of(layout: KeyLayout, start_key: Item) -> bytes:
 def _check_within(condition: KeyCondition, layout: KeyLayout, start_key: Item, *, backward: bool) -> None:
     """The start key must be one of the entries that the conditions describe, and of a table not the last possible one.
 
-    No page of a table ends with a key that no other can follow (node.ranges): such a start key was made up.
+    No page of a table ends with a key that no other can follow (node.evaluation.range_pages): such a start key was made
+    up.
     """
     same_partition = all(
         start_key[attribute.name] == value

@@ -12,7 +12,7 @@
     services/archive/       backups, unless archive.url says otherwise    buckets/     exports and imports, likewise
     security/      the access file and the certificates that `--secure` created (local.security.preparation)
     compile.log, compile.pid    the background build of `up --compile` (local.compiling.background)
-    nodes/<id>.rebuild    beside it until that node has begun to be rebuilt (node.damage)
+    nodes/<id>.rebuild    beside it until that node has begun to be rebuilt (node.storage.damaged_store)
 
 The folder of `up --regions` has `trizone-regions.json`, a `lock`, `security/`, and such a folder for each region.
 

@@ -32,7 +32,7 @@ from runtime.garbage import begin_start_up
 from runtime.system.processes import die_with, set_title
 
 # What each role's `__main__` module imports.
-MODULES: Final = {"node": "node.startup", "router": "server.router_main", "dax": "server.dax_main"}
+MODULES: Final = {"node": "node.process.startup", "router": "server.router_main", "dax": "server.dax_main"}
 TITLE: Final = "trizone fork server"
 _MESSAGE_BYTES_MAX: Final = 64
 

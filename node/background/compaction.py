@@ -8,10 +8,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 
-from node.compactor import Compactor, table_bytes
-from node.disk_space import DiskSpace
-from node.host import NodeHost
+from node.base.disk_space import DiskSpace
+from node.hosting.host import NodeHost
 from node.machine.history import History
+from node.storage.compactor import Compactor, table_bytes
 from node.storage.rocks import RocksStore
 from replication.ports import Family
 

@@ -19,10 +19,10 @@ import orjson
 from dynamo.expiry import expiry_mark, is_expired, may_be_expired
 from dynamo.records import record_json
 from dynamo.values import decode_item
-from node.host import NodeHost
+from node.hosting.host import NodeHost
+from node.hosting.replica import Replica
 from node.leader.leadership import Leadership
 from node.machine.state import PartitionState
-from node.replica import Replica
 from node.storage import keyspace
 from runtime.clock import Clock
 from runtime.logs import get_logger

@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from node.background.moves import preferred_leader
-from node.host import NodeHost
+from node.background.move_steps import preferred_leader
+from node.hosting.host import NodeHost
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from topology.placement.assignment import CATALOG_PARTITION

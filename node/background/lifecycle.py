@@ -182,7 +182,7 @@ class ReportBook:
     backfilled: set[tuple[int, int]] = field(default_factory=set)
     # By table or index id, the catalog version in which this leader first saw it being built.
     seen_at_version: dict[int, int] = field(default_factory=dict)
-    # By partition, the latest replica set that its leaders have reported (node.background.moves).
+    # By partition, the latest replica set that its leaders have reported (node.background.move_steps).
     settled: dict[int, data_pb2.SettledReplicas] = field(default_factory=dict)
 
     def take(self, report: data_pb2.NodeReport, now: float) -> bool:

@@ -12,7 +12,7 @@ from typing import Any, Final
 import grpc
 import grpc.aio
 
-from node.host import NodeHost
+from node.hosting.host import NodeHost
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.moves import find, holders
 from wire import data_pb2, services

@@ -3,7 +3,7 @@
 In the partitions that it leads, a node proposes the entries that the catalog calls for, such as starting an index or
 dropping rows. It reports their progress, their settled replica sets, and the catalog versions of itself and its
 routers. The catalog's leader advances a table or index once all partitions are ready, and records the replica sets. The
-decisions are made in node.background.lifecycle, node.background.moves and node.background.streams.
+decisions are made in node.background.lifecycle, node.background.move_steps and node.background.streams.
 
 Invariant: reports are soft state, repeated until they take effect. Only log entries change durable state.
 """
@@ -30,18 +30,18 @@ from node.background.lifecycle import (
     unsettled_tables,
     without_tables,
 )
-from node.background.moves import missing_from_catalog, movable, replica_commands, settled
+from node.background.move_steps import missing_from_catalog, movable, replica_commands, settled
 from node.background.reports import Call, ReportSender
 from node.background.streams import StreamUpkeep
 from node.background.upgrades import UpgradeWatch, processes_behind
 from node.encryption import steps
 from node.encryption.upkeep import EncryptionUpkeep
-from node.host import NodeHost
+from node.hosting.host import NodeHost
 from node.machine.state import PartitionState
 from node.membership.duties import MembershipDuties
-from node.membership.sizes import NO_DISK, Disk
 from node.splitting.duties import split_commands, start_splits, unrecorded
 from node.splitting.watch import SplitWatch, granted_splits
+from node.storage.replica_sizes import NO_DISK, Disk
 from runtime.clock import Clock
 from runtime.logs import get_logger
 from topology.placement.assignment import CATALOG_PARTITION

@@ -12,8 +12,8 @@ import os
 from pathlib import Path
 from typing import Final
 
-from node.compactor import Compactor, table_bytes
 from node.encryption.upkeep import JOB
+from node.storage.compactor import Compactor, table_bytes
 from node.storage.errors import StoreError
 from node.storage.rocks import MANIFEST_BYTES_MAX, RocksStore
 from node.storage.sync_mark import KeptLogs
@@ -36,7 +36,9 @@ class FilePurger:
         self.is_waiting_for_scan = False
 
     def old_copies(self) -> list[str]:
-        """The stores that were set aside because of damage (node.damage) or by `trizone start --rebuild`."""
+        """The stores that were set aside because of damage (node.storage.damaged_store) or by `trizone start
+        --rebuild`.
+        """
         patterns = [f"{glob.escape(self._folder.name)}.{reason}-*" for reason in ("damaged", "lost")]
         return sorted(str(path) for pattern in patterns for path in self._folder.parent.glob(pattern))
 

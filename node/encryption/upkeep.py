@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 
 from node.encryption.store import EncryptedStore
-from node.host import NodeHost
+from node.hosting.host import NodeHost
 from runtime.logs import get_logger
 from runtime.root_key import RootKeyUnavailable
 from runtime.tasks import TaskOwner

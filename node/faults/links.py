@@ -1,6 +1,6 @@
 """Applies link faults to a node's peer streams, router streams and reports.
 
-node.process wraps the handlers and calls with these functions, so the wrapped code does not depend on them.
+node.process.wiring wraps the handlers and calls with these functions, so the wrapped code does not depend on them.
 
 Invariant: every frame passes through a shaped pipe, so no traffic bypasses a cut. Management calls such as status and
 faults are not shaped, like a machine's out-of-band console.

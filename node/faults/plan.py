@@ -17,7 +17,7 @@ RULES_MAX = 256
 ID_CHARACTERS_MAX = 64
 TTL_MS_MAX = 600_000
 LATENCY_MS_MAX = 30_000
-# Longer than node.sync_watch.SYNC_STUCK_S, so that a hung disk can be tested too.
+# Longer than node.hosting.sync_watch.SYNC_STUCK_S, so that a hung disk can be tested too.
 SYNC_DELAY_MS_MAX = 60_000
 STALL_MS_MAX = 60_000
 PAUSE_MS_MAX = 60_000

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from node.indexing.cluster import ClusterView
+from node.indexing.partition_map import ClusterView
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from node.machine.state import PartitionState
 from replication.raft.replica import RaftReplica

@@ -11,7 +11,7 @@ from collections import deque
 from typing import Final
 
 from node.indexing.pace import IndexPace
-from node.sessions import RouterSession
+from node.sessions.router import RouterSession
 from runtime.memory import LARGE_BYTES_MIN, MemoryBudget
 from wire import data_pb2
 from wire.operation_kinds import URGENT

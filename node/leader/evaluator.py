@@ -15,10 +15,10 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from dynamo.indexes import IndexDefinition
-from node.evaluate import Decision, decide_write
-from node.evaluation_cost import INLINE_WORK_MAX, expression_work, json_work
+from node.base.interfaces import Compute
+from node.evaluation.cost import INLINE_WORK_MAX, expression_work, json_work
+from node.evaluation.writes import Decision, decide_write
 from node.indexing.changes import Changes, changes_of_records
-from node.ports import Compute
 from wire import data_pb2
 
 # Inputs up to this size run inline without a cost estimate. Even a transaction with 100 of them is fast.
@@ -61,7 +61,7 @@ class Evaluator:
     def decide(
         self, operation: data_pb2.Operation, old: bytes | None, indexes: Sequence[IndexDefinition] = ()
     ) -> Decision:
-        """Run node.evaluate.decide_write within the budget. Raises Deferred."""
+        """Run node.evaluation.writes.decide_write within the budget. Raises Deferred."""
         expressions, record = operation.expressions, old or b""
         is_decoded = bool(expressions) or operation.kind in (data_pb2.UPDATE, data_pb2.EXPIRE)
         if not is_decoded or len(expressions) + len(record) <= _TRIVIAL_BYTES_MAX:

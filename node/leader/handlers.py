@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from node.evaluate import FINAL_STATUSES, RESPONSE_FLAGS, Decision, depends_on_item, measure_put
+from node.evaluation.writes import FINAL_STATUSES, RESPONSE_FLAGS, Decision, depends_on_item, measure_put
 from node.indexing.changes import Effects
-from node.indexing.writes import evaluate_indexed
 from node.leader.evaluator import Deferred
+from node.leader.indexed_writes import evaluate_indexed
 from node.leader.journals import handle_journal, handle_try_writes
 from node.leader.merges import handle_merge
 from node.leader.pending import PendingValues
@@ -22,7 +22,7 @@ from node.leader.recordings import handle_recording_mark
 from node.leader.transaction_handlers import TRANSACTION_HANDLERS
 from node.leader.write_context import OperationHandler, WriteContext, add_effects, resolve_changes
 from node.machine.requests import REQUEST_ID_BYTES
-from node.sessions import RouterSession
+from node.sessions.router import RouterSession
 from node.storage import keyspace
 from wire import catalog_pb2, data_pb2
 

@@ -10,12 +10,12 @@ from base64 import b64decode, b64encode
 import orjson
 
 from dynamo.records import encode_record, record_json
-from node.acceptor import Acceptor
-from node.evaluate import OK, Decision
-from node.indexing.writes import evaluate_indexed
+from node.evaluation.acceptor import Acceptor
+from node.evaluation.writes import OK, Decision
+from node.leader.indexed_writes import evaluate_indexed
 from node.leader.proposals import Proposal
 from node.leader.write_context import WriteContext
-from node.sessions import RouterSession
+from node.sessions.router import RouterSession
 from node.storage import keyspace
 from topology.base.journals import SCHEMA, row_key
 from wire import data_pb2, journal_pb2

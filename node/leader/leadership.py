@@ -1,7 +1,7 @@
 """The state of a partition's leader for one term.
 
-node.replica creates it when the replica is ready to lead, and closes it once, when the replica steps down. In each turn
-it evaluates the queued writes and proposes them, usually as one log entry. Invariants:
+node.hosting.replica creates it when the replica is ready to lead, and closes it once, when the replica steps down. In
+each turn it evaluates the queued writes and proposes them, usually as one log entry. Invariants:
 - State that a later term must not inherit is kept here, and is discarded when the term ends.
 - A write is acknowledged only after it is committed and applied.
 - A response that only reads, such as a failed condition, is sent only after a quorum has confirmed this leader since
@@ -18,27 +18,27 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from node.evaluate import Decision
-from node.indexing.cluster import ClusterView
-from node.indexing.leader import IndexLeader, ProposeOwn
+from node.base.interfaces import Compute
+from node.base.transaction_statistics import TransactionStatistics
+from node.evaluation.split_ranges import is_moved, must_ask_parent
+from node.evaluation.writes import Decision
 from node.indexing.pace import IndexPace
+from node.indexing.partition_map import ClusterView
 from node.leader.admission import WriteGroup, WriteQueue
 from node.leader.evaluator import Deferred, Evaluator
 from node.leader.handlers import HANDLERS
+from node.leader.indexes import IndexLeader, ProposeOwn
 from node.leader.pending import PendingValues
 from node.leader.proposals import EntryCallback, Proposal, Proposals
 from node.leader.recovery import TransactionRecovery
+from node.leader.splits import SplitLeader
 from node.leader.transaction_handlers import read_together
 from node.leader.transactions import Transactions
 from node.leader.write_context import WriteContext
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION
 from node.machine.state import PartitionState
-from node.ports import Compute
-from node.sessions import RouterSession
-from node.splitting.leader import SplitLeader
-from node.splitting.range_rule import is_moved, must_ask_parent
+from node.sessions.router import RouterSession
 from node.storage.errors import StoreError
-from node.transaction_statistics import TransactionStatistics
 from replication.raft.replica import RaftReplica
 from runtime.hybrid_clock import HybridClock
 from runtime.logs import get_logger
@@ -81,7 +81,7 @@ class LeaderParts:
 
 @dataclass(slots=True)
 class MoveProgress:
-    """The state that node.background.replicas keeps during one term for a partition's membership change."""
+    """The state that node.background.replica_mover keeps during one term for a partition's membership change."""
 
     # When the background task first saw this leadership, or None if it has not yet.
     since: float | None = None

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.evaluate import OK, Decision
+from node.evaluation.writes import OK, Decision
 from node.indexing.changes import Effects
 from node.leader.pending import Draft
 from node.leader.proposals import Proposal
 from node.leader.write_context import WriteContext, add_effects, unconditional_effects
 from node.machine.region_outbox import RegionOutbox
-from node.sessions import RouterSession
+from node.sessions.router import RouterSession
 from node.storage import keyspace
 from wire import data_pb2
 from wire.versions import encode_version, newest_time, time_of

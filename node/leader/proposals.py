@@ -10,10 +10,10 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import repeat
 
-from node.evaluate import OK, Decision
+from node.evaluation.writes import OK, Decision
 from node.leader.admission import WriteQueue
 from node.machine.entries import LOG_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION, SkippedMutations
-from node.sessions import RouterSession
+from node.sessions.router import RouterSession
 from node.storage import keyspace
 from replication.outcomes import ProposalOutcome
 from replication.raft.replica import RaftReplica

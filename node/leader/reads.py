@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
-from node.evaluate import OK
+from node.evaluation.split_ranges import is_moved
+from node.evaluation.writes import OK
 from node.leader.admission import QueuedOperation
 from node.leader.recordings import recording_state
 from node.machine.state import PartitionState
-from node.range_slices import RangeSlices
-from node.sessions import RouterSession
-from node.splitting.range_rule import is_moved
+from node.reads.range_slices import RangeSlices
+from node.sessions.router import RouterSession
 from node.storage import keyspace
 from replication.batching.read_rounds import ReadRounds
 from replication.messages import Kind, Message

@@ -7,12 +7,12 @@ time of a transaction is later than each of its votes.
 
 from __future__ import annotations
 
-from node.evaluate import OK, Decision
+from node.evaluation.writes import OK, Decision
 from node.leader.proposals import Proposal
 from node.leader.write_context import WriteContext
 from node.machine.entries import STREAM_ENTRY_VERSION
 from node.machine.state import PartitionState
-from node.sessions import RouterSession
+from node.sessions.router import RouterSession
 from wire import data_pb2
 
 

@@ -15,7 +15,7 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Final, Protocol
 
-from node.indexing.cluster import ClusterView
+from node.indexing.partition_map import ClusterView
 from node.leader.transactions import OpenVote, Transactions
 from node.machine.state import PartitionState
 from runtime.logs import get_logger

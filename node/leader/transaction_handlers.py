@@ -10,15 +10,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from node.evaluate import OK, Decision
+from node.evaluation.split_ranges import has_moved_part
+from node.evaluation.writes import OK, Decision
 from node.indexing.changes import Effects
-from node.leader.ballot import Ballot
 from node.leader.pending import Draft
 from node.leader.proposals import Proposal
+from node.leader.transaction_vote import Ballot
 from node.leader.transactions import OpenVote
 from node.leader.write_context import OperationHandler, WriteContext, add_effects, unconditional_effects
-from node.sessions import RouterSession
-from node.splitting.range_rule import has_moved_part
+from node.sessions.router import RouterSession
 from node.storage import keyspace
 from topology.base.transaction_outcome import ID_BYTES
 from wire import data_pb2, log_pb2

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.evaluate import OK, Decision
+from node.base.transaction_statistics import EndedTransaction, TransactionStatistics
+from node.evaluation.writes import OK, Decision
 from node.leader.locks import Locks
 from node.leader.pending import PendingValues
 from node.leader.proposals import Proposal
 from node.machine.state import PartitionState
-from node.sessions import RouterSession
+from node.sessions.router import RouterSession
 from node.storage import keyspace
-from node.transaction_statistics import EndedTransaction, TransactionStatistics
 from topology.base.transaction_outcome import begun_of
 from wire import data_pb2, log_pb2
 

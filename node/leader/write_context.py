@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from node.evaluate import OK, Decision
+from node.evaluation.writes import OK, Decision
 from node.indexing.changes import Effects, collection_row, effects_of_changes
-from node.indexing.cluster import ClusterView
-from node.indexing.leader import IndexLeader
+from node.indexing.partition_map import ClusterView
 from node.leader.admission import WriteQueue
 from node.leader.evaluator import Evaluator
+from node.leader.indexes import IndexLeader
 from node.leader.pending import Draft, PendingValues
 from node.leader.proposals import Proposal
 from node.leader.transactions import Transactions
 from node.machine.state import PartitionState
-from node.sessions import RouterSession
+from node.sessions.router import RouterSession
 from node.storage import keyspace
 from wire import data_pb2, log_pb2
 

@@ -41,7 +41,7 @@ _META: Final = Family.META
 
 
 class Births(Protocol):
-    """Creates the Raft groups of a partition's children on this node (node.splitting.births)."""
+    """Creates the Raft groups of a partition's children on this node (node.hosting.child_replicas)."""
 
     def begin(self, parent_id: int, split: log_pb2.Split) -> bool:
         """Add the start of the child's log to the batch. Returns False if this node does not create the child."""

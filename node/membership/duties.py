@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from node.host import NodeHost
+from node.hosting.host import NodeHost
 from node.membership import stalls
 from node.membership.planner import Planner
-from node.membership.sizes import Disk, Share, Size
+from node.storage.replica_sizes import Disk, Share, Size
 from runtime.logs import get_logger
 from topology.placement import balance, nodes
 from topology.placement.assignment import CATALOG_PARTITION

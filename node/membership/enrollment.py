@@ -1,7 +1,7 @@
 """Starts a node that is not in cluster.yaml: joins the cluster on the first start, and checks it on later ones.
 
-Called by node.configuration before the store is opened. Invariant: everything that can be checked locally is checked
-before the node asks to join, so that a failed start leaves no node in the catalog.
+Called by node.process.configuration before the store is opened. Invariant: everything that can be checked locally is
+checked before the node asks to join, so that a failed start leaves no node in the catalog.
 """
 
 from __future__ import annotations

@@ -17,8 +17,8 @@ from typing import Final
 
 import orjson
 
-from node.identity import DataMismatch, identity_in
 from node.membership.joining import CALL_TIMEOUT_S, describe
+from node.storage.identity import DataMismatch, identity_in
 from replication.log.marks import read_mark
 from replication.ports import Family, Store, StoreReader
 from topology.base.ring import PARTITIONS_MAX

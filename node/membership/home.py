@@ -19,8 +19,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
 
-from node.damage import rebuild_begun
 from node.membership.joining import JoinFailed
+from node.storage.damaged_store import rebuild_begun
 from runtime.files import is_finder_file, write_atomically
 from topology.settings.certificates import REMEMBERED_FILE, remembered_directory
 

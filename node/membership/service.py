@@ -10,7 +10,7 @@ from typing import Any
 
 import grpc.aio
 
-from node.host import NodeHost
+from node.hosting.host import NodeHost
 from node.membership.planner import refusal
 from topology.placement import nodes
 from topology.placement.assignment import CATALOG_PARTITION

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from node.host import NodeHost
+from node.hosting.host import NodeHost
 from node.machine.lineage import Lineage
 from topology.placement import splits
 from topology.placement.moves import find

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from node.host import NodeHost
+from node.hosting.host import NodeHost
 from node.membership.service import Context
 from topology.placement import splits
 from topology.placement.assignment import CATALOG_PARTITION

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from node.membership.sizes import Span
 from node.storage import keyspace
+from node.storage.replica_sizes import Span
 from topology.base.ring import HASH_BYTES
 from topology.placement.split_policy import Sample
 

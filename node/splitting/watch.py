@@ -11,12 +11,12 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from node.host import NodeHost
+from node.hosting.host import NodeHost
 from node.machine.lineage import Lineage
 from node.membership.planner import loads_of
-from node.membership.sizes import Size
 from node.splitting.load import LoadMeter, PartitionLoad
 from node.splitting.stored_hashes import RowCount, samples_of_spans
+from node.storage.replica_sizes import Size
 from node.storage.shared_rows import share_of, tables_section
 from replication.ports import Family, Store
 from runtime.clock import Clock

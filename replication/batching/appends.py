@@ -1,7 +1,8 @@
 """Appends of all groups of a node in one message for each other node, and the answers in another.
 
-Driven by node.turns. Under load nearly every turn gives each group that a node leads one new entry, for a follower that
-has all before it. Each would be a message, one that is held for the sync, and one more for the answer.
+Driven by node.hosting.turn_scheduler. Under load nearly every turn gives each group that a node leads one new entry,
+for a follower that has all before it. Each would be a message, one that is held for the sync, and one more for the
+answer.
 
 Invariants: such an append is an APPEND of one entry, and its answer an APPEND_OK: it leaves after the sync that covers
 the entries, and names group, term and index. What a follower or a leader cannot take in passing it judges as the

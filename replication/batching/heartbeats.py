@@ -1,13 +1,13 @@
 """Heartbeats of all quiet groups of a node in one message for each other node, and the answers in another.
 
-Driven by node.quiescence. A leader whose followers have its whole log and know that it is committed would tell each of
-them, ten times a second, what it knows already: a message, a turn and two answers for each group. Instead a node says
-it of all such groups together, in rounds, and what it has to answer leaves with its next round.
+Driven by node.hosting.quiescence. A leader whose followers have its whole log and know that it is committed would tell
+each of them, ten times a second, what it knows already: a message, a turn and two answers for each group. Instead a
+node says it of all such groups together, in rounds, and what it has to answer leaves with its next round.
 
 Invariants: a shared heartbeat is an APPEND without entries at the end of the leader's log, all of it committed. Whoever
 learns something from it takes it as one; to all others it does what the append would: they are loyal from then on.
-While nothing else happens on a node its groups are not even touched: `wake` tells them what was heard before
-anything else reaches them.
+While nothing else happens on a node its groups are not even touched: `wake` tells them what was heard before anything
+else reaches them.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """What a node remembers of the groups that it holds, held, and holds no more.
 
-Used by replication.log.journal, and by node.host at its start and when a group leaves the node. Invariant: a replica
-that goes takes its log, and keeps its term, its vote and how far its log went: a node that comes back to the group must
-not vote twice in a term, nor for a log that lacks what it had acknowledged. A mark of a lost disk
+Used by replication.log.journal, and by node.hosting.host at its start and when a group leaves the node. Invariant: a
+replica that goes takes its log, and keeps its term, its vote and how far its log went: a node that comes back to the
+group must not vote twice in a term, nor for a log that lacks what it had acknowledged. A mark of a lost disk
 (replication.log.marks) stays, too.
 
 Record: META `m group(4)` -> `version(1) crc(4) state(1) Membership`, the membership as of the log's base; state 1: the

@@ -1,8 +1,8 @@
 """One replica of one Raft group: what the node calls.
 
-Created and driven by node.host on its event loop. The leader's side is in leading, the follower's in following, who
-may lead in elections, who belongs to the group in members, the engine in syncobj. Added to the engine, here and there:
-acknowledgements with terms, the follower guard, pre-vote, leader stickiness, check-quorum, read index, durable
+Created and driven by node.hosting.host on its event loop. The leader's side is in leading, the follower's in following,
+who may lead in elections, who belongs to the group in members, the engine in syncobj. Added to the engine, here and
+there: acknowledgements with terms, the follower guard, pre-vote, leader stickiness, check-quorum, read index, durable
 acknowledgement, leadership transfer, our own snapshots, log truncation, membership changes, rebuild after a lost disk.
 
 Invariant: what a replica says is durable before it is said, is stamped with its term, and is believed only in that
@@ -36,7 +36,7 @@ log = get_logger()
 
 
 class RaftReplica(LeadingReplica):
-    """One replica of one Raft group; driven by node.host."""
+    """One replica of one Raft group; driven by node.hosting.host."""
 
     # ------------------------------------------------------------------ what the node reads
     def status(self) -> GroupStatus:

@@ -1,9 +1,9 @@
 """Raft messages over gRPC: one stream for each ordered pair of nodes, all groups multiplexed.
 
-Started by node.process. The dialling side only sends, the accepting side only answers the hello. Invariant 3: a stream
-is first-in-first-out and fenced: every connection has a larger epoch than the one before, the acceptor drops what still
-arrives on an older stream, and both ends are told when the stream goes down. A message is never carried over to the
-next connection: the groups start again by probing.
+Started by node.process.wiring. The dialling side only sends, the accepting side only answers the hello. Invariant 3: a
+stream is first-in-first-out and fenced: every connection has a larger epoch than the one before, the acceptor drops
+what still arrives on an older stream, and both ends are told when the stream goes down. A message is never carried over
+to the next connection: the groups start again by probing.
 """
 
 from __future__ import annotations
@@ -255,7 +255,7 @@ class PeerLink:
 
 
 class PeerLinks:
-    """All streams from this node; implements node.ports.Links."""
+    """All streams from this node; implements node.base.interfaces.Links."""
 
     def __init__(self) -> None:
         self.links: dict[str, PeerLink] = {}

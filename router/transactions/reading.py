@@ -2,7 +2,7 @@
 
 The first round reads the items and has each partition watch them. The second round checks whether any has changed. If
 none has, all the values were current at every moment between the rounds. If one node leads all the partitions, a single
-round on that node is tried first (node.leader.colocated_reads).
+round on that node is tried first (node.hosting.colocated_reads).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Lets a job that writes items wait while a node is short of disk space (node.disk_space)."""
+"""Lets a job that writes items wait while a node is short of disk space (node.base.disk_space)."""
 
 from __future__ import annotations
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from node.encryption.keys import StoreKeys
 from node.encryption.store import EncryptedStore
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.log.group_records import stored_groups
 from replication.log.journal import GroupJournal
 from replication.log.marks import has_lost_tail_mark, read_mark

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from node.storage.memory import MemoryStore, _UnsyncedBatch
+from node.storage.in_memory import MemoryStore, _UnsyncedBatch
 from simulation.splits.sums import RangeSums
 from simulation.world import World
 

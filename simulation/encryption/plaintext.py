@@ -14,7 +14,7 @@ from typing import Any
 
 from dynamo.keys import PARTITION_HASH_BYTES, combined_hash, delimited_end
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.ports import Family
 from services.archive.zstd import zstd
 from simulation.table import TABLE_KEY

@@ -15,7 +15,7 @@ from dynamo.streams.names import sequence_number, stream_arn, stream_label
 from node.background.expiry import expiring_tables, sweep_slice
 from node.background.leaders import RETRY_S, SETTLED_S
 from node.background.lifecycle import REPORT_TIMEOUT_S, unsettled_tables
-from node.background.moves import preferred_leader
+from node.background.move_steps import preferred_leader
 from node.machine.stream import StreamRecords
 from node.membership.planner import SIZES_TIMEOUT_S
 from node.membership.stalls import stall_timeout_s

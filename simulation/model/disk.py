@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterable
 
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.group import ReplicaParts
 from replication.log.group_records import put_known_membership, put_membership, retire
 from replication.log.journal import GroupJournal, put_base, put_hard_state

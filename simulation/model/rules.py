@@ -12,11 +12,11 @@ from functools import cache
 from types import SimpleNamespace as Stub
 from typing import Any, NamedTuple
 
-from node.background import moves
-from node.background.replicas import ReplicaDaemon
+from node.background import move_steps as moves
+from node.background.replica_mover import ReplicaDaemon
+from node.hosting.child_replicas import ChildBirths
+from node.hosting.placement import Placement
 from node.leader.leadership import MoveProgress
-from node.placement import Placement
-from node.splitting.births import ChildBirths
 from replication.log.group_records import stored_groups
 from replication.membership import Membership, first_membership
 from replication.messages import Kind, Message

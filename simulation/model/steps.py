@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import combinations
 
-from node.background.moves import TransferLeadership
+from node.background.move_steps import TransferLeadership
 from replication.membership import ChangeKind, Membership, MembershipChange, Refusal
 from replication.messages import Kind
 from replication.raft.recovery import INDEXES_SKIPPED, TERMS_SKIPPED

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
-from node.replica import Replica
+from node.hosting.replica import Replica
 from services.global_tables.receiving import SHIP
 from services.global_tables.strong.calls import COPY
 from simulation.regions.region import Region

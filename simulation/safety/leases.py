@@ -6,7 +6,7 @@ import math
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from node.host import NodeHost
+from node.hosting.host import NodeHost
 from replication.raft.read_barrier import SHORT_LEASE_S, lease_end
 from replication.raft.replica import RaftReplica
 from simulation.clock import DriftingClock

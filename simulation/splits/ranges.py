@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
-from node.host import NodeHost
+from node.hosting.host import NodeHost
+from node.hosting.replica import Replica
 from node.machine.generation import STATE_FAMILIES
-from node.replica import Replica
 from node.storage import keyspace
 from node.storage.shared_prefixes import stored_prefixes
 from replication.ports import StoreReader

@@ -8,7 +8,7 @@ from operator import xor
 from node.machine.generation import STATE_FAMILIES
 from node.machine.lineage import Lineage
 from node.storage import keyspace
-from node.storage.memory import StateSums
+from node.storage.in_memory import StateSums
 from replication.ports import Family
 from topology.base.ring import HASH_BYTES
 

@@ -23,7 +23,7 @@ from node.encryption.keys import StoreKeys
 from node.encryption.store import EncryptedStore
 from node.storage import keyspace
 from node.storage.errors import StoreDamaged
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.log.records import LOG_KEY, REGULAR, seal
 from replication.ports import Family
 from runtime.root_key import RootKey

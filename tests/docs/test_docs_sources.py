@@ -81,4 +81,4 @@ def test_nothing_points_outside_the_repository() -> None:
     ],
 )
 def test_what_is_missing_is_found(text: str, missing: list[str]) -> None:
-    assert list(missing_in("node/host.py", text, {"1", "2"})) == missing
+    assert list(missing_in("node/hosting/host.py", text, {"1", "2"})) == missing

@@ -19,8 +19,8 @@ from local.data_dir.folder import ClusterFolder
 from local.settings.ports import PortClaims
 from local.start.options import FREE_PORT, StartOptions
 from local.start.plans import plan_for, record_plan
-from node.identity import DataMismatch, claim
-from node.storage.memory import MemoryStore
+from node.storage.identity import DataMismatch, claim
+from node.storage.in_memory import MemoryStore
 from server.cluster_files import load_cluster
 from server.core import region_hello
 from topology.settings.account import qualified

@@ -13,13 +13,13 @@ from dataclasses import dataclass, field
 
 from prometheus_client import CollectorRegistry
 
-from node.background.moves import partition_of, replica_commands, settled
-from node.background.replicas import ReplicaDaemon
-from node.host import NodeHost
-from node.metrics import NodeMetrics
-from node.ports import HostSettings
-from node.sessions import RouterSession
-from node.storage.memory import MemoryStore
+from node.background.move_steps import partition_of, replica_commands, settled
+from node.background.replica_mover import ReplicaDaemon
+from node.base.counters import NodeMetrics
+from node.base.interfaces import HostSettings
+from node.hosting.host import NodeHost
+from node.sessions.router import RouterSession
+from node.storage.in_memory import MemoryStore
 from replication.group import ReplicationSettings
 from replication.messages import Message, decode, encode_into
 from runtime.clock import ManualClock
@@ -51,7 +51,7 @@ class Machine:
 
 
 class _Ways:
-    """node.ports.Links and Loop of one life of a process; nothing of an earlier life has an effect."""
+    """node.base.interfaces.Links and Loop of one life of a process; nothing of an earlier life has an effect."""
 
     def __init__(self, cluster: MovingCluster, machine: Machine) -> None:
         self._cluster = cluster

@@ -23,7 +23,7 @@ from node.background.expiry import (
 from node.machine.entries import LOG_ENTRY_VERSION
 from node.machine.state import PartitionState
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from runtime.clock import ManualClock, SkewedClock
 from runtime.hybrid_clock import HybridClock
 from simulation.process import Process

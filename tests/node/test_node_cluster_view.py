@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.disk_space import DiskSpace
-from node.indexing.cluster import BATCH_BYTES_MAX, BATCH_BYTES_MIN, CatalogCluster, CatalogUnknown
+from node.base.disk_space import DiskSpace
+from node.indexing.partition_map import BATCH_BYTES_MAX, BATCH_BYTES_MIN, CatalogCluster, CatalogUnknown
 from topology.base.ring import initial_boundaries
 from wire import catalog_pb2
 

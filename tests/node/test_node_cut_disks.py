@@ -16,10 +16,10 @@ from test_node_splits import (
     write_until_logs_are_truncated,
 )
 
-from node.identity import claim
 from node.machine.entries import STREAM_ENTRY_VERSION
 from node.splitting.duties import start_splits
-from node.storage.memory import MemoryStore
+from node.storage.identity import claim
+from node.storage.in_memory import MemoryStore
 from replication.membership import first_membership
 from replication.raft.recovery import INDEXES_SKIPPED
 from topology.catalog.state_machine import CatalogState

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 from store_files import flip, manifest
 
-from node import startup
-from node.configuration import StartOptions
-from node.damage import (
+from node.process import startup
+from node.process.configuration import StartOptions
+from node.storage.damaged_store import (
     DAMAGED_FOLDERS_MAX,
     SetAsideFailed,
     must_rebuild,

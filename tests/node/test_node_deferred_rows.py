@@ -9,11 +9,11 @@ from unittest.mock import Mock
 import pytest
 from property_tests import examples
 
+from node.evaluation.stream_pages import read_page
 from node.machine.deferred_rows import DEFERRED_BYTES_MAX, DEFERRED_ROWS_MAX
 from node.machine.entries import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION, TRANSACTION_ENTRY_VERSION
 from node.machine.state import PartitionState
-from node.storage.memory import MemoryStore
-from node.stream_pages import read_page
+from node.storage.in_memory import MemoryStore
 from replication.log.journal import GroupJournal
 from replication.log.records import REGULAR
 from replication.ports import Family

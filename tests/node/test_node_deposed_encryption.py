@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 from indexing_support import item, put
 
-from node.service import NodeService
+from node.process.grpc_service import NodeService
 from node.splitting.load import LoadMeter
 from replication.ports import Family
 from runtime.pacing import Pacer

@@ -12,9 +12,9 @@ import pytest
 from moving_support import GROUP, MovingCluster
 
 from node.background.compaction import Reclaimer
-from node.compactor import MARGIN_BYTES, Compactor, gauge_of, memtable_bytes, step_ranges, table_bytes
-from node.disk_space import MIB, REPORT_KEPT_S, DiskSpace, Gauge
+from node.base.disk_space import MIB, REPORT_KEPT_S, DiskSpace, Gauge
 from node.encryption.purge import FilePurger
+from node.storage.compactor import MARGIN_BYTES, Compactor, gauge_of, memtable_bytes, step_ranges, table_bytes
 from node.storage.rocks import RocksStore
 from replication.ports import Family
 from runtime.clock import ManualClock

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.durability import Durability
+from node.hosting.durability import Durability
 
 pytestmark = pytest.mark.unit
 

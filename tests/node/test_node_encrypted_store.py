@@ -16,7 +16,7 @@ from node.encryption.store import EncryptedStore
 from node.machine.entries import ENCRYPTION_ENTRY_VERSION, LOG_ENTRY_VERSION
 from node.storage import keyspace
 from node.storage.errors import StoreDamaged
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.log.records import LOG_KEY, REGULAR, SEALED_TERM
 from replication.ports import Family
 from runtime.root_key import RootKey, RootKeyUnavailable

@@ -12,10 +12,10 @@ import grpc
 import pytest
 from changing_catalog import ChangingCatalog
 
-from node import startup
-from node.configuration import StartOptions, read_options
 from node.membership.enrollment import shared_settings
 from node.membership.home import removal_mark
+from node.process import startup
+from node.process.configuration import StartOptions, read_options
 from topology.placement.nodes import layout_of
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2, data_pb2

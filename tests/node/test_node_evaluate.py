@@ -9,7 +9,7 @@ import pytest
 
 from dynamo.records import encode_record
 from dynamo.values import decode_item
-from node.evaluate import Decision, decide_write, depends_on_item
+from node.evaluation.writes import Decision, decide_write, depends_on_item
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit

@@ -11,7 +11,7 @@ from indexing_support import begin, feed_all, item, operation, put
 
 from dynamo.keys import combined_hash, delimited
 from dynamo.queries.ranges import prefix_end
-from node.eventual_reads import WAIT_S_MAX
+from node.reads.eventual import WAIT_S_MAX
 from replication.log.records import REGULAR
 from replication.messages import Kind
 from replication.raft.delayed_commits import DelayedCommits

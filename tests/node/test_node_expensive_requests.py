@@ -8,9 +8,9 @@ from indexing_support import begin, feed_all, item, operation, put, update
 
 from dynamo.queries.legacy import translate_expected, translate_filter
 from dynamo.records import record_json
-from node.evaluation_cost import INLINE_WORK_MAX
+from node.evaluation.cost import INLINE_WORK_MAX
 from node.leader.leadership import EVALUATION_S_MAX
-from node.range_slices import READ_S_MAX
+from node.reads.range_slices import READ_S_MAX
 from simulation.quiet import QuietCluster
 from simulation.table import FROM_START, TABLE_ID
 from wire import data_pb2

@@ -19,7 +19,7 @@ from stream_servers import SERVER_OPTIONS
 from local.clients.faults import IN, OUT, FaultClient, FaultError, link_rule, machine_rule
 from node.faults.injector import FaultInjector
 from node.faults.service import FaultService
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.messages import Kind, Message
 from replication.transport.grpc import PeerLink, PeerService
 from replication.transport.shaping import KEEPALIVE_S

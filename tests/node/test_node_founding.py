@@ -2,9 +2,9 @@
 
 import pytest
 
-from node.identity import DataMismatch, claim, raise_format
 from node.membership.founding import FirstDirectories, identify_directory, stored_directories
-from node.storage.memory import MemoryStore
+from node.storage.identity import DataMismatch, claim, raise_format
+from node.storage.in_memory import MemoryStore
 from wire.levels import DIRECTORY_IDS_LEVEL
 
 pytestmark = pytest.mark.unit

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from node.timer import HostTimer
+from node.hosting.timer import HostTimer
 from replication.batching.heartbeats import ALL_GROUPS
 from replication.group import ReplicationSettings
 from replication.messages import Kind, Message

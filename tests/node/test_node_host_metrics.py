@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 import pytest
 
-from node import host_metrics
-from node.host_metrics import HostCollector, read_host, read_layout
+from node.monitoring import host_metrics
+from node.monitoring.host_metrics import HostCollector, read_host, read_layout
 from replication.transport.grpc import PeerLinks
 from simulation.quiet import QuietCluster
 from simulation.table import GROUPS

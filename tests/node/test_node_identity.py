@@ -5,8 +5,8 @@ from __future__ import annotations
 import orjson
 import pytest
 
-from node.identity import READABLE_FORMATS, STORAGE_FORMAT, DataMismatch, claim, identity_in, raise_format
-from node.storage.memory import MemoryStore
+from node.storage.identity import READABLE_FORMATS, STORAGE_FORMAT, DataMismatch, claim, identity_in, raise_format
+from node.storage.in_memory import MemoryStore
 from replication.log.group_records import put_membership
 from replication.log.marks import clear_mark, has_lost_tail_mark, read_mark
 from replication.membership import Membership

@@ -9,7 +9,7 @@ from dynamo.records import encode_record
 from node.machine.entries import LOG_ENTRY_VERSION
 from node.machine.state import PartitionState
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from runtime.clock import ManualClock
 from runtime.hybrid_clock import HybridClock
 from wire import catalog_pb2, log_pb2

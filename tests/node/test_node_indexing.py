@@ -6,8 +6,9 @@ import pytest
 from indexing_support import backlog, begin, check, feed_all, item, operation, put, rows, update
 
 from dynamo.values import Item, item_size
-from node.indexing import backfill, changes, leader
+from node.indexing import backfill, changes
 from node.indexing.changes import collection_bytes
+from node.leader import indexes as leader
 from node.storage import keyspace
 from replication.group import ReplicationSettings
 from simulation.quiet import Asker, QuietCluster

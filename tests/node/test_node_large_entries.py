@@ -7,8 +7,9 @@ from indexing_support import backlog, begin, check, feed_all, item, put, rows, u
 from structlog.testing import capture_logs
 
 from dynamo.records import encode_record
-from node.indexing import backfill, leader, pace
+from node.indexing import backfill, pace
 from node.leader import admission
+from node.leader import indexes as leader
 from node.leader.leadership import PROPOSAL_BYTES_MAX
 from simulation.quiet import Asker, QuietCluster
 from simulation.table import ADDED, FROM_START, GROUPS, TABLE_ID, TABLE_KEY, simulated_catalog

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from changing_catalog import ChangingCatalog
 
-from node.membership.directory import UNLISTED_MAX, NodeDirectory
+from node.hosting.node_directory import UNLISTED_MAX, NodeDirectory
 from node.membership.planner import LEAVING_TIMEOUT_S, RESERVE_BYTES, Planner
-from node.membership.sizes import Share, estimate
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
+from node.storage.replica_sizes import Share, estimate
 from node.storage.rocks import RocksStore
 from replication.log.group_records import stored_groups
 from replication.ports import Family

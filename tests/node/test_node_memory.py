@@ -8,8 +8,8 @@ import pytest
 from indexing_support import item, operation, put
 
 from dynamo.records import encode_record
-from node import sessions
-from node.memory import BASE_BYTES, PAGES_MAX, plan
+from node.base.memory_budget import BASE_BYTES, PAGES_MAX, plan
+from node.sessions import router as sessions
 from runtime.memory import MemoryBudget
 from simulation.quiet import Asker, QuietCluster
 from topology.settings.cluster import MIB, load_settings

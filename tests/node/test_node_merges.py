@@ -12,13 +12,13 @@ from transaction_support import Transactions, item_key, key_in, put, transaction
 
 from node.background.compaction import DROPPED_VERSIONS_MIN, compact_versions
 from node.background.stream_lifecycle import trim_of_outboxes, trims_for_space
-from node.compactor import Compactor
-from node.disk_space import DiskSpace, Gauge
+from node.base.disk_space import DiskSpace, Gauge
 from node.machine.entries import STREAM_ENTRY_VERSION
 from node.machine.history import History
 from node.machine.lineage import Lineage
 from node.machine.region_outbox import VERSIONS_PER_STEP
 from node.storage import keyspace
+from node.storage.compactor import Compactor
 from node.storage.rocks import RocksStore
 from replication.ports import Family
 from simulation.quiet import QuietCluster

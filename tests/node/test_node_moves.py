@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.background.lifecycle import ReportBook
-from node.background.moves import (
+from node.background.move_steps import (
     Step,
     TransferLeadership,
     Wait,
@@ -18,7 +18,7 @@ from node.background.moves import (
     replica_commands,
     settled,
 )
-from node.placement import Placement
+from node.hosting.placement import Placement
 from replication.membership import ChangeKind, Membership, MembershipChange
 from replication.messages import Kind
 from wire import catalog_pb2, data_pb2

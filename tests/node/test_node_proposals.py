@@ -6,7 +6,7 @@ import pytest
 
 from node.leader.admission import WAIT_S_MAX, NodeWrites, WriteQueue
 from node.leader.proposals import Proposal
-from node.sessions import RouterSession
+from node.sessions.router import RouterSession
 from runtime.memory import LARGE_BYTES_MIN
 from wire import data_pb2, log_pb2
 

@@ -9,10 +9,10 @@ from contextlib import suppress
 
 import pytest
 
-from node.compactor import Compactor
-from node.disk_space import DiskSpace
+from node.base.disk_space import DiskSpace
 from node.encryption.purge import FilePurger
 from node.storage import keyspace
+from node.storage.compactor import Compactor
 from node.storage.rocks import RocksStore
 from replication.ports import Family
 

@@ -17,14 +17,15 @@ from dynamo.errors import DynamoError
 from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.records import encode_record
 from dynamo.values import Item, decode_item, item_size
-from node import range_slices, ranges
+from node.base.interfaces import compute_at_once
+from node.evaluation import range_pages as ranges
+from node.evaluation.range_pages import Page, RangeReader, Rows, TableGone
 from node.machine.state import PartitionState
-from node.ports import compute_at_once
-from node.range_slices import CALLBACK_S, CALLBACK_UNITS, READ_S_MAX, RangeSlices
-from node.ranges import Page, RangeReader, Rows, TableGone
-from node.sessions import QUEUED_BYTES_MAX, RouterSession
+from node.reads import range_slices
+from node.reads.range_slices import CALLBACK_S, CALLBACK_UNITS, READ_S_MAX, RangeSlices
+from node.sessions.router import QUEUED_BYTES_MAX, RouterSession
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from node.storage.rocks import RocksStore
 from replication.ports import Family, Store
 from runtime.clock import ManualClock
@@ -419,7 +420,7 @@ class Slices:
     def _called(self) -> None:
         self.callbacks += 1
 
-    # -- node.ranges.Rows
+    # -- node.evaluation.range_pages.Rows
     @property
     def lineage(self):
         return self.shelf.state.lineage

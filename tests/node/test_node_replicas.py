@@ -10,7 +10,7 @@ from moving_support import GROUP, SHORT_LOG, Asker, MovingCluster
 from property_tests import examples
 
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.log.group_records import retired_groups, stored_groups
 from replication.log.marks import mark_rebuilding, read_mark
 from replication.messages import Kind, Message

@@ -9,7 +9,7 @@ from node.machine.entries import LOG_ENTRY_VERSION, UNREMEMBERED_VERSION, Skippe
 from node.machine.requests import RequestMemory, RequestRecord
 from node.machine.state import PartitionState
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.ports import Family
 from runtime.clock import ManualClock
 from runtime.hybrid_clock import HybridClock

@@ -14,7 +14,7 @@ from node.machine.entries import ENCRYPTION_ENTRY_VERSION, SPLIT_ENTRY_VERSION, 
 from node.machine.state import PartitionState
 from node.machine.transactions import BUCKET_MS
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from node.storage.shared_prefixes import SharedPrefixes
 from replication.ports import Family
 from runtime.clock import ManualClock

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from moving_support import GROUP, Asker, MovingCluster
 
-from node.identity import claim
 from node.splitting.duties import start_splits, unrecorded
-from node.storage.memory import MemoryStore
+from node.storage.identity import claim
+from node.storage.in_memory import MemoryStore
 from replication.log.marks import read_mark
 from replication.ports import Family
 from topology.placement.moves import find

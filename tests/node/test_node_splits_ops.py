@@ -16,8 +16,8 @@ from cli.inspection.replicas import partitions_in, read_log, read_replica
 from cli.inspection.rows import read_rows
 from dynamo.records import encode_record
 from node.background.expiry import ExpirySweeper
-from node.disk_space import DiskSpace
-from node.indexing.cluster import BATCH_BYTES_MAX, LINK_FEED_BYTES_MAX, CatalogCluster
+from node.base.disk_space import DiskSpace
+from node.indexing.partition_map import BATCH_BYTES_MAX, LINK_FEED_BYTES_MAX, CatalogCluster
 from node.machine.entries import LOG_ENTRY_VERSION
 from node.splitting.duties import start_splits, unrecorded
 from node.storage import keyspace

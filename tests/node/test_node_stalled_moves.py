@@ -12,7 +12,7 @@ from moving_support import GROUP, SHORT_LOG, MovingCluster
 from node.membership import stalls
 from node.membership.duties import MembershipDuties
 from node.membership.planner import Planner
-from node.membership.sizes import NO_DISK
+from node.storage.replica_sizes import NO_DISK
 from replication.group import ReplicationSettings
 from topology.placement import balance
 from topology.status import node_progress as progress

@@ -8,7 +8,7 @@ from node.machine.entries import LOG_ENTRY_VERSION, UnreadableEntry
 from node.machine.generation import STATE_FAMILIES
 from node.machine.state import PartitionState
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.ports import Family
 from runtime.clock import ManualClock
 from runtime.hybrid_clock import HybridClock
@@ -33,7 +33,7 @@ def entry(hybrid_time: int, *mutations: tuple[int, bytes, bytes | None], drop: i
 
 
 def turn(state: PartitionState, store: MemoryStore) -> None:
-    """What node.turns does at the end of a turn."""
+    """What node.hosting.turn_scheduler does at the end of a turn."""
     state.flush()
     store.write_batch()
     state.batch_written()

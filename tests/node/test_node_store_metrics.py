@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from node.monitoring.store_metrics import LEVELS, StoreCollector
 from node.storage.rocks import RocksStore
-from node.store_metrics import LEVELS, StoreCollector
 from replication.ports import Family
 
 pytestmark = pytest.mark.integration

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from property_tests import examples
 
 from node.storage.errors import StoreError
-from node.storage.memory import MemoryStore, StateSums
+from node.storage.in_memory import MemoryStore, StateSums
 from node.storage.rocks import RocksStore
 from replication.ports import Family, Store
 from runtime.clock import SystemClock

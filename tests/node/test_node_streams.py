@@ -10,12 +10,12 @@ import pytest
 from dynamo.records import encode_record
 from node.background.stream_ages import GRACE_S
 from node.background.streams import STREAMS_PER_PASS, StreamUpkeep
-from node.base_pages import read_base_page
+from node.evaluation.raw_pages import read_base_page
+from node.evaluation.stream_pages import read_page
 from node.leader.recordings import recording_state
 from node.machine.entries import LOG_ENTRY_VERSION, STREAM_ENTRY_VERSION
 from node.machine.state import PartitionState
-from node.storage.memory import MemoryStore
-from node.stream_pages import read_page
+from node.storage.in_memory import MemoryStore
 from replication.ports import Family
 from runtime.clock import ManualClock
 from runtime.hybrid_clock import HybridClock

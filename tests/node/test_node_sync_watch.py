@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.sync_watch import SYNC_STUCK_S, SyncWatch
+from node.hosting.sync_watch import SYNC_STUCK_S, SyncWatch
 from simulation.quiet import QuietCluster
 from simulation.table import TABLE_ID, to_item
 from wire import data_pb2

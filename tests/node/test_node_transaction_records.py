@@ -10,7 +10,7 @@ from property_tests import examples
 from node.machine.lineage import Lineage
 from node.machine.transactions import WINDOW_MS, TransactionRecords
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.ports import Family
 from topology.base.transaction_outcome import TOKEN_MS, new_id
 from wire import data_pb2, log_pb2

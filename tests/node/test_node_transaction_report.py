@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.host_metrics import read_host
-from node.transaction_report import open_votes, report
+from node.monitoring.host_metrics import read_host
+from node.monitoring.transaction_report import open_votes, report
 from replication.transport.grpc import PeerLinks
 from simulation.quiet import Asker, QuietCluster
 from simulation.table import GROUPS, TABLE_ID, TABLE_KEY, key_item, to_item

@@ -6,9 +6,9 @@ from collections import Counter
 
 import pytest
 
-from node.durability import Durability
-from node.sessions import RouterSession
-from node.syncs import Held, without_group
+from node.hosting.durability import Durability
+from node.hosting.syncs import Held, without_group
+from node.sessions.router import RouterSession
 from replication.batching.heartbeats import ALL_GROUPS
 from replication.messages import SHARED_ACKNOWLEDGEMENT, Kind, Message, PeerMessage
 from replication.raft.progress import SLOW_S

@@ -97,6 +97,6 @@ def test_the_service_models_are_those_of_the_locked_botocore() -> None:
 def test_only_reading_ion_loads_its_library_and_nothing_loads_numpy() -> None:
     printed = subprocess.check_output([sys.executable, "-c", IMPORT_EVERYTHING], text=True)
     before, after = (set(line.split()) for line in printed.splitlines())
-    assert {"cli.transfer.inputs", "services.imports.files", "services.exports.job", "node.startup"} <= before
+    assert {"cli.transfer.inputs", "services.imports.files", "services.exports.job", "node.process.startup"} <= before
     assert "amazon.ion" in after - before
     assert "numpy" not in after

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 from property_tests import examples
 
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.log.journal import GroupJournal
 from replication.log.records import FIRST_POSITION, RECORD_VERSION, UNSEALED_VERSION, JournalCorrupt, unseal
 from replication.messages import LogEntry, Message

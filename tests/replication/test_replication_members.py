@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.log.group_records import read_membership, retire, retired_groups, stored_groups
 from replication.log.journal import MEMBERSHIP_TYPE, GroupJournal
 from replication.log.marks import mark_rebuilding, read_mark

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.batching.heartbeats import ALL_GROUPS
 from replication.batching.read_rounds import ReadRounds
 from replication.log.marks import mark_rebuilding

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.log import marks as rebuild
 from replication.log.journal import GroupJournal
 from replication.log.marks import REQUEST_RETRY_S, UnreadableMark, mark_rebuilding, read_mark

@@ -9,7 +9,7 @@ import pytest
 from property_tests import examples
 
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.log.group_records import stored_groups
 from replication.log.marks import mark_lost_tail
 from replication.membership import first_membership

@@ -14,11 +14,11 @@ import pytest
 from dynamo.indexes import IndexKind
 from dynamo.records import encode_record, record_size
 from dynamo.values import canonical_item, item_size
+from node.evaluation.range_pages import RangeReader, TableGone
+from node.evaluation.split_ranges import is_moved
 from node.machine.lineage import Lineage
-from node.ranges import RangeReader, TableGone
-from node.splitting.range_rule import is_moved
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from router.access.authorizer import Authorizer
 from router.capacity.gate import Gate
 from router.capacity.meter import Meter
@@ -49,7 +49,7 @@ _TYPES = {"S": catalog_pb2.KEY_S, "N": catalog_pb2.KEY_N, "B": catalog_pb2.KEY_B
 
 
 class MemoryRows:
-    """One partition, as node.ranges reads it."""
+    """One partition, as node.evaluation.range_pages reads it."""
 
     def __init__(self) -> None:
         self.dropped_tables: set[int] = set()

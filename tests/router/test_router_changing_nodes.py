@@ -337,7 +337,7 @@ def test_nodes_with_new_ids_are_found_at_the_addresses_of_their_predecessors(ben
     bench.start()
     bench.wait(1.1)
     assert bench.live == SUCCESSORS
-    # Otherwise the link to n1 could end the stream of the link to n4 (node.sessions.outdate).
+    # Otherwise the link to n1 could end the stream of the link to n4 (node.sessions.router.outdate).
     for_n1, for_n4 = bench.nodes["n1:1"].hellos
     assert for_n1.process_id != for_n4.process_id
 

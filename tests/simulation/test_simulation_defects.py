@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of, nothing
 
-from node.indexing import leader as index_leader
 from node.indexing.feeder import Feeder
+from node.leader import indexes as index_leader
 from node.leader.leadership import Leadership
 from node.leader.pending import PendingValues
 from node.leader.proposals import Proposals

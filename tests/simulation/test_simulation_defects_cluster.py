@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of
 
+from node.hosting.replica import Replica
 from node.machine.applier import EntryApplier
 from node.machine.requests import RequestMemory
-from node.replica import Replica
-from node.sessions import RouterSession
+from node.sessions.router import RouterSession
 from node.storage import keyspace
 from replication.ports import Family
 from router.routing.catalog_copy import CatalogCopy

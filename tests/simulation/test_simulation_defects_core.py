@@ -6,9 +6,9 @@ import re
 
 import pytest
 
-from node import identity
-from node.background import replicas
+from node.background import replica_mover as replicas
 from node.machine.state import PartitionState
+from node.storage import identity
 from replication.log.journal import GroupJournal
 from replication.raft import replica as raft
 from replication.raft.election import ElectingReplica

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from defect_support import Defect, Patch, lose_answers, must_be_caught, name_of, nothing
 
+from node.hosting.replica import Replica
 from node.leader.leadership import Leadership
 from node.machine.state import PartitionState
-from node.replica import Replica
 from simulation.knobs import Fault, Load
 from simulation.run import run_seed
 from wire import data_pb2

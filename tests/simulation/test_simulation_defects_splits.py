@@ -11,14 +11,14 @@ from defect_support import Defect, Patch, lose_answers, must_be_caught, name_of,
 
 from node.background import lifecycle
 from node.background.tables import TableDaemon
-from node.indexing.cluster import CatalogCluster
+from node.hosting import child_replicas as births
 from node.indexing.incoming import IncomingFeeds
+from node.indexing.partition_map import CatalogCluster
 from node.leader import leadership, reads
 from node.machine import splits
 from node.machine.generation import STATE_FAMILIES, Generation
 from node.machine.lineage import Lineage
 from node.machine.state import PartitionState
-from node.splitting import births
 from node.storage import keyspace
 from replication.log.marks import clear_mark
 from router.routing.partition_map import PartitionMap

@@ -10,8 +10,8 @@ from functools import cache
 import pytest
 from defect_support import Defect, Patch, nothing, until
 
+from node.hosting.child_replicas import ChildBirths
 from node.machine.stream import StreamRecords
-from node.splitting.births import ChildBirths
 from services.backups import loader
 from services.backups.loader import Loader
 from services.backups.partitions import Partitions

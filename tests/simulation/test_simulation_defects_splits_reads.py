@@ -16,9 +16,9 @@ import trizone
 from defect_support import Defect, Patch, must_be_caught, name_of, until
 from trizone import positions, streams
 
-from node.eventual_reads import EventualReads
-from node.leader.colocated_reads import ColocatedReads
+from node.hosting.colocated_reads import ColocatedReads
 from node.machine.lineage import Lineage
+from node.reads.eventual import EventualReads
 from simulation import run
 from simulation.knobs import ROUTERS
 from simulation.transactions import leaders_of

@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of
 
-from node import range_slices
+from node.evaluation import split_ranges as range_rule
 from node.leader import leadership
 from node.leader import transaction_handlers as transaction_judges
 from node.leader.locks import Locks
 from node.leader.transactions import Transactions
 from node.machine.state import PartitionState
-from node.splitting import range_rule
+from node.reads import range_slices
 from router import limits
 from router.operations import batch, batch_write, items, query, scan_merge, table_counts
 from router.routing.pending import Failure

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of
 
+from node.evaluation.split_ranges import is_moved
 from node.leader import reads
 from node.machine.stream import StreamRecords
-from node.splitting.range_rule import is_moved
 from router.operations.streams import describe
 from router.operations.streams.shards import ShardsByPartition, listed_shards
 from simulation.client import Clients

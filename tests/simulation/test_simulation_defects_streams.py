@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of
 
-from node import range_slices
 from node.background import stream_lifecycle, streams
 from node.background.stream_ages import StreamAges
+from node.evaluation.stream_pages import read_page
 from node.machine import history
 from node.machine.stream import StreamRecords
-from node.stream_pages import read_page
+from node.reads import range_slices
 from simulation.__main__ import main
 from simulation.knobs import Fault, Load
 from topology.settings.cluster import StreamSettings

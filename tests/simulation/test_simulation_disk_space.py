@@ -8,8 +8,8 @@ from typing import Any, TypeVar
 import pytest
 from scripted_cluster import Json, ScriptedCluster
 
-from node.disk_space import MIB, WAIT_SHOWN_S, Gauge
-from node.host import NodeHost
+from node.base.disk_space import MIB, WAIT_SHOWN_S, Gauge
+from node.hosting.host import NodeHost
 from runtime.files import UNLIMITED_BYTES
 from server.features import job_kinds
 from services.encryption.admin_api import rotate_root_key

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from node.transaction_report import open_votes
+from node.monitoring.transaction_report import open_votes
 from replication.group import ReplicationSettings
 from simulation.client import Answer, Outcome
 from simulation.cluster import Cluster

@@ -119,5 +119,5 @@ def test_the_searches_run_in_ci_when_a_module_that_the_model_imports_changes(req
             if isinstance(node, ast.ImportFrom) and node.module.partition(".")[0] not in ("runtime", "wire"):
                 base = ROOT / node.module.replace(".", "/")
                 imported |= {base.with_suffix(".py"), *(base / f"{alias.name}.py" for alias in node.names)}
-    assert ROOT / "node/placement.py" in imported
+    assert ROOT / "node/hosting/placement.py" in imported
     assert [path for path in sorted(imported) if path.exists() and covered.isdisjoint((path, *path.parents))] == []

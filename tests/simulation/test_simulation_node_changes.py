@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of
 
-from node.membership import directory, planner
+from node.hosting import node_directory as directory
+from node.membership import planner
 from node.membership.duties import MembershipDuties
 from simulation import run
 from simulation.knobs import Fault, NodeChange, draw_knobs, with_node_changes

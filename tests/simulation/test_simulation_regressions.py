@@ -17,7 +17,7 @@ from scripted_cluster import TIMEOUT_S, Json, ScriptedCluster
 
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.records import record_json
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from replication.group import ReplicationSettings
 from replication.log.group_records import put_known_membership
 from replication.log.marks import mark_rebuilding

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from node.evaluate import OK, Decision
+from node.evaluation.writes import OK, Decision
+from node.hosting.replica import Replica
 from node.leader import recovery
 from node.leader.handlers import HANDLERS
 from node.leader.locks import Locks
 from node.leader.recovery import TransactionRecovery
 from node.leader.transactions import Transactions
 from node.machine.transactions import TransactionRecords
-from node.replica import Replica
 from router.transactions import writing
 from router.transactions.writing import TransactionWriter
 from wire import data_pb2

@@ -10,7 +10,7 @@ import pytest
 from node.machine.lineage import Lineage
 from node.splitting.duties import start_splits
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from wire import catalog_pb2, log_pb2
 
 pytestmark = pytest.mark.unit

@@ -11,11 +11,11 @@ import pytest
 from changing_catalog import ChangingCatalog
 
 from node.machine.lineage import Lineage
-from node.membership.sizes import Share, estimate
 from node.splitting.load import SAMPLES_PER_PERIOD, LoadMeter
 from node.splitting.stored_hashes import samples_of_spans
 from node.splitting.watch import count_rows, granted_splits
 from node.storage import keyspace
+from node.storage.replica_sizes import Share, estimate
 from node.storage.rocks import RocksStore
 from replication.ports import Family
 from router.capacity.usage import Usage

@@ -12,7 +12,7 @@ import pytest
 from dynamo.keys import KeyAttribute, KeySchema
 from node.machine.stream import StreamRecords
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from router.routing.partition_map import PartitionMap
 from services.global_tables.cursors import Cursor, Cursors, peer_key
 from services.global_tables.merging import forget_versions, merge, seal_outbox

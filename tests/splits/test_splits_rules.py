@@ -13,7 +13,7 @@ from dynamo.errors import DynamoError
 from dynamo.requests.replica_updates import parse_replica_updates
 from node.machine.deferred_rows import DeferringRecords
 from node.storage import keyspace
-from node.storage.memory import MemoryStore
+from node.storage.in_memory import MemoryStore
 from services.global_tables import legacy, replica_updates
 from topology.settings.partitions import PartitionSettings
 from wire import catalog_pb2, data_pb2

@@ -16,7 +16,7 @@ from itertools import count
 from typing import Any, TypeVar
 
 from dynamo.errors import DynamoError, service_unavailable
-from node.acceptor import Acceptor
+from node.evaluation.acceptor import Acceptor
 from router.routing.pending import Failure
 from runtime.clock import ManualClock
 from services.global_tables.strong.forwarder import Outcome

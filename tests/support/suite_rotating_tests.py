@@ -24,8 +24,13 @@ COVERED = {
     "simulation/test_simulation_regions.py*": ("services/global_tables",),
     _MODEL: (
         *("simulation/model", "simulation/disks/recoverable.py", "simulation/lone.py", "replication"),
-        *("node/background/moves.py", "node/background/replicas.py", "node/placement.py", "node/splitting"),
-        *("node/leader/leadership.py", "node/storage/memory.py", "topology/placement/moves.py"),
+        *(
+            "node/background/move_steps.py",
+            "node/background/replica_mover.py",
+            "node/hosting/placement.py",
+            "node/splitting",
+        ),
+        *("node/leader/leadership.py", "node/storage/in_memory.py", "topology/placement/moves.py"),
     ),
     "bench/*": ("tests/bench",),
     "chaos/*": ("chaos", "cli/chaos", "histories"),
@@ -60,7 +65,7 @@ COVERED = {
     "services/test_services_seaweedfs.py*": ("archive",),
     "access/test_access_simulator.py*": ("access", "tests/access/simulator"),
     "deploy/*": ("deploy",),
-    "deploy/test_deploy_dashboards.py*": ("node/metrics.py", "router/metrics.py"),
+    "deploy/test_deploy_dashboards.py*": ("node/base/counters.py", "router/metrics.py"),
     "support/test_support_plugins.py*": ("tests/support/suite_rotation.py", "tests/support/suite_tiers.py"),
     # `make test` has a real-process test of each of these features. Only their further tests rotate.
     "cli/*": ("cli",),

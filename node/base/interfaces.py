@@ -1,0 +1,127 @@
+"""The interfaces and settings that a NodeHost needs from its environment, and the `stops_process` decorator.
+
+node.process.wiring implements the interfaces with gRPC and uvloop, and the simulation implements them in virtual time.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Concatenate, ParamSpec, Protocol, TypeVar
+
+from replication.group import ReplicationSettings
+from replication.messages import PeerMessage
+from topology.settings.capacity import CapacitySettings
+from topology.settings.cluster import MembershipSettings, StreamSettings
+from topology.settings.partitions import PartitionSettings, SplitSettings
+
+
+class Links(Protocol):
+    """The outgoing streams to other nodes."""
+
+    def send(self, target: str, group_id: int, message: PeerMessage) -> None:
+        """Queue a message for `target`. It is dropped if the stream is down."""
+        ...
+
+    def flush(self) -> None:
+        """Send the queued messages now if possible. Otherwise they are sent after the current turn."""
+        ...
+
+
+class Loop(Protocol):
+    """The event loop operations that the host uses."""
+
+    def call_soon(self, callback: Callable[[], None]) -> object:
+        """Run `callback` after the callbacks that are already scheduled."""
+        ...
+
+    def call_spaced(self, callback: Callable[[], None]) -> object:
+        """Run `callback` after a short pause, so that more work can arrive first."""
+        ...
+
+    def sync_in_thread(self, sync: Callable[[], None], ended: Callable[[BaseException | None], None]) -> None:
+        """Run `sync` in a thread, then call `ended` on the event loop with the exception that it raised, or None."""
+        ...
+
+    def compute_in_thread(self, thread: str, work: Callable[[], object], ended: Callable[[object], None]) -> None:
+        """Run `work` in the named thread, then call `ended` on the event loop with its result or exception."""
+        ...
+
+
+# Loop.compute_in_thread for one thread.
+Compute = Callable[[Callable[[], object], Callable[[object], None]], None]
+
+
+def outcome_of(work: Callable[[], object]) -> object:
+    """Call `work` and return its result, or the exception that it raised."""
+    try:
+        return work()
+    except Exception as error:
+        return error
+
+
+def compute_at_once(work: Callable[[], object], ended: Callable[[object], None]) -> None:
+    """A Compute for callers without an event loop."""
+    ended(outcome_of(work))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HostSettings:
+    """A node's identity, initial placement and limits."""
+
+    node_id: str
+    az: str = ""
+    address: str = ""
+    cluster_id: str = ""
+    # The addresses of the founding nodes, by id.
+    founders: dict[str, str] = field(default_factory=dict)
+    # By partition id, the nodes of its initial replicas. node.hosting.placement decides what is hosted later.
+    partitions: dict[int, tuple[str, ...]]
+    replication: ReplicationSettings
+    proposals_in_flight_max: int
+    durable: bool
+    # Defaults from cluster.yaml, which an operator can override at run time (topology.base.tunables).
+    replica_delay_ms: int = 0
+    index_wait_ms: int = 0
+    streams: StreamSettings = field(default_factory=StreamSettings)
+    membership: MembershipSettings = field(default_factory=MembershipSettings)
+    capacity: CapacitySettings = field(default_factory=CapacitySettings)
+    splits: SplitSettings = field(default_factory=SplitSettings)
+    partitions_max: int = PartitionSettings.model_fields["count_max"].default
+    # As in ClusterSettings.
+    leaders_az: str = ""
+    # The memory limit for requests in flight and their responses (node.base.memory_budget).
+    requests_bytes: int = 256 * 1024 * 1024
+    # The logs and the append windows of all groups together (node.base.memory_budget).
+    logs_bytes: int = 1 << 40
+    windows_bytes: int = 1 << 40
+    # The number of Query and Scan pages that may be read concurrently.
+    pages_max: int = 128
+    # A node counts as busy if at least this many operations and messages arrive for one turn.
+    busy_arrivals: int = 4
+
+
+class ProcessOwner(Protocol):
+    """An object that can stop the node's process."""
+
+    stop_process: Callable[[BaseException], None]
+
+
+Arguments = ParamSpec("Arguments")
+Owner = TypeVar("Owner", bound=ProcessOwner)
+
+
+def stops_process(
+    method: Callable[Concatenate[Owner, Arguments], None],
+) -> Callable[Concatenate[Owner, Arguments], None]:
+    """Decorate an entry point so that any exception stops the process instead of failing only the calling task."""
+
+    @functools.wraps(method)
+    def guarded(host: Owner, /, *arguments: Arguments.args, **keywords: Arguments.kwargs) -> None:
+        try:
+            method(host, *arguments, **keywords)
+        except Exception as error:
+            host.stop_process(error)
+
+    return guarded

@@ -1,0 +1,87 @@
+"""Divides a node's memory among its parts. Pure.
+
+Called by node.process.configuration. Invariant: peak usage fits, counting memtables, the block cache, in-memory logs,
+entries in flight to followers, and requests with their responses. If the configured sizes do not fit, all shrink
+together.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from replication.group import ReplicationSettings
+from topology.settings.cluster import MIB, ClusterSettings
+
+# The memory of an idle node with a few partitions, including the interpreter, libraries and threads.
+BASE_BYTES = 112 * MIB
+# Fractions of the memory above BASE_BYTES. The remainder is for the allocator, which rarely returns memory.
+_CACHE_SHARE = 0.12
+_MEMTABLES_SHARE = 0.30
+_LOGS_SHARE = 0.18
+_WINDOWS_SHARE = 0.10
+_REQUESTS_SHARE = 0.15
+# Full memtables wait to be flushed while the next ones fill, and the log and the items fill theirs at the same rate.
+_MEMTABLES = 6
+# A log can grow to this multiple of its usual size while a follower catches up (replication.raft.truncation).
+_LOG_GROWTH_FACTOR = 4
+# An entry in flight to a follower exists in the frame, in its encoded form and in gRPC's buffers.
+_COPIES_IN_FLIGHT = 3
+# A write is copied from the router's frame to the entry, the log and the batch. Responses are copied about as often.
+_COPIES_OF_REQUESTS = 3
+_LOG_BYTES_MIN = MIB
+_WINDOW_BYTES_MIN = MIB // 4
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryPlan:
+    """The memory limits of a node's parts."""
+
+    memtable_bytes: int
+    block_cache_bytes: int
+    # Per group, as long as the node has no more groups than the cluster was founded with.
+    log_bytes_kept: int
+    append_window_bytes: int
+    # The limits for the logs and append windows of all groups together.
+    logs_bytes: int
+    windows_bytes: int
+    # Writes in flight and responses queued for routers, each counted once.
+    requests_bytes: int
+    # The number of Query and Scan pages that may be read concurrently.
+    pages_max: int
+
+
+def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> MemoryPlan:
+    """Divide `memory_bytes` among a node's parts. `window_bytes` caps one follower's append window."""
+    free = max(memory_bytes - BASE_BYTES, memory_bytes // 4)
+    groups = settings.partitions.count + 1
+    storage, replication = settings.storage, settings.replication
+    requests = int(free * _REQUESTS_SHARE) // _COPIES_OF_REQUESTS
+    followers = settings.partitions.replicas - 1
+    logs, windows = free * _LOGS_SHARE / _LOG_GROWTH_FACTOR, free * _WINDOWS_SHARE / (followers * _COPIES_IN_FLIGHT)
+    return MemoryPlan(
+        memtable_bytes=_fitting(storage.memtable_bytes, free * _MEMTABLES_SHARE / _MEMTABLES, MIB),
+        block_cache_bytes=_fitting(storage.block_cache_bytes, free * _CACHE_SHARE, MIB),
+        log_bytes_kept=_fitting(replication.log_bytes_kept, logs / groups, _LOG_BYTES_MIN),
+        append_window_bytes=_fitting(window_bytes, windows / groups, _WINDOW_BYTES_MIN),
+        logs_bytes=int(logs),
+        windows_bytes=int(windows),
+        requests_bytes=max(MIB, requests),
+        pages_max=max(4, min(PAGES_MAX, requests // (2 * MIB))),
+    )
+
+
+def shared_by(groups: int, settings: ReplicationSettings, logs_bytes: int, windows_bytes: int) -> ReplicationSettings:
+    """Return the per-group settings for a node with `groups` groups. Splits can create more than the plan expected."""
+    return replace(
+        settings,
+        log_bytes_kept=_fitting(settings.log_bytes_kept, logs_bytes / groups, _LOG_BYTES_MIN),
+        append_window_bytes=_fitting(settings.append_window_bytes, windows_bytes / groups, _WINDOW_BYTES_MIN),
+    )
+
+
+# The most Query and Scan pages that are read concurrently. Each holds up to a megabyte of items.
+PAGES_MAX = 128
+
+
+def _fitting(wanted: int, share: float, least: int) -> int:
+    return min(wanted, max(least, int(share)))

@@ -1,0 +1,362 @@
+"""The entry points of a node: hands operations, peer messages, timer ticks and admin commands to its replicas.
+
+Built by node.process.wiring with a real store and gRPC links, and by the simulation with in-memory ones. The host only
+queues work and marks the groups that have some; node.hosting.turn_scheduler does the work. Invariant: an exception in
+an entry point stops the process (`stops_process`).
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from functools import partial
+
+from google.protobuf.message import DecodeError
+
+from node.base.counters import NodeMetrics
+from node.base.disk_space import DiskSpace
+from node.base.interfaces import HostSettings, Links, Loop, stops_process
+from node.base.transaction_statistics import TransactionStatistics
+from node.hosting.colocated_reads import ColocatedReads
+from node.hosting.known_catalog import KnownCatalog
+from node.hosting.node_directory import NodeDirectory
+from node.hosting.replica_registry import NodeParts, Replicas
+from node.hosting.routers import Routers
+from node.hosting.turn_scheduler import Turns
+from node.indexing.partition_map import CatalogCluster
+from node.leader.admission import NodeWrites
+from node.reads.range_slices import RangeSlices
+from node.sessions.router import RouterSession
+from replication.batching.heartbeats import ALL_GROUPS
+from replication.messages import Kind, PeerMessage
+from replication.ports import Store
+from replication.raft.replica import RaftReplica
+from runtime.clock import Clock
+from runtime.hybrid_clock import HybridClock
+from runtime.logs import get_logger
+from topology.placement.assignment import CATALOG_PARTITION
+from wire import catalog_pb2, data_pb2
+from wire.data_pb2 import READ_COLOCATED
+from wire.operation_kinds import EVENTUAL_READS, STRONG_READS
+from wire.partition_messages import PartitionMessage
+
+log = get_logger()
+
+
+class NodeHost:
+    """Hosts all replicas of one node. Implements replication.ports.Host."""
+
+    def __init__(
+        self,
+        settings: HostSettings,
+        *,
+        store: Store,
+        links: Links,
+        loop: Loop,
+        clock: Clock,
+        randomness: random.Random,
+        metrics: NodeMetrics,
+        stop_process: Callable[[BaseException], None],
+    ) -> None:
+        self.settings = settings
+        self.metrics = metrics
+        self.hybrid_clock = HybridClock(clock)
+        self.memory = NodeWrites(settings.requests_bytes)
+        self.transactions = TransactionStatistics(clock.wall_ms)
+        self.space = DiskSpace(settings.node_id, clock.monotonic)
+        self._known_catalog = KnownCatalog()
+        self.directory = NodeDirectory(settings.node_id, settings.address, settings.founders, store)
+        self._links = links
+        self._loop = loop
+        self._monotonic = clock.monotonic
+        self.stop_process = stop_process
+        self._range_slices = RangeSlices(
+            lambda: loop.call_soon(self._read_ranges),
+            clock.monotonic,
+            partial(self._compute, "reads"),
+            settings.pages_max,
+        )
+        cluster = self._cluster = CatalogCluster(
+            self._known_catalog.newest,
+            settings.partitions,
+            leader_of=self._leader_of,
+            send=self._send_to_partition,
+            space=self.space,
+            index_wait_ms=settings.index_wait_ms,
+            capacity=settings.capacity,
+        )
+        parts = NodeParts(
+            settings=settings,
+            store=store,
+            host=self,
+            clock=clock,
+            hybrid_clock=self.hybrid_clock,
+            randomness=randomness,
+            range_slices=self._range_slices,
+            compute=partial(self._compute, "writes"),
+            cluster=cluster,
+            writes=self.memory,
+            transactions=self.transactions,
+            catalog=self._known_catalog,
+            directory=self.directory,
+        )
+        self.replicas = Replicas(parts)
+        self._groups = self.replicas.groups
+        self._routers = Routers(settings, self._groups, self._known_catalog)
+        self.sessions = self._routers.sessions
+        turns = Turns(parts, self.replicas, self._routers, links, loop, metrics, self.message_arrived, stop_process)
+        self._turns, self.manager, self.quiescence = turns, turns.manager, turns.quiescence
+        self.manager.births.on_pause = metrics.split_pause_seconds.observe
+        # These are called for every message, append or response, so they are bound directly instead of wrapped.
+        self.send, self.journal_changed = turns.syncs.send, turns.syncs.journal_changed
+        self.wake, self.kick, self.session_dirty = turns.wake, turns.kick, turns.session_dirty
+        for group_id, voters in self.replicas.at_start().items():
+            self.manager.open(group_id, voters)
+        # The first turn writes what opening added to the batch: a first entry, or the deletion of a partial snapshot.
+        self._turns.kick()
+
+    def leadership_changed(self, group_id: int) -> None:
+        """Record a change of leader or term, and notify the routers."""
+        group = self._groups[group_id]
+        self.metrics.leader_changes.labels(partition=group_id).inc()
+        log.info("leader_seen", partition=group_id, leader=group.leader_id, term=group.term)
+        if group.is_leader:
+            self.metrics.elections.labels(partition=group_id).inc()
+        self._routers.publish_leader(group)
+
+    # ------------------------------------------------------------------ arrivals
+    @stops_process
+    def operations_arrived(self, session: RouterSession, operations: list[data_pb2.Operation]) -> None:
+        """Queue a router's operations. Drop them if the router has replaced this stream with a newer one."""
+        if session.is_outdated:
+            return
+        replicas, writing, reading = self.replicas, self._turns.writing, self._turns.strong_reads.waiting
+        counts: dict[int, int] = {}
+        session.in_flight += len(operations)
+        session.arrived_at = self._monotonic()
+        self._turns.arrivals += len(operations)
+        colocated: ColocatedReads | None = None
+        for operation in operations:
+            partition_id, kind = operation.partition, operation.kind
+            counts[kind] = counts.get(kind, 0) + 1
+            replica = replicas.get(partition_id)
+            try:
+                if replica is None:
+                    session.refuse(operation.id, data_pb2.WRONG_PARTITION)
+                elif kind == READ_COLOCATED:
+                    colocated = colocated or ColocatedReads(replicas, session)
+                    colocated.read(operation)
+                elif replica.arrive(session, operation, kind):
+                    waiting = (
+                        reading if kind in STRONG_READS else self._turns.dirty if kind in EVENTUAL_READS else writing
+                    )
+                    waiting.add(partition_id)
+            except DecodeError:
+                # A malformed operation must not stop the process: the router would retry it on the next leader.
+                session.refuse(operation.id, data_pb2.UNAVAILABLE)
+        if colocated is not None:
+            reading.update(colocated.confirm())
+        self.metrics.count_operations(counts)
+        self._turns.kick()
+
+    @stops_process
+    def message_arrived(self, sender: str, group_id: int, message: PeerMessage) -> None:
+        """Dispatch a message from another node, or from another partition on this node."""
+        if isinstance(message, PartitionMessage):
+            self._partition_message_arrived(sender, group_id, message)
+            return
+        kind = message.kind
+        if kind is Kind.HEARTBEATS or kind is Kind.HEARTBEATS_OK:
+            self.quiescence.heartbeats.arrived(sender, message)
+            return
+        if self.quiescence.is_on:
+            self.quiescence.end()
+        if kind is Kind.APPENDS or kind is Kind.APPENDS_OK:
+            advancing = self._turns.shared_appends.arrived(sender, message)
+            self._turns.committing.update(advancing)
+            # A follower always has entries to write. A leader needs a turn only if it can commit.
+            if advancing or kind is Kind.APPENDS:
+                self._turns.arrivals += max(len(advancing), len(message.payloads))
+                self._turns.kick()
+            return
+        if group_id == ALL_GROUPS:
+            if self._turns.strong_reads.receive(sender, message, self._monotonic()):
+                self._turns.kick()
+            return
+        group = self._groups.get(group_id)
+        if group is None:
+            self.manager.births.apply_committed_splits()
+            group = self._groups.get(group_id)
+        if group is None:
+            if not self.replicas.may_open(group_id, kind):
+                return
+            log.info("replica_opened", partition=group_id, leader=sender, term=message.term)
+            group = self.manager.open(group_id, ())
+        if kind is Kind.SNAPSHOT_CHUNK:
+            # The leader retries a dropped chunk later. The catalog and single-chunk snapshots are too small to matter.
+            is_exempt = group_id == CATALOG_PARTITION or (message.flag and not message.sequence)
+            is_peer_down = not self.directory.peers.keys() <= self.manager.connected_peers.keys()
+            if not (is_exempt or self.space.admit_snapshot(is_peer_down=is_peer_down)):
+                return
+            self.metrics.snapshot_bytes.inc(len(message.chunk))
+        group.receive(sender, message)
+        if group.wants_tick_after(kind):
+            self._turns.dirty.add(group_id)
+        elif group.can_advance():
+            self._turns.committing.add(group_id)
+        elif kind is Kind.APPEND_OK:
+            return  # this acknowledgement does not commit anything yet
+        self._turns.arrivals += 1
+        self._turns.kick()
+
+    def _partition_message_arrived(self, sender: str, group_id: int, message: PartitionMessage) -> None:
+        self.quiescence.end()
+        replica = self.replicas.get(group_id)
+        if replica is not None:
+            replica.partition_message(sender, message, self._monotonic())
+            self._turns.wake(group_id)
+
+    def _send_to_partition(self, node_id: str, group_id: int, message: PartitionMessage) -> None:
+        """Send a message to a replica on this or another node. It is dropped if that node is unreachable."""
+        if node_id == self.settings.node_id:
+            self.message_arrived(node_id, group_id, message)
+        else:
+            self._links.send(node_id, group_id, message)
+
+    def _leader_of(self, group_id: int) -> str | None:
+        group = self._groups.get(group_id)
+        return group.leader_id if group is not None else None
+
+    @stops_process
+    def peer_connected(self, peer: str) -> None:
+        """Notify the groups that the stream to `peer` is up."""
+        self.manager.connected_peers[peer] = None
+        self._notify_groups(lambda group: group.peer_connected(peer))
+
+    @stops_process
+    def peer_disconnected(self, peer: str) -> None:
+        """Notify the groups that the stream to `peer` is down."""
+        self.manager.connected_peers.pop(peer, None)
+        self._notify_groups(lambda group: group.peer_disconnected(peer))
+
+    @stops_process
+    def peer_lost(self, peer: str) -> None:
+        """Notify the groups that the incoming stream from `peer` has ended."""
+        self._notify_groups(lambda group: group.peer_lost(peer))
+
+    def _notify_groups(self, notify: Callable[[RaftReplica], None]) -> None:
+        """Notify every group, even if the peer is not a member, because it may become one later."""
+        self.quiescence.end()
+        for group_id, group in self._groups.items():
+            notify(group)
+            self._turns.dirty.add(group_id)
+        self._turns.kick()
+
+    @stops_process
+    def session_opened(self, session: RouterSession) -> None:
+        """Send the catalog and all leaders to a router that has connected."""
+        self._routers.opened(session)
+        self._turns.kick()
+
+    def session_closed(self, session: RouterSession) -> None:
+        """Remove a router that has disconnected. Its operations continue, but their responses are discarded."""
+        self._routers.closed(session)
+
+    @stops_process
+    def frame_taken(self, session: RouterSession) -> None:
+        """Resume the reads that were waiting for memory, now that a frame has been sent to the router."""
+        session.read_held(self._monotonic())
+
+    @stops_process
+    def timer(self) -> None:
+        """Schedule a turn for groups with a timer due. Call it every few milliseconds, or as `quiescence` specifies."""
+        now = self._monotonic()
+        if self.quiescence.try_continue(now):
+            return
+        if self._turns.syncs.is_late(now, self.led_groups):
+            # The disk is stuck. Followers still acknowledge heartbeats, but this node cannot commit anything.
+            for group in self._groups.values():
+                group.resign()
+        self._turns.dirty.update(self.quiescence.due(now))
+        if self._turns.has_work:
+            self._turns.kick()
+        elif not self._turns.syncs.durability.must_hold:
+            self.quiescence.begin(now)
+
+    # ------------------------------------------------------------------ the catalog
+    @property
+    def catalog(self) -> catalog_pb2.Catalog | None:
+        """The newest catalog on this node, or None if it has none yet."""
+        return self._known_catalog.newest()
+
+    @property
+    def catalog_version(self) -> int:
+        """The version of the newest catalog, or 0 if there is none."""
+        return self._known_catalog.version
+
+    @property
+    def level(self) -> int:
+        """The cluster level (wire.levels)."""
+        return self.manager.level
+
+    def expect_encryption(self) -> None:
+        """Stop proposing plaintext entries, because a router has reported that the cluster uses encryption."""
+        self._cluster.is_encrypting = True
+
+    def take_remote_catalog(self, catalog: catalog_pb2.Catalog) -> None:
+        """Adopt a newer catalog from another node."""
+        if self._known_catalog.adopt(catalog):
+            self._turns.kick()
+
+    # ------------------------------------------------------------------ callbacks of the event loop
+    @stops_process
+    def _read_ranges(self) -> None:
+        self._range_slices.run()
+
+    def _compute(self, thread: str, work: Callable[[], object], ended: Callable[[object], None]) -> None:
+        self._loop.compute_in_thread(thread, work, partial(self._computed, ended))
+
+    @stops_process
+    def _computed(self, ended: Callable[[object], None], result: object) -> None:
+        ended(result)
+
+    # ------------------------------------------------------------------ administration
+    def start_transfer(self, group_id: int, target: str | None) -> None:
+        """Start transferring the leadership of a group to another replica."""
+        self.replicas[group_id].transfer.start(self._monotonic(), target)
+        self._turns.wake(group_id)
+
+    def hurry(self) -> None:
+        """Notify followers of commits and trim the outboxes now, instead of with the next heartbeat or batch."""
+        for replica in self.replicas.values():
+            if replica.leadership is not None:
+                replica.leadership.indexing.trim_soon()
+        self._notify_groups(RaftReplica.expedite_commits)
+
+    def hurry_first_elections(self, founding: catalog_pb2.Catalog) -> None:
+        """Elect a new cluster's preferred leaders at once. Call it only when a founder starts without any data."""
+        for partition in founding.partitions:
+            if partition.id in self._groups:
+                is_preferred = partition.preferred_leader == self.settings.node_id
+                self._groups[partition.id].skip_first_election_timeout(is_preferred=is_preferred)
+
+    def refuse_leadership(self) -> None:
+        """Reject leadership transfers to this node, because it is about to stop."""
+        for group in self._groups.values():
+            group.accepts_leadership = False
+
+    def refuse_held(self) -> None:
+        """Reject the operations that have not started, so that routers retry them elsewhere. Called before exit."""
+        for replica in self.replicas.values():
+            replica.refuse_held()
+
+    def led_groups(self) -> list[int]:
+        return [group_id for group_id, group in self._groups.items() if group.is_leader]
+
+    def group(self, group_id: int) -> RaftReplica:
+        """This node's replica of a group. Raises KeyError if it has none."""
+        return self._groups[group_id]
+
+    @property
+    def held_messages(self) -> int:
+        return len(self._turns.syncs.durability)

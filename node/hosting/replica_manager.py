@@ -1,0 +1,73 @@
+"""Opens and closes a node's replicas, and passes each new catalog on to replicas and routers.
+
+Invariant: a new replica is given the state that the others already have: the connected peers, the routers' settings and
+the features of the cluster level.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from node.hosting.child_replicas import ChildBirths
+from node.hosting.replica_registry import NodeParts, Replicas
+from node.hosting.routers import Routers
+from node.hosting.syncs import Syncs
+from node.storage.identity import raise_format
+from replication.batching.appends import SharedAppends
+from replication.raft.replica import RaftReplica
+from wire.levels import SHARED_APPENDS_LEVEL
+
+
+class ReplicaManager:
+    def __init__(
+        self, parts: NodeParts, replicas: Replicas, routers: Routers, syncs: Syncs, shared_appends: SharedAppends
+    ) -> None:
+        self._store = parts.store
+        self.catalog = parts.catalog
+        self._directory = parts.directory
+        self._replicas = replicas
+        self._routers = routers
+        self._syncs = syncs
+        self._shared_appends = shared_appends
+        # The cluster level, which determines the messages and formats that may be used (wire.levels).
+        self.level = 0
+        # The peers whose streams are up, in the order in which they connected.
+        self.connected_peers: dict[str, None] = {}
+        self.on_catalog_changed: Callable[[], None] = lambda: None
+        self.births = ChildBirths(parts, replicas, self.open)
+
+    def open(self, group_id: int, first_voters: tuple[str, ...]) -> RaftReplica:
+        """Open a replica from the store, or create an empty one."""
+        replica = self._replicas.open(group_id, first_voters)
+        group, replica.state.births = replica.group, self.births
+        self._routers.update_replicas((group,))
+        self._enable_shared_appends(group)
+        for peer in self.connected_peers:
+            group.peer_connected(peer)
+        return group
+
+    def _enable_shared_appends(self, group: RaftReplica) -> None:
+        if self.level >= SHARED_APPENDS_LEVEL:
+            group.share = self._shared_appends.add
+
+    def close(self, group_id: int) -> None:
+        """Delete a replica that has left this node. Call it in a turn, before the batch is written."""
+        replica = self._replicas.delete(group_id)
+        self._syncs.forget(group_id)
+        self._routers.replica_deleted(replica)
+
+    def publish_catalog(self) -> bool:
+        """Pass a changed catalog on. Returns whether another turn is needed, to store or delete something."""
+        self.catalog.has_changed = False
+        catalog, needs_turn = self.catalog.newest(), False
+        if catalog is not None:
+            if catalog.level > self.level:
+                self.level, needs_turn = catalog.level, True
+                raise_format(self._store, self.level)
+                for group in self._replicas.groups.values():
+                    self._enable_shared_appends(group)
+            self._routers.publish_catalog(catalog)
+            needs_turn = self._replicas.take_catalog(catalog) or needs_turn
+            needs_turn = self._directory.take(catalog) or needs_turn or bool(self._replicas.unplaced)
+        self.on_catalog_changed()
+        return needs_turn

@@ -1,0 +1,219 @@
+"""Opens and deletes the replicas of one node, as node.hosting.placement decides.
+
+Invariant: a replica and all its data are deleted in one batch, so a crash leaves both or neither.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+
+from node.base.interfaces import Compute, HostSettings
+from node.base.memory_budget import shared_by
+from node.base.transaction_statistics import TransactionStatistics
+from node.hosting.known_catalog import KnownCatalog
+from node.hosting.node_directory import NodeDirectory
+from node.hosting.placement import Placement
+from node.hosting.replica import Replica
+from node.indexing.partition_map import ClusterView
+from node.leader.admission import NodeWrites
+from node.machine.catalog import CatalogPartitionState
+from node.machine.state import PartitionState
+from node.reads.range_slices import RangeSlices
+from node.storage.shared_prefixes import SharedPrefixes
+from replication.group import ReplicaParts
+from replication.log.group_records import (
+    put_known_membership,
+    read_known_membership,
+    retire,
+    retired_groups,
+    stored_groups,
+)
+from replication.log.journal import GroupJournal
+from replication.log.marks import read_mark
+from replication.membership import Membership
+from replication.messages import Kind
+from replication.ports import Host, Store
+from replication.raft.replica import RaftReplica
+from runtime.clock import Clock
+from runtime.hybrid_clock import HybridClock
+from runtime.logs import get_logger
+from topology.placement.assignment import CATALOG_PARTITION
+from wire import catalog_pb2
+from wire.levels import KNOWN_MEMBERSHIPS_LEVEL
+
+log = get_logger()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeParts:
+    """The dependencies that all replicas of a node share."""
+
+    settings: HostSettings
+    store: Store
+    host: Host
+    clock: Clock
+    hybrid_clock: HybridClock
+    randomness: random.Random
+    range_slices: RangeSlices
+    compute: Compute
+    cluster: ClusterView
+    writes: NodeWrites
+    transactions: TransactionStatistics
+    catalog: KnownCatalog
+    directory: NodeDirectory
+
+
+class Replicas(dict[int, Replica]):
+    """A node's replicas by group id. Only `open` and `delete` may modify it."""
+
+    def __init__(self, parts: NodeParts) -> None:
+        super().__init__()
+        self._parts = parts
+        self._shared_prefixes = SharedPrefixes(parts.store)
+        self._placement = Placement(parts.settings.node_id, parts.settings.partitions)
+        # The Raft group of each replica, which is all that the replication package sees of it.
+        self.groups: dict[int, RaftReplica] = {}
+        # Groups that are hosted here although the catalog does not list this node for them. Usually empty.
+        self.unplaced: list[int] = []
+        self._known_memberships: dict[int, Membership] = {}
+        placed = [nodes for group_id, nodes in parts.settings.partitions.items() if group_id != CATALOG_PARTITION]
+        counts = Counter(node_id for nodes in placed for node_id in nodes)
+        # The number of data replicas initially placed on this node or, if it joined later, the most on any node.
+        self._planned_count = counts[parts.settings.node_id] or max(counts.values(), default=1)
+        self.on_opened: Callable[[Replica], None] = lambda _: None
+
+    def at_start(self) -> dict[int, tuple[str, ...]]:
+        """Return the groups to open at startup, each with its initial voters."""
+        store = self._parts.store
+        return self._placement.at_start(stored_groups(store), retired_groups(store))
+
+    @property
+    def history_bytes_max(self) -> int:
+        """The size limit for each replica's stream records.
+
+        It normally does not depend on the number of replicas here: if it shrank when one arrived, writes would be
+        rejected. It shrinks only if the node has more replicas than planned and has reached its overall limit.
+        """
+        node_bytes_max, held = self._parts.settings.streams.node_bytes_max, len(self) - (CATALOG_PARTITION in self)
+        is_full = held > self._planned_count and self.history_bytes() >= node_bytes_max
+        return node_bytes_max // (held if is_full else self._planned_count)
+
+    def history_bytes(self) -> int:
+        return sum(replica.state.history.size_bytes for replica in self.values())
+
+    def may_open(self, group_id: int, kind: Kind) -> bool:
+        """Whether a message of this kind, for a group that has no replica here, should open an empty replica."""
+        children = {
+            one: {split.child: split.voters[:] for split in replica.state.lineage.record.children}
+            for one, replica in self.items()
+        }
+        is_marked = read_mark(self._parts.store, group_id) is not None
+        return self._placement.may_open(group_id, kind, children, is_marked=is_marked)
+
+    def open(self, group_id: int, first_voters: tuple[str, ...]) -> Replica:
+        """Open a group's replica from the store, or create an empty one."""
+        parts, state = self._parts, self._state_of(group_id)
+        settings = parts.settings
+        state.sharing_batch = lambda: [replica.state for replica in self.values()]
+        group = RaftReplica(
+            ReplicaParts(
+                group_id=group_id,
+                self_id=settings.node_id,
+                journal=GroupJournal(parts.store, parts.host, group_id, first_voters, state.release_entries),
+                machine=state,
+                host=parts.host,
+                monotonic=parts.clock.monotonic,
+                randomness=parts.randomness,
+                settings=settings.replication,
+            )
+        )
+        group.known_membership = self._known_membership(group_id)
+        self.groups[group_id] = group
+        replica = self[group_id] = Replica(
+            group,
+            state,
+            parts.hybrid_clock,
+            parts.range_slices,
+            settings.proposals_in_flight_max,
+            parts.cluster,
+            parts.clock.wall_ms,
+            parts.writes,
+            parts.transactions,
+            parts.compute,
+            partial(parts.host.wake, group_id),
+        )
+        self._share_memory()
+        # A node that applies a split late can start a child that the catalog has already moved elsewhere.
+        self.unplaced = self._placement.unplaced(self)
+        self.on_opened(replica)
+        return replica
+
+    def _share_memory(self) -> None:
+        settings = self._parts.settings
+        shared = shared_by(max(1, len(self)), settings.replication, settings.logs_bytes, settings.windows_bytes)
+        for group in self.groups.values():
+            group.use_settings(shared)
+
+    def _state_of(self, group_id: int) -> PartitionState:
+        parts = self._parts
+        if group_id != CATALOG_PARTITION:
+            return PartitionState(parts.store, group_id, parts.hybrid_clock, self._shared_prefixes)
+        parts.catalog.replicated = state = CatalogPartitionState(
+            parts.store, group_id, parts.hybrid_clock, parts.catalog.note_change
+        )
+        return state
+
+    def take_catalog(self, catalog: catalog_pb2.Catalog) -> bool:
+        """Update the known memberships and the unplaced replicas. Return whether the write batch has grown."""
+        self._placement.take(catalog)
+        self.unplaced = self._placement.unplaced(self)
+        has_stored = False
+        for group_id, membership in self._placement.memberships.items():
+            if membership.index > self._known_membership(group_id).index:
+                self._known_memberships[group_id] = membership
+                if group_id in self.groups:
+                    self.groups[group_id].known_membership = membership
+                if membership.index > 1 and catalog.level >= KNOWN_MEMBERSHIPS_LEVEL:
+                    put_known_membership(self._parts.store, group_id, membership)
+                    has_stored = True
+        return has_stored
+
+    def _known_membership(self, group_id: int) -> Membership:
+        """Return the newest membership seen in any catalog. It is persisted, as a recovery may find only stale ones."""
+        if group_id not in self._known_memberships:
+            self._known_memberships[group_id] = read_known_membership(self._parts.store, group_id)
+        return self._known_memberships[group_id]
+
+    def deletable(self) -> list[int]:
+        """Return the unplaced replicas that can now be deleted safely."""
+        return [
+            group_id
+            for group_id in self.unplaced
+            if not (group := self.groups[group_id]).is_leader
+            and self._placement.may_delete(
+                group_id,
+                group.membership,
+                is_dismissed=group.is_dismissed,
+                is_marked=group.rebuild is not None,
+                applied=group.applied_index,
+            )
+        ]
+
+    def delete(self, group_id: int) -> Replica:
+        """Close a replica, reject its operations, and add the deletion of its log and data to the write batch."""
+        group, replica = self.groups.pop(group_id), self.pop(group_id)
+        self.unplaced = [other for other in self.unplaced if other != group_id]
+        replica.refuse_held()
+        replica.eventual_reads.refuse_waiting()
+        self._parts.range_slices.drop(replica.state)
+        if group_id == CATALOG_PARTITION:
+            self._parts.catalog.drop_replica()
+        replica.state.delete()
+        self._share_memory()
+        retire(self._parts.store, group_id, group.journal.newest_position)
+        log.info("replica_closed", partition=group_id, membership_index=group.membership.index)
+        return replica

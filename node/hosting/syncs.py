@@ -1,0 +1,109 @@
+"""Writes and syncs the batch that all groups of a node share, and holds back the messages that depend on the sync.
+
+One sync runs at a time, in a thread, and the next one covers everything written in the meantime. Invariant 2: a message
+that depends on a journal write is sent only after the sync that covers that write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from node.base.counters import NodeMetrics
+from node.base.interfaces import HostSettings, Links, Loop
+from node.hosting.durability import Durability
+from node.hosting.sync_watch import SyncWatch
+from replication.batching.appends import without
+from replication.messages import Kind, Message
+from replication.ports import Store
+from replication.raft.replica import RaftReplica
+
+# A message that waits for a sync: (target node, group id, message).
+Held = tuple[str, int, Message]
+# The groups that a sync covers, each with the last log index that it makes durable.
+Covered = list[tuple[RaftReplica, int]]
+
+
+class Syncs:
+    def __init__(
+        self,
+        settings: HostSettings,
+        groups: Mapping[int, RaftReplica],
+        store: Store,
+        links: Links,
+        loop: Loop,
+        monotonic: Callable[[], float],
+        metrics: NodeMetrics,
+        ended: Callable[[Covered, BaseException | None], None],
+    ) -> None:
+        """`ended` is called on the event loop after each sync, with any error. On success it must call `release`."""
+        self._settings = settings
+        self._groups = groups
+        self._store = store
+        self._links = links
+        self._loop = loop
+        self._monotonic = monotonic
+        self._metrics = metrics
+        self._ended = ended
+        self.durability: Durability[Held] = Durability()
+        self.watch = SyncWatch()
+        # The groups with journal writes since the last sync started.
+        self._unsynced: set[int] = set()
+
+    def send(self, group_id: int, target: str, message: Message, *, durable: bool) -> None:
+        """Send a message. If `durable` is set, hold it until all journal writes so far are synced."""
+        if durable and self.durability.must_hold:
+            self.durability.hold((target, group_id, message))
+        else:
+            self._links.send(target, group_id, message)
+
+    def journal_changed(self, group_id: int) -> None:
+        """Note that the group's journal has added writes to the batch that must be synced."""
+        self._unsynced.add(group_id)
+        self.durability.journal_changed()
+
+    def forget(self, group_id: int) -> None:
+        """Drop the held messages of a deleted replica, because they describe a log that will no longer exist."""
+        self._unsynced.discard(group_id)
+        self.durability.revise(lambda held: without_group(held, group_id))
+        self.durability.journal_changed()
+
+    def write_and_sync(self) -> None:
+        """Write the shared batch, and start a sync if one is needed and none is running."""
+        self._store.write_batch()
+        self.durability.batch_written()
+        if not self.durability.start_sync():
+            return
+        unsynced = [self._groups[group_id] for group_id in sorted(self._unsynced)]
+        covered = [(group, group.journal.sync_starts()) for group in unsynced]
+        self._unsynced.clear()
+        if not self._settings.durable:
+            self._ended(covered, None)
+            return
+        self.watch.started(self._monotonic())
+        self._loop.sync_in_thread(self._store.sync, lambda error: self._ended(covered, error))
+
+    def release(self, covered: Covered) -> list[int]:
+        """After a successful sync, send the messages that it releases. Return the groups that can commit or apply."""
+        if self.watch.started_at is not None:
+            self._metrics.sync_seconds.observe(self.watch.ended(self._monotonic()))
+        committing: list[int] = []
+        for group, index in covered:
+            if self._groups.get(group.group_id) is not group:
+                continue  # the replica was deleted, and the sync does not cover the log of a reopened one
+            if group.synced(index):
+                committing.append(group.group_id)
+        for target, group_id, message in self.durability.sync_ended():
+            self._links.send(target, group_id, message)
+        return committing
+
+    def is_late(self, now: float, led_groups: Callable[[], list[int]]) -> bool:
+        """Whether the running sync is so slow that this node should stop leading. Raises TimeoutError if it hangs."""
+        return self.watch.is_late(now, 2 * self._settings.replication.election_timeout_max_s, led_groups)
+
+
+def without_group(held: Held, group_id: int) -> Held | None:
+    """Return a held message without its part about `group_id`, or None if it concerns only that group."""
+    target, group, message = held
+    if group == group_id:
+        return None
+    return (target, group, without(message, group_id)) if message.kind is Kind.APPENDS_OK else held

@@ -1,0 +1,106 @@
+"""Evaluates a write to a table that has indexes, and computes its effects on them.
+
+Invariants: the indexes are those that this partition's log has started, never those in the catalog, so a leader with a
+stale catalog misses none. Any rejection happens before the write is added to the log entry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from dynamo.indexes import IndexDefinition, IndexKind
+from node.evaluation.writes import OK, Decision
+from node.indexing.changes import (
+    CollectionTooLarge,
+    Effects,
+    Locate,
+    collection_bytes,
+    effects_of_changes,
+)
+from node.indexing.partition_map import CatalogUnknown
+from node.leader.evaluator import Evaluator
+from node.storage import keyspace
+from topology.catalog.capacity import key_range_of
+from wire import data_pb2
+
+# A write counts as large if its global index changes may reach this size. Twenty copies of a 400 KB item keep the disks
+# of all nodes as busy as thousands of ordinary writes.
+LARGE_CHANGES_BYTES = 4 * 1024 * 1024
+
+# Returns the latest row at a logical key.
+ReadNewest = Callable[[bytes], bytes | None]
+
+
+def evaluate_indexed(
+    operation: data_pb2.Operation,
+    old: bytes | None,
+    indexes: Sequence[IndexDefinition],
+    evaluator: Evaluator,
+    *,
+    newest: ReadNewest,
+    locate: Locate,
+    is_overloaded: bool,
+    is_behind: bool = False,
+    owner_of: Locate | None = None,
+) -> tuple[Decision, Effects | None]:
+    """Evaluate a write against the item's record `old`. The effects are None unless the write changes the item.
+
+    `is_overloaded` means that the outbox is full, and rejects all writes to tables with global indexes. `is_behind`
+    rejects only those with large index changes. `locate` and `owner_of` come from ClusterView, and differ only after a
+    split.
+    """
+    if is_overloaded or is_behind:
+        copies = sum(index.kind is IndexKind.GLOBAL for index in indexes)
+        size = copies * (len(old or b"") + len(operation.item))
+        if copies and (is_overloaded or size >= LARGE_CHANGES_BYTES):
+            return Decision(data_pb2.OVERLOADED), None
+    decision = evaluator.decide(operation, old, indexes)
+
+    def bytes_before(index_id: int, key: bytes) -> int:
+        return collection_bytes(newest(keyspace.item_key(index_id, key)))
+
+    if not decision.changes:
+        if decision.status == OK and old is not None and operation.flags & data_pb2.RETURN_COLLECTION_SIZE:
+            sizes = [index for index in indexes if index.kind is IndexKind.COLLECTION_SIZES]
+            collection = evaluator.changes(sizes, operation.key, old, old).collection if sizes else None
+            decision.collection_bytes = 0 if collection is None else bytes_before(collection[0], collection[1])
+        return decision, None
+    try:
+        effects = effects_of_changes(
+            evaluator.changes(indexes, operation.key, old, decision.item),
+            locate=locate,
+            collection_bytes_before=bytes_before,
+        )
+    except CollectionTooLarge:
+        return Decision(data_pb2.COLLECTION_TOO_LARGE), None
+    except CatalogUnknown:
+        return Decision(data_pb2.UNAVAILABLE), None
+    if operation.flags and (throttled := _throttled_indexes(operation, effects, owner_of or locate)):
+        return Decision(data_pb2.THROTTLED, index_units=throttled), None
+    decision.index_units, decision.collection_bytes = (
+        tuple(effects.units),
+        _reported_collection_bytes(operation, effects),
+    )
+    return decision, effects
+
+
+def _throttled_indexes(
+    operation: data_pb2.Operation, effects: Effects, locate: Locate
+) -> tuple[data_pb2.IndexUnits, ...]:
+    """Return the write's units in those global indexes that the router has reported as out of write capacity."""
+    return tuple(
+        taken
+        for index in operation.exhausted_indexes
+        for taken in effects.units
+        if taken.index_id == index.index_id
+        and (
+            not index.key_ranges
+            or key_range_of(locate(taken.ring_hash), taken.ring_hash, index.slices) in index.key_ranges
+        )
+    )
+
+
+def _reported_collection_bytes(operation: data_pb2.Operation, effects: Effects) -> int:
+    if effects.collection is None or not operation.flags & data_pb2.RETURN_COLLECTION_SIZE:
+        return 0
+    return effects.collection[2]
