@@ -27,12 +27,12 @@ _FILLER: Final = b"z"
 class FilePurger:
     """Implements node.encryption.upkeep.StoreFiles."""
 
-    def __init__(self, store: RocksStore, folder: Path, compactor: Compactor, patience_s: float = 30.0) -> None:
+    def __init__(self, store: RocksStore, folder: Path, compactor: Compactor, stall_timeout_s: float = 30.0) -> None:
         """`is_waiting_for_scan` becomes true once a scan has blocked a purge for `stall_timeout_s`."""
         self._store = store
         self._folder = folder
         self._compactor = compactor
-        self._patience_s = patience_s
+        self._stall_timeout_s = stall_timeout_s
         self.is_waiting_for_scan = False
 
     def old_copies(self) -> list[str]:
@@ -81,7 +81,7 @@ class FilePurger:
             await asyncio.sleep(_POLL_S)
             obsolete = (obsolete & self._names("[0-9]*.sst")) - self._live_tables()
             polls += 1
-            self.is_waiting_for_scan = bool(obsolete) and polls * _POLL_S >= self._patience_s
+            self.is_waiting_for_scan = bool(obsolete) and polls * _POLL_S >= self._stall_timeout_s
 
     async def _purge_logs(self) -> None:
         """Cycle through the recycled log files. RocksDB truncates each to its new contents when it leaves it."""
