@@ -211,7 +211,7 @@ class ReportBook:
         """
         if self.settled:
             nodes = {node.id for node in catalog.nodes}
-            self.settled = {one: body for one, body in self.settled.items() if nodes.issuperset(body.replicas)}
+            self.settled = {one: known for one, known in self.settled.items() if nodes.issuperset(known.replicas)}
 
     def alive(self, now: float) -> list[data_pb2.NodeReport]:
         """Return the latest report of each node that has reported within REPORT_TIMEOUT_S."""

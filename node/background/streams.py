@@ -52,7 +52,7 @@ class StreamUpkeep:
         return bool(self._ids)
 
     def begin_pass(self, catalog: catalog_pb2.Catalog) -> None:
-        """Capture the catalog and the time for this pass, and advance to the next batch of streams."""
+        """Capture the catalog and the time for this pass, and select the next streams in rotation."""
         if catalog.version != self._catalog.version:
             self._catalog = catalog
             self._ids = {stream.stream_id for stream in catalog.streams}
@@ -64,7 +64,7 @@ class StreamUpkeep:
         self._first = self._first + STREAMS_PER_PASS if self._first + STREAMS_PER_PASS < len(self._settled) else 0
 
     @property
-    def _current_batch(self) -> list[catalog_pb2.Stream]:
+    def _in_pass(self) -> list[catalog_pb2.Stream]:
         return self._settled[self._first : self._first + STREAMS_PER_PASS]
 
     @property
@@ -99,7 +99,7 @@ class StreamUpkeep:
 
     def entries_for(self, partition: int, history: History, bytes_max: int) -> Iterator[log_pb2.LogEntry]:
         """Yield the stream entries that a partition's leader should propose. Also updates `history.is_full`."""
-        commands = [self._next_command(partition, history, stream) for stream in self._unsettled + self._current_batch]
+        commands = [self._next_command(partition, history, stream) for stream in self._unsettled + self._in_pass]
         for stream_id in sorted(history.streams.keys() - self._ids):
             # A higher id comes from a catalog version that this node has not received yet.
             if stream_id < self._catalog.next_table_id:
@@ -123,7 +123,7 @@ class StreamUpkeep:
 
     def commands(self, reports: Iterable[data_pb2.NodeReport]) -> Iterator[catalog_pb2.CatalogCommand]:
         """Yield the commands with which the catalog's leader advances settled and expired streams."""
-        expired = [stream for stream in self._current_batch if self._is_expired(stream)]
+        expired = [stream for stream in self._in_pass if self._is_expired(stream)]
         for stream in settled_streams(self._catalog, self._unsettled, reports) + expired:
             advance = catalog_pb2.AdvanceStream(stream_id=stream.stream_id, left=stream.state, now_ms=self._now_ms)
             yield catalog_pb2.CatalogCommand(advance_stream=advance)
