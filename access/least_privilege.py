@@ -18,8 +18,7 @@ from access.evaluation import evaluate
 from access.patterns import Patterns, no_keys
 from access.policy import VERSION, Policy, Statement, parse_policy
 from dynamo.arns import own_account
-
-Json = dict[str, Any]
+from runtime.json_type import Json
 
 # With more distinct partition keys or prefixes than this, a list of them is unlikely to be complete.
 LEADING_KEYS_MAX: Final = 20

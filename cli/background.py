@@ -10,8 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 from cli.backup_lines import backup_warnings, warning_lines
 from local.base.invocation import TRIZONE
-from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered
+from local.clients.console_api import ConsoleApi, Refused, Unanswered
 from runtime.clock import SystemClock
+from runtime.json_type import Json
 from topology.settings.cluster import ClusterSettings, RouterSettings
 from topology.status.problems import region_problems, trigger_problems
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime
 
-from local.clients.console_api import Json
+from runtime.json_type import Json
 from runtime.listening import reachable_host
 from runtime.texts import printable
 from topology.base.addresses import is_loopback

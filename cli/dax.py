@@ -11,12 +11,13 @@ from rich.markup import escape
 from cli.console import out, say, show
 from cli.options import DataOption, JsonOption, SettingOption, run_by_default
 from dax.control.nodes import CacheNodes, FlushFailed, no_response_text
-from dax.control.report import CACHING, DOWN, Json, dax_problems, dax_report
+from dax.control.report import CACHING, DOWN, dax_problems, dax_report
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
 from local.base.text_tables import FittedTable
 from local.clients.console_api import Refused, Unanswered, best_api
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from runtime.json_type import Json
 from runtime.texts import printable
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings

@@ -18,8 +18,9 @@ from cli.region_option import RegionOption, region_in
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
 from local.base.invocation import TRIZONE
 from local.base.text_tables import FittedTable
-from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.clients.console_api import ConsoleApi, Refused, Unanswered, best_api
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from runtime.json_type import Json
 from runtime.texts import printable
 from topology.settings.cluster import ClusterSettings, RouterSettings
 

@@ -12,9 +12,10 @@ from functools import partial
 
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
-from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.clients.console_api import ConsoleApi, Refused, Unanswered, best_api
 from local.data_dir.folder import ClusterFolder
 from router.http.authorization import DEFAULT_REGION
+from runtime.json_type import Json
 from runtime.pages import Pages
 from runtime.spelling import did_you_mean
 

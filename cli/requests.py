@@ -14,9 +14,9 @@ import typer
 from cli.console import note
 from cli.options import DataOption
 from local.base.errors import CommandError
-from local.clients.console_api import Json
 from local.clients.request_log import RequestLogs
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from runtime.json_type import Json
 from runtime.plurals import counted
 
 POLL_MS: Final = 200

@@ -21,7 +21,7 @@ from local.base.errors import EXIT_FAILED, CommandError, unknown_name
 from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable, wait_for_end
 from local.clients.cache_nodes import ask_cache_nodes
-from local.clients.console_api import Json, Unanswered
+from local.clients.console_api import Unanswered
 from local.clients.status_probe import NodeAnswer, NodeProbe, RouterAnswer, ask_cluster
 from local.clients.throttling import summary_line, summary_of
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
@@ -49,6 +49,7 @@ from local.status.text import (
     summary,
     trouble_lines,
 )
+from runtime.json_type import Json
 from topology.base.addresses import is_loopback
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings

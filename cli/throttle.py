@@ -11,9 +11,9 @@ from cli.console import note, say
 from cli.options import DataOption, JsonOption, SettingOption
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
 from local.base.invocation import TRIZONE
-from local.clients.console_api import Json
 from local.clients.throttling import State, Throttler
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from runtime.json_type import Json
 from topology.catalog.throttling import LEFT_UNITS_MAX
 
 _STATES: Final[dict[str, State]] = {"on": "on", "off": "off"}

@@ -18,8 +18,9 @@ import orjson
 from dax.protocol.items import EMPTY_LIST_ID
 from dynamo.errors import DynamoError, internal_server_error, limit_exceeded, validation
 from dynamo.limits import ITEM_BYTES_MAX
+from runtime.json_type import Json
 from runtime.logs import get_logger
-from services.jobs.client import Json, LocalClient
+from services.jobs.client import LocalClient
 from services.jobs.table import TABLE, Job, JobTable, ignoring
 from topology.base.job_kinds import DAX_ATTRIBUTE_LIST, DAX_ATTRIBUTE_LIST_COUNT
 

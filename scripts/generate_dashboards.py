@@ -14,6 +14,8 @@ from typing import Any
 
 import yaml
 
+from runtime.json_type import Json
+
 FOLDER = Path(__file__).parents[1] / "deploy" / "monitoring"
 TABLES = FOLDER / "dashboards.yaml"
 OUTPUT = FOLDER / "dashboards"
@@ -23,8 +25,6 @@ COLUMNS = 24
 # Kind of panel -> its width and height.
 SIZES = {"timeseries": (8, 8), "stat": (4, 4), "table": (8, 8)}
 SCHEMA_VERSION = 39
-
-Json = dict[str, Any]
 
 
 def render(name: str, document: Mapping[str, Any]) -> Json:

@@ -18,12 +18,11 @@ from chaos.clients.session import TABLE, Session
 from chaos.result import Verdict
 from chaos.workloads.base import Unreadable, verdict
 from chaos.workloads.transfers import OPENING_BALANCE, Transfers
+from runtime.json_type import Json
 from runtime.pages import Pages
 from runtime.plurals import counted
 from testbed.histories.features.table import Restored
 from testbed.histories.records import Outcome
-
-Json = Mapping[str, Any]
 
 POLL_S = 0.25
 SETUP_S_MAX = 40.0

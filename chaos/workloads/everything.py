@@ -28,12 +28,13 @@ from chaos.workloads.backups import Backups
 from chaos.workloads.base import Unreadable, key_of, verdict
 from dynamo.streams.names import PLACES
 from local.base.processes import module_command
+from runtime.json_type import Json
 from runtime.plurals import counted
 from testbed.histories.features import AllFeatures
 from testbed.histories.features.base import Finding, Step
 from testbed.histories.features.table import GaveUp, SharedTable
 from testbed.histories.stream_records import item_text
-from testbed.histories.stream_writer import Json, Reply
+from testbed.histories.stream_writer import Reply
 
 # Long enough for a killed worker's lease to run out, and for its successor to catch up.
 PATIENCE_S = 45.0

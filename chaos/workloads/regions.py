@@ -20,10 +20,10 @@ from chaos.result import RegionLag, Verdict
 from chaos.scenario import RegionsSpec
 from chaos.targets.regions import RegionsTarget
 from chaos.workloads.base import Unreadable, key_of, put, randoms, read, until, verdict
+from runtime.json_type import Json
 from runtime.plurals import counted
 from testbed.histories.records import Action, Call, Outcome
 from testbed.histories.regions import check_regions
-from testbed.histories.stream_writer import Json
 
 PREFIX = "everywhere-"
 NEW_KEYS_PER_S = 10

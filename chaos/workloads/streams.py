@@ -15,11 +15,12 @@ from typing import Any
 from chaos.clients.session import TABLE, Session
 from chaos.result import Verdict
 from chaos.workloads.base import final_item, key_of, randoms, until, verdict
+from runtime.json_type import Json
 from runtime.plurals import counted
 from testbed.histories.records import Outcome
 from testbed.histories.stream_consumer import StreamConsumer
 from testbed.histories.stream_records import item_text
-from testbed.histories.stream_writer import Json, Reply, StreamWriter
+from testbed.histories.stream_writer import Reply, StreamWriter
 from testbed.histories.streams import check_chains, check_ends, check_writes
 
 KEYS_EACH = 3

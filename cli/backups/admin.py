@@ -14,8 +14,9 @@ from cli.name_lookup import table_names
 from dynamo.arns import in_own_account, table_arn, use_account
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
-from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.clients.console_api import ConsoleApi, Refused, Unanswered, best_api
 from local.data_dir.folder import ClusterFolder
+from runtime.json_type import Json
 from runtime.spelling import did_you_mean
 from runtime.texts import printable
 

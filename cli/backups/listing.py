@@ -13,8 +13,8 @@ from rich.text import Text
 from cli.backup_lines import local_time, table_of
 from cli.backups.admin import id_of, region_of
 from local.base.text_tables import FittedTable
-from local.clients.console_api import Json
 from router.http.authorization import DEFAULT_REGION
+from runtime.json_type import Json
 from runtime.texts import printable
 
 JOBS_SHOWN_MAX = 50

@@ -8,7 +8,7 @@ from typing import Final
 
 from cli.name_lookup import table_names
 from local.base.errors import EXIT_USAGE, CommandError
-from local.clients.console_api import Json
+from runtime.json_type import Json
 from runtime.spelling import did_you_mean
 from runtime.texts import printable
 

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from cli.console import say
-from local.clients.console_api import Json
+from runtime.json_type import Json
 from runtime.texts import printable
 
 TableArgument = Annotated[str, typer.Argument(help="Table name.")]

@@ -15,10 +15,10 @@ from cli.backups.progress import bar
 from cli.console import note
 from dynamo.arns import in_own_account
 from local.base.errors import EXIT_USAGE, CommandError
-from local.clients.console_api import Json
 from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, read_settings, settings_to_start
 from local.security.root_key import key_path
 from runtime.clock import SystemClock
+from runtime.json_type import Json
 from runtime.root_key import VARIABLE, open_root_key
 from runtime.texts import printable
 from services.archive.encryption import EncryptedArchive, KeyUnavailable

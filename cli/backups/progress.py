@@ -14,8 +14,8 @@ from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, T
 from cli.backups.admin import BackupOperator
 from cli.console import err, note
 from local.base.errors import CommandError
-from local.clients.console_api import Json
 from runtime.clock import SystemClock
+from runtime.json_type import Json
 from runtime.texts import printable
 
 LOOK_S_MIN = 0.1

@@ -20,10 +20,10 @@ from cli.backups.times import parse_time
 from cli.options import DataOption, JsonOption
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
-from local.clients.console_api import Json
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from router.http.authorization import DEFAULT_REGION
 from runtime.clock import SystemClock
+from runtime.json_type import Json
 from runtime.plurals import counted
 from runtime.spelling import did_you_mean
 from runtime.texts import printable

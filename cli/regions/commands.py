@@ -18,8 +18,9 @@ from cli.options import DataOption, JsonOption, run_by_default
 from cli.regions.view import link_line, region_tables
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
-from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.clients.console_api import ConsoleApi, Refused, Unanswered, best_api
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from runtime.json_type import Json
 from runtime.texts import printable
 from topology.catalog.region_links import DELAY_MS_MAX
 

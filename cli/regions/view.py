@@ -10,7 +10,7 @@ from collections.abc import Collection
 from rich.markup import escape
 
 from local.base.text_tables import FittedTable
-from local.clients.console_api import Json
+from runtime.json_type import Json
 from runtime.texts import printable
 
 

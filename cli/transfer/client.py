@@ -9,10 +9,11 @@ from cli.backups.names import no_such_table
 from cli.console import note
 from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
-from local.clients.dynamo_client import DynamoClient, Json
+from local.clients.dynamo_client import DynamoClient
 from local.clients.status_probe import ask_routers
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import DEFAULT_REGION
+from runtime.json_type import Json
 from topology.settings.certificates import operator_certificates
 
 

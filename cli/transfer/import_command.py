@@ -27,9 +27,9 @@ from cli.transfer.options import FormatOption, RegionOption, checked_delimiter, 
 from dynamo.indexes import IndexDefinition, IndexKind
 from dynamo.keys import KeyAttribute, KeySchema
 from local.base.errors import EXIT_USAGE, CommandError
-from local.clients.console_api import Json
 from local.clients.dynamo_client import CONNECTIONS_MAX
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from runtime.json_type import Json
 from runtime.plurals import counted
 from runtime.texts import printable
 from services.imports.checks import Put, Rules

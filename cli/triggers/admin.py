@@ -20,8 +20,8 @@ from local.clients.status_probe import ask_routers, no_router_text
 from local.data_dir.folder import ClusterFolder
 from runtime.clock import SystemClock
 from runtime.files import write_atomically
+from runtime.json_type import Json
 from runtime.spelling import did_you_mean
-from services.jobs.client import Json
 from services.triggers.batches import Failure
 from services.triggers.endpoint import ANSWER_BYTES_MAX, CONNECT_S_MAX
 from services.triggers.names import Names, name_in

@@ -27,7 +27,7 @@ from local.base.signals import StopRequests
 from local.base.text_tables import FittedTable
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from router.http.authorization import DEFAULT_REGION
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.triggers.names import name_in
 from topology.settings.functions import FunctionSettings, is_url
 

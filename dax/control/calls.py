@@ -8,8 +8,8 @@ from typing import Final
 
 from dax.control.nodes import Replies
 from dynamo.errors import DynamoError
+from runtime.json_type import Json
 from runtime.pages import page_by_name
-from services.jobs.client import Json
 from services.jobs.table import JobTable
 from topology.settings.cluster import ClusterSettings
 

@@ -12,7 +12,7 @@ from dax.control.nodes import Replies
 from dax.control.parameters import Configuration, change_configuration, read_configuration
 from dynamo.arns import cache_arn, own_account
 from dynamo.errors import DynamoError
-from services.jobs.client import Json
+from runtime.json_type import Json
 from topology.base.addresses import split_address
 from topology.settings.cluster import ClusterSettings
 from topology.settings.dax import CacheNodeSettings

@@ -11,8 +11,8 @@ from dax.control import cluster_api, group_api, refusals, tag_api
 from dax.control.calls import Control, Handler, invalid_value
 from dax.control.nodes import CacheNodes
 from dynamo.arns import cache_arn
+from runtime.json_type import Json
 from runtime.threads import Threads
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.json_endpoint import JsonService, parse_call
 

@@ -19,7 +19,7 @@ from dax.control.parameters import (
     read_configuration,
 )
 from dynamo.errors import DynamoError
-from services.jobs.client import Json
+from runtime.json_type import Json
 from topology.settings.dax import TTL_MS_MAX
 
 # As on AWS. The default group does not count.

@@ -8,7 +8,7 @@ from typing import Final
 from dax.control.calls import INVALID_VALUE, Control, Handler, page_of, unsupported
 from dax.control.cluster_api import require_cluster
 from dynamo.errors import DynamoError
-from services.jobs.client import Json
+from runtime.json_type import Json
 
 _RESIZE: Final = "the settings list the cache nodes. Stop the cluster, edit `dax.nodes` in cluster.yaml, and start it."
 # By operation: why it is refused, and what to do instead.

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from dax.control.nodes import Replies
+from runtime.json_type import Json
 from topology.settings.cluster import ClusterSettings
 from topology.settings.dax import CacheNodeSettings
 from topology.status.problems import Problem
 from wire.channels import TIMED_OUT
 from wire.dax_admin import why_not_caching
 from wire.dax_pb2 import DaxCacheStatus, DaxStatus
-
-Json = dict[str, Any]
 
 CACHING: Final = "caching"
 NOT_CACHING: Final = "not caching"

@@ -12,7 +12,7 @@ from dax.control.parameters import Configuration, change_configuration, read_con
 from dynamo.arns import cache_arn
 from dynamo.errors import DynamoError
 from dynamo.requests.tags import check_tags
-from services.jobs.client import Json
+from runtime.json_type import Json
 
 TAGS_MAX: Final = 50
 _KEY_CHARACTERS_MAX: Final = 128

@@ -10,8 +10,9 @@ from dax.cache.node import CacheNode
 from dax.operations.item_cache import ItemCache
 from dax.operations.reads import Reads
 from dax.operations.sized_work import run_inline
-from dax.operations.tables import Json, TableCall, Tables, retrying_replaced
+from dax.operations.tables import TableCall, Tables, retrying_replaced
 from dax.operations.writes import Writes
+from runtime.json_type import Json
 from runtime.threads import RunBlocking
 
 

@@ -20,7 +20,7 @@ from dax.operations.data import DataOperations
 from dax.operations.queries import QueryCache
 from dax.operations.router_tables import RouterTables
 from dax.operations.sized_work import run_inline, run_sized, work_bytes
-from dax.operations.tables import Json, TableCall, TableReplaced, is_replaced, item_prefix, retrying_replaced
+from dax.operations.tables import TableCall, TableReplaced, is_replaced, item_prefix, retrying_replaced
 from dax.protocol import session
 from dax.protocol.cbor import Decoder
 from dax.protocol.error_replies import Cancellation
@@ -32,6 +32,7 @@ from dax.protocol.replies import Reply
 from dax.protocol.requests import Call, decode_call, json_request
 from dynamo.errors import DynamoError, internal_server_error
 from router.http.server import Dispatching
+from runtime.json_type import Json
 from runtime.memory import MemoryBudget
 from runtime.tasks import TaskOwner
 from runtime.threads import RunBlocking

@@ -10,7 +10,8 @@ import orjson
 
 from dax.cache.lru import QUERY_PREFIX
 from dax.cache.node import CacheNode
-from dax.operations.tables import ID_BYTES, Json, TableCall, Tables
+from dax.operations.tables import ID_BYTES, TableCall, Tables
+from runtime.json_type import Json
 from topology.catalog.tables import TableInfo
 
 _DIGEST_BYTES: Final = 24

@@ -8,7 +8,7 @@ from dataclasses import replace
 from dax.attribute_lists import AttributeLists, Names
 from dax.operations.item_cache import ItemCache, Loaded
 from dax.operations.sized_work import json_bytes, run_sized
-from dax.operations.tables import ItemKey, Json, TableCall, Tables, item_key
+from dax.operations.tables import ItemKey, TableCall, Tables, item_key
 from dax.protocol.items import decode_item, list_id_of
 from dax.protocol.replies import EncodedItem
 from dynamo.capacity import consumed_capacity_json, read_units
@@ -16,6 +16,7 @@ from dynamo.expressions import Bindings, project
 from dynamo.limits import BATCH_GET_BYTES_MAX
 from dynamo.values import Item
 from router.operations.parameters import Expressions
+from runtime.json_type import Json
 from runtime.threads import RunBlocking
 
 _Result = tuple[ItemKey, bytes | Loaded]

@@ -16,7 +16,7 @@ import orjson
 from access.callers import UNRESTRICTED
 from dax.operations.admission import Claim, decoded_bytes
 from dax.operations.sized_work import JSON_EXPANSION, run_inline, run_sized
-from dax.operations.tables import ItemKey, Json, TableCall, is_replaced, item_key
+from dax.operations.tables import ItemKey, TableCall, is_replaced, item_key
 from dax.protocol.limits import INLINE_BYTES_MAX
 from dynamo.arns import table_arn
 from dynamo.errors import DynamoError, resource_not_found, serialization, service_unavailable, validation
@@ -29,6 +29,7 @@ from router.operations.call import NeedsCatalog, Services, operation_of
 from router.operations.registry import CORE_OPERATIONS, target_of
 from router.operations.tables import denied, find_active, locate_table
 from router.routing.pending import Pending
+from runtime.json_type import Json
 from runtime.threads import RunBlocking
 from services.jobs.client import AwaitedCall
 from topology.catalog.tables import SYSTEM_REGION, TableInfo

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, TypeVar
+from typing import Final, Protocol, TypeVar
 
 from access.callers import Caller
 from dax.cache.lru import ITEM_PREFIX
@@ -13,9 +13,9 @@ from dax.operations.admission import Claim
 from dax.protocol.keys import encode_key, key_attributes_of
 from dynamo.errors import service_unavailable
 from dynamo.values import Item
+from runtime.json_type import Json
 from topology.catalog.tables import TableInfo
 
-Json = dict[str, Any]
 T = TypeVar("T")
 
 ID_BYTES: Final = 8

@@ -14,10 +14,11 @@ from typing import Final, NamedTuple
 
 from dax.cache.node import CacheNode, Writing
 from dax.operations.item_cache import ItemCache
-from dax.operations.tables import ItemKey, Json, TableCall, TableReplaced, Tables, item_key
+from dax.operations.tables import ItemKey, TableCall, TableReplaced, Tables, item_key
 from dynamo.errors import SERVER_ERROR_STATUS, DynamoError
 from dynamo.throttling import THROTTLING_CODES
 from dynamo.values import Item
+from runtime.json_type import Json
 from topology.catalog.tables import TableInfo
 
 # The pauses before each retry of the unprocessed items of a batch.

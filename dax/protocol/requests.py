@@ -7,7 +7,6 @@ are pure, so a caller can run them in a thread for a payload above `limits.INLIN
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from dax.protocol.calls import Call, Part, decode_call
 from dax.protocol.cbor import Decoder
@@ -19,10 +18,9 @@ from dax.protocol.limits import REQUEST_BYTES_MAX
 from dax.protocol.methods import Method
 from dax.protocol.options import START_KEY
 from dynamo.keys import schema_mismatch
+from runtime.json_type import Json
 
 __all__ = ["Call", "Json", "decode_call", "json_request"]
-
-Json = dict[str, Any]
 
 
 def json_request(

@@ -8,21 +8,19 @@ from __future__ import annotations
 
 import json
 import ssl
-from typing import Any
 from urllib.parse import quote
 
 from access.signing import Credentials
 from local.base.errors import CommandError
 from local.clients.status_probe import ask_routers, no_router_text
 from local.security.credentials import client_tls, required_credentials, signed_headers
+from runtime.json_type import Json
 from runtime.wsgi import KEEP_ALIVE
 from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings, RouterSettings
 from wire.http_client import HttpClient, HttpError, http_url
 from wire.tls import CertificateProblem
 from wire.tls_roles import NODE, ROUTER
-
-Json = dict[str, Any]
 
 
 class Unanswered(Exception):

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from threading import Event
-from typing import Any, Final
+from typing import Final
 
 import orjson
 
@@ -20,13 +20,12 @@ from local.base.invocation import TRIZONE, Commands
 from local.clients.router_client import JsonReply, RouterClient
 from local.security.credentials import DENIAL_HINT, DENIALS
 from runtime.clock import SystemClock
+from runtime.json_type import Json
 from runtime.pages import Pages
 from runtime.texts import printable
 from topology.settings.cluster import ClusterSettings, RouterSettings
 from topology.settings.regions import REGION_NAME
 from wire.http_client import HttpError
-
-Json = dict[str, Any]
 
 CONNECTIONS_MAX: Final = 8
 RESPONSE_S_MAX: Final = 15.0

@@ -10,9 +10,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
-from local.clients.console_api import Json, Refused, Unanswered
+from local.clients.console_api import Refused, Unanswered
 from local.clients.router_apis import RouterApis, apis_by_region
 from local.data_dir.folder import ClusterFolder
+from runtime.json_type import Json
 
 
 def _marker(cluster: RouterApis) -> Path:

@@ -10,9 +10,10 @@ from typing import Final
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
-from local.clients.console_api import Json, Refused, Unanswered
+from local.clients.console_api import Refused, Unanswered
 from local.clients.router_apis import RouterApis, apis_by_region
 from local.data_dir.folder import ClusterFolder
+from runtime.json_type import Json
 from runtime.texts import printable
 from topology.settings.cluster import RouterSettings
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered
+from local.clients.console_api import ConsoleApi, Refused, Unanswered
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import Members
+from runtime.json_type import Json
 from topology.settings.cluster import ClusterSettings, RouterSettings
 
 TIMEOUT_S: Final = 10.0

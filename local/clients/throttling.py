@@ -6,8 +6,9 @@ from collections.abc import Iterable
 from typing import Final, Literal
 
 from local.base.errors import EXIT_USAGE, CommandError
-from local.clients.console_api import Json, Refused, Unanswered, best_api
+from local.clients.console_api import Refused, Unanswered, best_api
 from local.data_dir.folder import ClusterFolder
+from runtime.json_type import Json
 from runtime.plurals import counted
 from runtime.texts import printable
 from topology.catalog.throttling import Switches

@@ -6,13 +6,13 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from local.base.errors import EXIT_USAGE, CommandError
-from local.clients.console_api import Json
 from local.control.cluster import ControlledCluster
 from local.reset.capture import Contents, read_contents
 from local.reset.changes import Position, position_of
 from local.reset.layers import Items, Layer, Place, applied, difference, id_of, items_of
 from local.seed.model import Seed
 from runtime.clock import SystemClock
+from runtime.json_type import Json
 
 # The one that was used least recently is evicted. Its client then sends the layers again.
 SEEDS_CACHED_MAX: Final = 8

@@ -16,7 +16,7 @@ from pydantic import NonNegativeInt, StringConstraints
 from access.sessions import identify
 from dynamo.errors import DynamoError
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
-from local.clients.console_api import Json, Refused, Unanswered
+from local.clients.console_api import Refused, Unanswered
 from local.clients.request_log import POSITION_PATTERN, Cursor, RequestLogs
 from local.control import seeds
 from local.control.access import Login, control_address, control_directory
@@ -34,6 +34,7 @@ from local.reset.resetter import Resetter
 from local.security.credentials import DEFAULT_REGION, read_accounts
 from local.seed.model import Seed
 from local.seed.remembered import Source, environment_region, remember_seed, remembered_region, remembered_source
+from runtime.json_type import Json
 from topology.settings.cluster import ClusterSettings
 
 METHODS: Final = (

@@ -6,11 +6,11 @@ from collections.abc import Mapping, Sequence
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import DATA_VARIABLE
-from local.clients.console_api import Json
 from local.control.access import URL_VARIABLE
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import client_environment
 from local.temporary.environment import REMOVED, redirected
+from runtime.json_type import Json
 from topology.base.addresses import join_address
 from topology.settings.cluster import ClusterSettings
 

@@ -16,7 +16,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from local.base.errors import CommandError
-from local.clients.console_api import Json
+from runtime.json_type import Json
 from runtime.wsgi import QuietHandler, ThreadedServer, Tls
 
 VERSION: Final = 1

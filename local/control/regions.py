@@ -11,11 +11,11 @@ from functools import partial
 from typing import Final
 
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
-from local.clients.console_api import Json
 from local.control.cluster import ControlledCluster
 from local.control.faults import Link
 from local.control.waiting import Waiter
 from runtime.clock import SystemClock
+from runtime.json_type import Json
 from runtime.pages import Pages
 
 # A worker reports its lag every second.

@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from local.base.errors import EXIT_USAGE, CommandError
-from local.clients.console_api import Json
 from local.clients.request_faults import RequestFaults
 from local.data_dir.folder import ClusterFolder
+from runtime.json_type import Json
 
 # As many as a router remembers after they have ended.
 _REMEMBERED_MAX: Final = 1000

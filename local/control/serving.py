@@ -20,7 +20,7 @@ from pydantic import ConfigDict, ValidationError, validate_call
 from dynamo.arns import use_account
 from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser, explain
 from local.base.signals import StopRequests
-from local.clients.console_api import Json, Refused, Unanswered
+from local.clients.console_api import Refused, Unanswered
 from local.control.access import Login, control_directory
 from local.control.cluster import ControlledCluster
 from local.control.controller import METHODS, Controller
@@ -31,6 +31,7 @@ from local.data_dir.folder import ClusterFolder
 from local.forking.client import ForkServer
 from local.supervision.supervisor import Supervisor
 from runtime.garbage import end_start_up
+from runtime.json_type import Json
 from runtime.spelling import did_you_mean
 from topology.settings.certificates import certificates_of
 from wire.tls_roles import ROUTER

@@ -12,12 +12,13 @@ from typing import Any
 
 from dynamo.requests.throughput import initial_warm
 from local.base.errors import CommandError
-from local.clients.console_api import ConsoleApi, Json
+from local.clients.console_api import ConsoleApi
 from local.clients.dynamo_client import DynamoClient, Rejected
 from local.data_dir.folder import ClusterFolder
 from local.reset.layers import Items, Place, TableSettings, TableState, by_key, node_of
 from local.seed.definitions import read_table
 from local.seed.items import Budget
+from runtime.json_type import Json
 
 # Members of CreateTable that a new replica does not get from its table.
 _REGIONAL = ("Tags", "ResourcePolicy", "DeletionProtectionEnabled")

@@ -9,7 +9,6 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from hashlib import sha256
-from typing import Any
 
 import orjson
 from pydantic import BaseModel
@@ -19,8 +18,8 @@ from local.seed.definitions import define
 from local.seed.items import Budget, TableItems
 from local.seed.model import Replicas, Seed, SeedTable
 from local.seed.nodes import Node, Number
+from runtime.json_type import Json
 
-Json = dict[str, Any]
 # A table's region and name.
 Place = tuple[str, str]
 # Items by their keys, both in DynamoDB JSON.

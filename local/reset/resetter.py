@@ -12,11 +12,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from local.base.errors import CommandError
-from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered, best_api
+from local.clients.console_api import ConsoleApi, Refused, Unanswered, best_api
 from local.clients.frequent_probe import FrequentProbe
 from local.clients.status_probe import PROBE_TIMEOUT_S
 from local.data_dir.folder import ClusterFolder
 from local.reset.changes import Position, position_of
+from runtime.json_type import Json
 from runtime.plurals import counted
 from runtime.texts import printable
 

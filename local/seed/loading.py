@@ -16,7 +16,7 @@ from typing import Final
 from dynamo.arns import table_arn
 from dynamo.limits import TAGS_PER_TABLE_MAX
 from local.base.errors import CommandError
-from local.clients.dynamo_client import CONNECTIONS_MAX, DynamoClient, Json, Rejected
+from local.clients.dynamo_client import CONNECTIONS_MAX, DynamoClient, Rejected
 from local.clients.throttling import Throttler
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import DEFAULT_REGION
@@ -24,6 +24,7 @@ from local.seed.definitions import replica_updates
 from local.seed.model import Seed, SeedTable
 from local.seed.reading import read_source
 from local.seed.remembered import Source, environment_region, loading, remembered_region, remembered_seed
+from runtime.json_type import Json
 from runtime.texts import printable
 from topology.settings.cluster import ClusterSettings
 

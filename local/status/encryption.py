@@ -9,8 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, replace
 
-from local.clients.console_api import ConsoleApi, Json, Refused, Unanswered
+from local.clients.console_api import ConsoleApi, Refused, Unanswered
 from local.clients.status_probe import NodeAnswer, RouterAnswer
+from runtime.json_type import Json
 from topology.settings.cluster import ClusterSettings, RouterSettings
 from topology.status.problems import Problem, node_key_problems, router_key_problems, table_key_problems
 from wire import data_pb2

@@ -20,7 +20,7 @@ from dynamo.errors import DynamoError, invalid_parameter, kms_error, service_una
 from dynamo.requests.resource_policy import canonical_policy
 from dynamo.wording import reworded
 from router.access.key_labels import KeyLabels, labels_in
-from router.access.needs import Json, Requirement, Scope
+from router.access.needs import Requirement, Scope
 from router.access.policy_warnings import PolicyWarnings, log_policy_warning
 from router.access.resources import ResourceFacts, facts_of, parse_resource_policy
 from router.access.rules import CHANGING_OPERATIONS, RULES, table_or_stream_arn
@@ -29,6 +29,7 @@ from router.operations.call import Call, NeedsCatalog
 from router.operations.tables import denied
 from router.routing.catalog_copy import CatalogCopy
 from runtime.clock import Clock
+from runtime.json_type import Json
 from topology.catalog.tables import TableInfo
 
 DECISIONS_PER_CALLER_MAX: Final = 1024

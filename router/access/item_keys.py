@@ -16,7 +16,7 @@ from dynamo.keys import KeyAttribute, schema_mismatch
 from dynamo.queries.filters import FILTER
 from dynamo.queries.key_conditions import KEY_CONDITION, key_conditions_of_expression
 from dynamo.values import canonical_value
-from router.access.needs import Json
+from runtime.json_type import Json
 from topology.catalog.tables import TableInfo
 
 Keys = dict[str, tuple[str, ...]]

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from access.callers import Context
 from dynamo.arns import table_arn
 from router.operations.call import Call
 from router.operations.tables import locate_table
+from runtime.json_type import Json
 from topology.catalog.tables import TableInfo, TablesByName
-
-Json = dict[str, Any]
 
 
 class Requirement(NamedTuple):

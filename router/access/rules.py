@@ -14,13 +14,14 @@ from access.callers import NOBODY, Context
 from dynamo.arns import own_account, table_arn
 from dynamo.errors import validation
 from router.access import rules_items, rules_replicas
-from router.access.needs import Json, Requirement, Rule, Scope, request_tag_keys, requirements, tag_name_keys
+from router.access.needs import Requirement, Rule, Scope, request_tag_keys, requirements, tag_name_keys
 from router.access.rules_buckets import reading_objects, writing_objects
 from router.access.rules_replicas import ITEM_ACTIONS, on_all_items
 from router.operations.resources import check_policy_arn, check_tagged_arn, split_resource_arn
 from router.operations.streams.get_records import limit_of
 from router.operations.streams.partitions import stream_arn_in
 from router.operations.tables import own_arn
+from runtime.json_type import Json
 
 _KINESIS_ARN: Final = re.compile(r"arn:[^:]*:kinesis:(?P<region>[^:]*):[^:]*:")
 

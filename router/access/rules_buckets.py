@@ -13,7 +13,8 @@ from typing import Final
 from access.callers import Caller, Context
 from access.evaluation import principal_key
 from dynamo.arns import own_account
-from router.access.needs import Json, Requirement
+from router.access.needs import Requirement
+from runtime.json_type import Json
 
 _S3: Final = "arn:aws:s3:::"
 _VARIABLE: Final = re.compile(r"\$\{\s*(?P<key>[^{},]*?)\s*(?:,\s*'(?P<default>[^']*)'\s*)?\}")

@@ -24,10 +24,11 @@ from dynamo.partiql import plan_action as plan_write
 from dynamo.partiql.error_texts import INVALID_NEXT_TOKEN
 from router.access import item_keys
 from router.access.item_keys import Keys
-from router.access.needs import Json, Requirement, Rule, Scope, Target
+from router.access.needs import Requirement, Rule, Scope, Target
 from router.operations.call import operation_of
 from router.operations.cancellation import NO_REASON
 from router.operations.statements.preparation import CURRENT_READ, BoundStatement, plan_select
+from runtime.json_type import Json
 from topology.catalog.tables import TableInfo
 
 _READS: Final = ("GetItem", "Query", "Scan")

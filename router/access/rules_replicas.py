@@ -10,7 +10,8 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from dynamo.arns import own_account, table_arn
-from router.access.needs import Json, Requirement, Rule, Scope, Target
+from router.access.needs import Requirement, Rule, Scope, Target
+from runtime.json_type import Json
 from topology.catalog.global_tables import replicas_of
 
 # The actions that a restore or replication performs on a table on behalf of its caller.

@@ -9,10 +9,10 @@ from collections.abc import Callable
 
 import orjson
 
+from runtime.json_type import Json
 from server.admin.loop_bridge import LoopBridge
 from services.backups.schedule_api import change_schedule, schedule_rows
 from services.backups.status import overview
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.supervisor import signs_of_work
 from topology.base.job_kinds import UPKEEP

@@ -14,10 +14,10 @@ from dax.control.endpoint import control_of
 from dax.control.group_api import set_ttls, use_default_group
 from dax.control.nodes import RELOAD_TIMEOUT_S, CacheNodes, FlushFailed
 from dax.control.report import CACHING, dax_problems, dax_report
+from runtime.json_type import Json
 from runtime.logs import get_logger
 from server.admin.loop_bridge import LoopBridge
 from server.admin.replies import Refusal
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from topology.settings.dax import TTL_MS_MAX
 from topology.status.problems import Problem

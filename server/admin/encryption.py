@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import orjson
 
+from runtime.json_type import Json
 from runtime.root_key import RootKeyUnavailable
 from server.admin.loop_bridge import LoopBridge
 from services.encryption.admin_api import describe_encryption, rotate_root_key
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from runtime.json_type import Json
 from server.admin import limits
 from server.admin.cluster_view import UP
 from topology.base.ring import PARTITIONS_MAX
@@ -20,7 +21,6 @@ from topology.status.health import named
 from topology.status.problems import Problem
 from wire.catalog_pb2 import Catalog
 
-Json = dict[str, Any]
 GOOD, BAD, LEADER = "good", "bad", "leader"
 _STATE_TEXTS = {
     "active": "is active and has its share of the replicas",

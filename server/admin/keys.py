@@ -11,11 +11,11 @@ import orjson
 from access.callers import Caller
 from dynamo.errors import DynamoError
 from router.http.authorization import scope_of
+from runtime.json_type import Json
 from server.admin.loop_bridge import LoopBridge
 from server.admin.replies import Refusal
 from services.capacity.history import save_now
 from services.capacity.keys_api import describe_keys
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 
 # In progress at once. Each holds the history of a table in memory.

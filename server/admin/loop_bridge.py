@@ -10,8 +10,8 @@ from collections.abc import Coroutine
 from http import HTTPStatus
 
 from dynamo.errors import DynamoError
+from runtime.json_type import Json
 from server.admin.replies import Refusal
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 
 

@@ -7,13 +7,13 @@ from typing import Final
 
 import orjson
 
+from runtime.json_type import Json
 from server.admin.faults import require_fault_token
 from server.admin.loop_bridge import LoopBridge
 from server.admin.replies import Refusal
 from services.interception.injector import Injector
 from services.interception.parts import as_object
 from services.interception.rules import Rule, parse_rule
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 
 _COMMANDS: Final = ("add", "remove", "clear", "list")

@@ -14,12 +14,12 @@ import orjson
 
 from access.callers import Caller
 from dynamo.errors import DynamoError
+from runtime.json_type import Json
 from server.admin.loop_bridge import LoopBridge
 from server.admin.replies import Refusal
 from services.capacity.key_access import require_items
 from services.interception.entries import entry_of, has_known_tables
 from services.interception.log import RequestLog
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.kms.names import is_managed_key
 from topology.catalog.tables import TableInfo

@@ -15,13 +15,13 @@ import orjson
 from access.callers import Caller
 from dax.control.nodes import CacheNodes, FlushFailed
 from dax.control.parameters import forget_configuration
+from runtime.json_type import Json
 from runtime.logs import get_logger
 from server.admin import routes
 from server.admin.loop_bridge import LoopBridge
 from server.admin.replies import Refusal
 from server.admin.rights import Rights
 from services.archive.stores import StoreUnavailable
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.reset import DELETE_MS_MAX, STOP_S_MAX, ResetRequest, reset, user_tables
 from topology.catalog.tables import TableInfo

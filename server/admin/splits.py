@@ -14,9 +14,9 @@ import orjson
 from dynamo.errors import DynamoError, validation
 from dynamo.keys import KeySchema, partition_hash
 from dynamo.values import canonical_value
+from runtime.json_type import Json
 from server.admin.loop_bridge import LoopBridge
 from services.capacity.switch_api import find_table
-from services.jobs.client import Json
 from topology.base.ring import HASH_BYTES, PARTITIONS_MAX
 from topology.placement.partition_tree import CAUSES, branches, family_of
 from topology.placement.splits import child_at

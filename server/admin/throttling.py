@@ -12,9 +12,9 @@ from typing import Final
 
 import orjson
 
+from runtime.json_type import Json
 from server.admin.loop_bridge import LoopBridge
 from services.capacity.switch_api import describe_throttling, set_throttling
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from wire import data_pb2 as pb
 from wire.channels import Channels, node_reply

@@ -9,10 +9,10 @@ import orjson
 
 from router.http.server import HttpServer
 from router.http.write_hold import WriteHold
+from runtime.json_type import Json
 from server.admin.faults import require_fault_token
 from server.admin.loop_bridge import LoopBridge
 from server.admin.replies import Refusal
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 
 

@@ -10,9 +10,9 @@ from dynamo.arns import table_arn
 from dynamo.errors import DynamoError, validation
 from router.access.needs import request_tag_keys, resource_tag_keys, tag_name_keys
 from router.operations.change_table import TableChange
+from runtime.json_type import Json
 from services.auto_scaling.targets import NAMESPACE, Address, Target, parse_address, target_arn, target_of, targets_of
 from services.global_tables.groups import change_same_table
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from topology.catalog.global_tables import replicas_of
 from topology.catalog.tables import TableInfo

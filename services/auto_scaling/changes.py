@@ -15,10 +15,10 @@ from router.operations.replicas.table_settings import scaling_key
 from router.operations.table_description import index_settings
 from router.operations.throughput_changes import SCALING, SCALING_ACTIVITIES
 from router.operations.update_table import plan_update
+from runtime.json_type import Json
 from services.auto_scaling.targets import Activity, Target
 from services.auto_scaling.tracking import Decision
 from services.global_tables.membership import group_of
-from services.jobs.client import Json
 
 # For each target. They are part of the catalog, which every process holds.
 ACTIVITIES_MAX: Final = 20

@@ -7,11 +7,11 @@ from functools import partial
 from typing import Final
 
 from dynamo.errors import DynamoError, validation
+from runtime.json_type import Json
 from runtime.pages import page_by_name
 from services.auto_scaling.calls import Handler, ScalingCall
 from services.auto_scaling.descriptions import describe_activity, describe_policy, describe_target
 from services.auto_scaling.targets import Target
-from services.jobs.client import Json
 
 PAGE_ENTRIES_MAX: Final = 50
 # Times are subtracted from this, so that the newest activity sorts first.

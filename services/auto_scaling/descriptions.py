@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from dynamo.arns import own_account
+from runtime.json_type import Json
 from services.auto_scaling.targets import CONFIGURATION, NAMESPACE, Activity, Target
-from services.jobs.client import Json
 
 POLICY_TYPE: Final = "TargetTrackingScaling"
 _SERVICE_ROLE: Final = (

@@ -7,10 +7,10 @@ from typing import Final
 
 from access.callers import Caller
 from dynamo.errors import DynamoError, validation
+from runtime.json_type import Json
 from services.auto_scaling import describe_api, policy_api, target_api
 from services.auto_scaling.calls import Handler, ScalingCall
 from services.auto_scaling.targets import NAMESPACE
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.json_endpoint import JsonService, parse_call
 

@@ -6,12 +6,12 @@ from typing import Final
 
 from dynamo.errors import validation
 from router.operations.change_table import TableChange
+from runtime.json_type import Json
 from services.auto_scaling.calls import Handler, ScalingCall, not_found
 from services.auto_scaling.changes import plan_target
 from services.auto_scaling.descriptions import POLICY_TYPE, policy_arn
 from services.auto_scaling.targets import CONFIGURATION, Address, Target
 from services.global_tables.capacity import TARGET_PERCENT_MAX, TARGET_PERCENT_MIN
-from services.jobs.client import Json
 
 _OTHER_CONFIGURATIONS: Final = ("StepScalingPolicyConfiguration", "PredictiveScalingPolicyConfiguration")
 

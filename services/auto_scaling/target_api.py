@@ -9,11 +9,11 @@ from typing import Final
 from dynamo.errors import DynamoError, validation
 from dynamo.limits import CAPACITY_UNITS_MAX
 from router.operations.change_table import TableChange
+from runtime.json_type import Json
 from services.auto_scaling.calls import Handler, ScalingCall, not_found
 from services.auto_scaling.changes import plan_target
 from services.auto_scaling.targets import Target
 from services.auto_scaling.tracking import Decision
-from services.jobs.client import Json
 
 TAGS_MAX: Final = 50
 _STORED_NAMES: Final = {"MinCapacity": "MinimumUnits", "MaxCapacity": "MaximumUnits", "RoleARN": "AutoScalingRoleArn"}

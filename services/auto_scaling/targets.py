@@ -16,7 +16,7 @@ from dynamo.arns import own_account
 from dynamo.indexes import IndexDefinition, IndexState
 from router.operations.table_description import index_settings
 from router.operations.throughput_changes import SCALING, SCALING_ACTIVITIES
-from services.jobs.client import Json
+from runtime.json_type import Json
 from topology.catalog.capacity import capacity_of
 from topology.catalog.tables import DELETING, TableInfo
 

@@ -10,6 +10,7 @@ from dynamo.errors import DynamoError
 from router.operations.call import Call
 from router.operations.change_table import TableChange, still_in_use
 from router.operations.tables import check_key, split_table_name
+from runtime.json_type import Json
 from runtime.pages import page_after
 from services.archive.manifest import Manifest
 from services.backups.descriptions import backup_description, backup_details, backup_summary, source_table
@@ -18,7 +19,6 @@ from services.backups.records import Backup, all_backups, backup_id_of, find_bac
 from services.backups.recovery_api import find_table
 from services.backups.start_recording import begin_recording, new_recording, recording_name
 from services.global_tables.strong.journal import try_to_catch_up
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from topology.base.job_kinds import BACKUP, TAKE_BACKUP
 from topology.catalog.tables import TableInfo

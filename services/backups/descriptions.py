@@ -5,8 +5,8 @@ from __future__ import annotations
 from router.operations.replicas.descriptions import describe_regions
 from router.operations.table_description import billing_mode, describe
 from router.operations.time_to_live import time_to_live_of
+from runtime.json_type import Json
 from services.archive.manifest import Manifest
-from services.jobs.client import Json
 from services.jobs.table_requests import INDEX_MEMBERS, indexes_of, picked, throughput_of
 from topology.catalog.tables import TableInfo
 

@@ -10,6 +10,7 @@ import asyncio
 from dataclasses import asdict
 from typing import Final
 
+from runtime.json_type import Json
 from runtime.root_key import RootKey
 from services.archive.encryption import (
     EncryptedArchive,
@@ -20,7 +21,6 @@ from services.archive.encryption import (
     needing_root_key,
 )
 from services.archive.manifest import Manifest
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.leases import Lease
 from services.kms.client import kms_of

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 
+from runtime.json_type import Json
 from services.archive.chain import end_of_ms
 from services.archive.manifest import Manifest
 from services.archive.runs import Damaged
@@ -19,7 +20,6 @@ from services.backups.records import readers_among, readers_of
 from services.backups.recovery_api import DAYS_MAX, SETTING, recovery_root
 from services.backups.shipping import Shipper
 from services.backups.take_backup import publish, seal
-from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from topology.settings.cluster import DAY_MS

@@ -16,9 +16,9 @@ from dynamo.errors import DynamoError, service_unavailable, validation
 from router.operations.call import Call
 from router.operations.change_table import TableChange
 from router.operations.tables import find_any
+from runtime.json_type import Json
 from services.archive.chain import Chain, end_of_ms
 from services.backups.start_recording import begin_recording, new_recording, recording_name
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.table import Job
 from topology.base.job_kinds import RECOVERY

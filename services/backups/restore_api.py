@@ -12,11 +12,11 @@ from router.operations.call import Call
 from router.operations.change_table import still_in_use
 from router.operations.table_description import describe
 from router.operations.tables import check_key, split_table_name
+from runtime.json_type import Json
 from services.backups.backup_api import find_available
 from services.backups.descriptions import billing_mode_of, source_table
 from services.backups.recovery_api import find_table, to_ms, window_of
 from services.backups.target_table import create_loading_table
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.table import Job
 from services.jobs.table_requests import INDEX_MEMBERS, indexes_of, picked, throughput_of

@@ -11,8 +11,8 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from dynamo.arns import table_arn
 from dynamo.errors import limit_exceeded, resource_in_use, resource_not_found, service_unavailable, validation
+from runtime.json_type import Json
 from services.backups.timetable import KEEP_MAX, Timetable
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job
 from topology.base.job_kinds import SCHEDULE

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 
+from runtime.json_type import Json
 from services.archive.chain import Chain, end_of_ms
 from services.archive.replay import Replay
 from services.archive.runs import Damaged
@@ -12,7 +13,6 @@ from services.archive.stores import ObjectStore, StoreUnavailable
 from services.backups.keys import backup_key, backup_store, recording_reader
 from services.backups.records import Backup, wake_upkeep
 from services.backups.start_recording import recording_name
-from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.table import Job

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from runtime.json_type import Json
 from services.backups.records import Backup, all_backups
 from services.backups.recovery_api import SETTING, has_recovery, window_of
 from services.backups.start_recording import is_opening
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job, ignoring
 from topology.base.job_kinds import RECOVERY, TRANSFERS

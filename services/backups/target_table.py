@@ -8,7 +8,7 @@ from dynamo.errors import DynamoError, invalid_parameter
 from dynamo.requests import parse_create_table, validator_for
 from router.operations.call import Call, operation_of
 from router.operations.create_table import create_command, created_table
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job
 from services.kms.table_keys import authorize_new_key, check_again, encryption_of_new_table

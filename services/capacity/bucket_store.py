@@ -14,10 +14,10 @@ import orjson
 
 from dynamo.errors import DynamoError, service_unavailable
 from router.capacity.buckets import Buckets, Draw, Grant, Terms, draw
+from runtime.json_type import Json
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from services.capacity.table import TABLE, ensure_table
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 
 log = get_logger()

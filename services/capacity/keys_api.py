@@ -14,11 +14,11 @@ from dynamo.arns import table_arn
 from dynamo.errors import DynamoError, resource_not_found, service_unavailable, validation
 from dynamo.indexes import IndexDefinition
 from router.operations.tables import check_key
+from runtime.json_type import Json
 from runtime.spelling import did_you_mean
 from services.capacity.history import read_keys, read_minutes
 from services.capacity.key_access import require_keys
 from services.capacity.keys_report import History, Subject, build_report
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from topology.catalog.capacity import capacity_of
 from topology.catalog.tables import TableInfo

@@ -11,12 +11,12 @@ from math import ceil, inf
 from typing import Final
 
 from dynamo.indexes import IndexDefinition
+from runtime.json_type import Json
 from services.capacity.diagnosis import Finding, KeyShare, Load, Stay, diagnose, shares
 from services.capacity.minutes import MINUTE_MS, KeyMinute, Minute
 from services.capacity.rankings import merged_keys
 from services.capacity.replay import Second, replay
 from services.capacity.sentence import sentence, short_key
-from services.jobs.client import Json
 from topology.catalog.capacity import Rules, capacity_of, key_range_of, rules_of
 from topology.catalog.tables import TableInfo
 from topology.catalog.throttling import Switch

@@ -10,10 +10,10 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from dynamo.errors import service_unavailable
+from runtime.json_type import Json
 from services.capacity.minutes import HOUR_MS, MINUTE_MS
 from services.capacity.records import KINDS, name_at
 from services.capacity.table import TABLE, pages_of
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from topology.catalog.capacity import account_id
 from topology.catalog.tables import DELETING, SYSTEM_REGION, TableInfo, TablesByName

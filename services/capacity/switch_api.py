@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from dynamo.errors import validation
+from runtime.json_type import Json
 from runtime.spelling import did_you_mean
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from topology.catalog.tables import DELETING, SYSTEM_REGION, TableInfo
 from topology.catalog.throttling import LEFT_UNITS_MAX, Switches

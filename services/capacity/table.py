@@ -8,8 +8,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from runtime.json_type import Json
 from runtime.pages import Pages
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.hidden_tables import create_hidden_table
 from topology.catalog.tables import CAPACITY_TABLE, SYSTEM_REGION, TableInfo

@@ -13,10 +13,10 @@ from dynamo.errors import DynamoError
 from dynamo.requests.model import service_input_shape
 from router.http import cloudwatch
 from router.http.exchange import Exchange
+from runtime.json_type import Json
 from runtime.tasks import TaskOwner
 from services.cloudwatch import metric_data_api, metrics_api, rules_api
 from services.cloudwatch.errors import missing_parameter
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.json_endpoint import JsonEndpoint, JsonService, check_constraints, read_body
 

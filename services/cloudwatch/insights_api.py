@@ -14,11 +14,11 @@ from dynamo.errors import resource_not_found, validation
 from router.operations.call import Call, NeedsCatalog, Services
 from router.operations.change_table import TableChange, change_table
 from router.operations.tables import check_key, find_any
+from runtime.json_type import Json
 from runtime.pages import page_after
 from services.cloudwatch.pages import position_of, token_of
 from services.cloudwatch.resources import Resource, resources_of
 from services.cloudwatch.rules import ALL_KEYS, enabled_in, insights_of, rules_of, settings_with
-from services.jobs.client import Json
 from topology.catalog.tables import TableInfo
 
 SUMMARIES_PER_PAGE_MAX: Final = 100

@@ -8,6 +8,7 @@ from typing import Final
 from access.callers import Caller
 from dynamo.arns import own_account
 from dynamo.errors import DynamoError, validation
+from runtime.json_type import Json
 from services.capacity.minutes import MINUTE_S
 from services.cloudwatch.errors import invalid_next_token
 from services.cloudwatch.metrics import STATISTICS, statistic
@@ -16,7 +17,6 @@ from services.cloudwatch.pages import position_of, token_of
 from services.cloudwatch.periods import SHORT_PERIODS_S, time_ms_of, timestamp, window_of
 from services.cloudwatch.reader import MetricReader
 from services.cloudwatch.unavailable import why_unavailable
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 
 QUERIES_MAX: Final = 500

@@ -7,6 +7,7 @@ from typing import Final
 
 from access.callers import Caller
 from dynamo.arns import own_account
+from runtime.json_type import Json
 from services.capacity.minutes import HOUR_MS
 from services.capacity.tallies import account_table
 from services.cloudwatch.errors import invalid_combination, invalid_value
@@ -16,7 +17,6 @@ from services.cloudwatch.periods import checked_window, timestamp
 from services.cloudwatch.reader import NAMESPACES, RESOURCE_DIMENSIONS, MetricReader, dimensions_of
 from services.cloudwatch.resources import Resource, resources_of, tables_in
 from services.cloudwatch.unavailable import why_unavailable
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 
 DATAPOINTS_MAX: Final = 1440

@@ -5,9 +5,9 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
+from runtime.json_type import Json
 from services.capacity.minutes import MINUTE_S
 from services.cloudwatch.errors import invalid_value
-from services.jobs.client import Json
 
 SHORT_PERIODS_S: Final = (1, 5, 10, 20, 30)
 # The start of the year 10000.

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from runtime.json_type import Json
 from services.capacity.history import read_minutes
 from services.capacity.minutes import HOUR_MS, Minute
 from services.capacity.replay import would_throttle
@@ -15,7 +16,6 @@ from services.cloudwatch import metrics
 from services.cloudwatch.metrics import AWS_NAMESPACE, TRIZONE_NAMESPACE, Metric, Series
 from services.cloudwatch.periods import Window
 from services.cloudwatch.resources import Resource, resources_of
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from topology.catalog.tables import DELETING
 

@@ -10,10 +10,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from runtime.json_type import Json
 from services.capacity.minutes import KeyMinute, Ranking
 from services.cloudwatch.periods import Window, timestamp
 from services.cloudwatch.rules import Rule
-from services.jobs.client import Json
 
 # DynamoDB counts a write unit as three read units.
 _WRITE_WEIGHT: Final = 3

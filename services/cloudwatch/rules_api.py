@@ -13,6 +13,7 @@ import orjson
 from access.callers import Caller
 from dynamo.errors import DynamoError
 from router.operations.tables import key_error
+from runtime.json_type import Json
 from runtime.pages import page_after
 from services.capacity.history import read_keys
 from services.capacity.key_access import require_keys
@@ -22,7 +23,6 @@ from services.cloudwatch.pages import position_of, token_of
 from services.cloudwatch.periods import checked_window
 from services.cloudwatch.report import METRICS, ORDERS, report
 from services.cloudwatch.rules import Rule, rules_in
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 
 # CloudWatch allows 100 for other rules.

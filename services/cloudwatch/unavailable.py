@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from runtime.json_type import Json
 from services.cloudwatch.metrics import AWS_NAMESPACE
-from services.jobs.client import Json
 from wire.levels import REQUEST_METRICS_LEVEL, needs_finished_upgrade
 
 NOT_KEPT: Final = (

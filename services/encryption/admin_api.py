@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dynamo.errors import service_unavailable, validation
+from runtime.json_type import Json
 from runtime.root_key import RootKey, RootKeyUnavailable
 from services.archive.stores import StoreUnavailable
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.kms.escrow import rewrap_keys
 from services.kms.port import KmsUnavailable

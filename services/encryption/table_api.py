@@ -17,10 +17,10 @@ from router.operations.index_updates import IN_USE
 from router.operations.table_description import describe
 from router.operations.tables import check_key, find_any
 from router.operations.update_table import UPDATE_ENCRYPTION
+from runtime.json_type import Json
 from services.global_tables.encryption import adopt_key, key_for_each_replica, keys_of_replicas, share_keys
 from services.global_tables.groups import change_same_table
 from services.global_tables.membership import group_of
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler, confirmed_call
 from services.kms.table_keys import authorize_new_key, check_again, encryption_of_new_table, new_table_key
 from topology.catalog.global_tables import replicas_of

@@ -12,10 +12,10 @@ from dynamo.arns import table_arn
 from dynamo.errors import DynamoError, limit_exceeded, validation
 from router.operations.call import Call, owner_of
 from router.operations.tables import check_key, find_any, split_table_name
+from runtime.json_type import Json
 from services.backups.recovery_api import Window, to_ms, window_of
 from services.exports.export_filter import ExportFilter
 from services.jobs.buckets import check_bucket
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.listing import Claim, job_id_in, jobs_in, page_of
 from services.jobs.table import Job

@@ -21,7 +21,7 @@ from dynamo.records import record_json
 from dynamo.values import Item, decode_item
 from router.operations.parameters import ParameterNames
 from router.operations.range_request import RangeRequest
-from services.jobs.client import Json
+from runtime.json_type import Json
 
 # It is part of the job's item.
 FILTER_BYTES_MAX: Final = 64 << 10

@@ -11,6 +11,7 @@ from typing import Final
 
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.queries.ranges import KeyRange
+from runtime.json_type import Json
 from services.archive.replay import share_before
 from services.archive.runs import Damaged
 from services.archive.stores import BadName, BucketMissing, ObjectStore, StoreRefused, StoreUnavailable
@@ -19,7 +20,6 @@ from services.exports.files import steps_of
 from services.exports.layout import Layout, checksum
 from services.exports.lines import Lines, Source
 from services.jobs.buckets import bucket_options
-from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 

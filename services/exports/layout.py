@@ -12,8 +12,8 @@ from hashlib import md5
 
 import orjson
 
+from runtime.json_type import Json
 from services.jobs.buckets import sse_algorithm
-from services.jobs.client import Json
 
 
 def checksum(data: bytes) -> str:

@@ -16,8 +16,8 @@ from dynamo.keys import KeySchema
 from dynamo.queries.ranges import KeyRange
 from dynamo.records import record_json, record_size
 from dynamo.values import Item
+from runtime.json_type import Json
 from services.exports.export_filter import ExportFilter
-from services.jobs.client import Json
 
 _Row = TypeVar("_Row", tuple[bytes, bytes], tuple[bytes, int, bytes, bytes])
 

@@ -8,11 +8,11 @@ from dynamo.errors import DynamoError, resource_not_found
 from router.operations.call import Call
 from router.operations.change_table import TableChange
 from router.operations.tables import find_any
+from runtime.json_type import Json
 from services.global_tables.capacity import describe_capacity, set_capacity
 from services.global_tables.following import plan_sharing
 from services.global_tables.groups import change_same_table
 from services.global_tables.membership import group_of
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from topology.catalog.tables import TableInfo
 from topology.status.table_status import table_status

@@ -16,8 +16,8 @@ from router.operations.replicas.shared_settings import Key, settings_for, share
 from router.operations.replicas.table_settings import with_shared_settings
 from router.operations.table_description import LAST_ON_DEMAND_MS, billing_mode, describe
 from router.operations.throughput_changes import SCALING
+from runtime.json_type import Json
 from services.global_tables.membership import group_of
-from services.jobs.client import Json
 from topology.catalog.global_tables import replicas_of
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb

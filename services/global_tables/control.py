@@ -20,6 +20,7 @@ from router.operations.replicas.rules import name_taken
 from router.operations.scan import scan
 from router.operations.stream_specification import new_stream, stream_settings
 from router.operations.table_description import describe
+from runtime.json_type import Json
 from services.global_tables.groups import (
     change_same_table,
     edit_group,
@@ -29,7 +30,6 @@ from services.global_tables.groups import (
     plan_joining,
 )
 from services.global_tables.membership import group_of, has_hand_over, hear, join_member
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, RegionCall, RegionHandler, confirmed_call
 from services.kms.table_keys import check_again, encryption_of_new_table
 from topology.catalog.global_tables import find_departure, find_member, own_member

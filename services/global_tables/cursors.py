@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import astuple, dataclass, replace
 
 from router.routing.partition_map import PartitionMap
-from services.jobs.client import Json
+from runtime.json_type import Json
 from wire import catalog_pb2, data_pb2
 
 

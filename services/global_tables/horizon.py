@@ -11,10 +11,10 @@ from contextlib import suppress
 from typing import Final
 
 from dynamo.errors import DynamoError
+from runtime.json_type import Json
 from services.global_tables.merging import forget_versions
 from services.global_tables.receiving import SETTLE, members_digest
 from services.global_tables.sender import Sender
-from services.jobs.client import Json
 
 LOOKS_AN_INTERVAL: Final = 4
 

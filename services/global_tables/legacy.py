@@ -16,6 +16,7 @@ from router.operations.replicas.descriptions import member_status
 from router.operations.replicas.rules import REPLICAS_MAX, check_not_leaving, check_replica_limits
 from router.operations.replicas.shared_settings import Key, share
 from router.operations.table_description import describe
+from runtime.json_type import Json
 from runtime.pages import page_after
 from services.global_tables.capacity import describe_capacity, set_capacity
 from services.global_tables.control import look_at
@@ -23,7 +24,6 @@ from services.global_tables.encryption import prepare_regions
 from services.global_tables.following import plan_sharing
 from services.global_tables.groups import change_same_table, new_group, new_member_id, plan_joining
 from services.global_tables.membership import Edit, group_of
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.table_requests import INDEX_MEMBERS, indexes_of
 from topology.catalog.global_tables import own_member, replicas_of

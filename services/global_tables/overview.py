@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.table import Job
 from topology.catalog.global_tables import peers_of
 from wire import catalog_pb2 as pb

@@ -19,13 +19,13 @@ from router.operations.replicas.descriptions import FAILED_REPLICAS, failed_repl
 from router.operations.replicas.shared_settings import share
 from router.operations.table_description import describe
 from router.operations.tables import find_any
+from runtime.json_type import Json
 from services.global_tables.control import Seen, has_items, look_at
 from services.global_tables.encryption import adopt_key, keys_of_new_replicas, keys_of_replicas, share_keys
 from services.global_tables.following import plan_sharing
 from services.global_tables.groups import change_same_table, new_group, new_member_id, plan_joining
 from services.global_tables.membership import group_of
 from services.global_tables.strong import journal
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.kms.table_keys import authorize_new_key
 from topology.catalog.global_tables import others_of, own_member, replicas_of

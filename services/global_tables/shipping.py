@@ -11,13 +11,13 @@ from contextlib import suppress
 from typing import Final
 
 from dynamo.errors import DynamoError
+from runtime.json_type import Json
 from services.global_tables.cursors import Cursors, last_written, peer_key
 from services.global_tables.feed import LOOK_S, Feed
 from services.global_tables.horizon import advance_horizon
 from services.global_tables.merging import seal_outbox
 from services.global_tables.receiving import members_digest
 from services.global_tables.sender import Sender
-from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from topology.catalog.global_tables import job_id_of, outbox_name

@@ -16,9 +16,9 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from dynamo.errors import DynamoError, validation
 from router.operations.replicas.descriptions import FAILED_REPLICAS
 from router.operations.tables import SYSTEM_REGION
+from runtime.json_type import Json
 from runtime.spelling import did_you_mean
 from services.global_tables.overview import joined_link, link_row, overview, replica_row
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, RegionCall, RegionHandler
 from services.jobs.table import Job
 from topology.catalog.global_tables import REPLICATION, job_id_of

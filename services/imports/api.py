@@ -15,9 +15,9 @@ from dynamo.errors import DynamoError, limit_exceeded, validation
 from router.access.rules_buckets import owner_keys
 from router.operations.call import Call, owner_of
 from router.operations.tables import split_table_name
+from runtime.json_type import Json
 from services.backups.target_table import create_loading_table
 from services.jobs.buckets import check_bucket
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.listing import Claim, job_id_in, jobs_in, page_of
 from services.jobs.table import Job, begun_jobs

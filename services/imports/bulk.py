@@ -11,6 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from runtime.json_type import Json
 from services.archive.stores import ObjectStore, StoreUnavailable
 from services.backups.loader import is_table_deleted
 from services.imports.batches import Batch, Failed, Stopped
@@ -20,7 +21,6 @@ from services.imports.checks import CONDITION_MEMBERS, Rules
 from services.imports.files import Reader
 from services.imports.intake import Intake
 from services.jobs.buckets import bucket_options
-from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.disk_space import wait_for_space
 from services.jobs.leases import Lease

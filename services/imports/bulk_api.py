@@ -15,8 +15,8 @@ from dynamo.indexes import IndexState
 from dynamo.limits import WRITE_UNIT_BYTES
 from router.operations.call import Call, owner_of
 from router.operations.tables import check_key, find_any, split_table_name
+from runtime.json_type import Json
 from services.imports.api import check_request, check_room
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 from services.jobs.listing import Claim, jobs_in, page_of
 from services.jobs.table import Job

@@ -14,12 +14,12 @@ import orjson
 
 from dynamo.arns import own_account
 from dynamo.records import record_json
+from runtime.json_type import Json
 from services.archive.stores import ObjectInfo, ObjectMissing, ObjectStore, StoreUnavailable
 from services.imports.batches import Batch, Position, modified
 from services.imports.checks import Put
 from services.imports.entries import Fault
 from services.imports.reports import error_rows, json_lines, manifest_row, report_row
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.leases import Lease
 

@@ -15,11 +15,11 @@ from dynamo.capacity import write_units
 from dynamo.errors import DynamoError
 from dynamo.records import encode_record, record_json, record_size, same_item
 from router.operations.tables import key_error, split_table_name
+from runtime.json_type import Json
 from services.imports.batches import Batch, Failed, Stopped
 from services.imports.bulk_output import Output
 from services.imports.checks import Put
 from services.imports.entries import Fault, excerpt
-from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from topology.catalog.tables import TableInfo

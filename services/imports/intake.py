@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Final, TypeVar
 
+from runtime.json_type import Json
 from services.archive.stores import BadName, BucketMissing, ObjectInfo, ObjectStore, StoreRefused, StoreUnavailable
 from services.imports.batches import Batch, Batcher, Failed, Position, Stopped, list_input, modified
 from services.imports.files import Reader
 from services.imports.text import Encoding
 from services.jobs.buckets import bucket_options
-from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.waiting import await_checking

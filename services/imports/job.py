@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
+from runtime.json_type import Json
 from services.archive.stores import ObjectStore, StoreUnavailable
 from services.backups.loader import Loader, LoadRefused, TableDeleted, is_table_deleted
 from services.imports.batches import Batch, Failed, Stopped
@@ -17,7 +18,6 @@ from services.imports.csv_items import CsvOptions
 from services.imports.files import Reader
 from services.imports.intake import Intake
 from services.imports.reports import error_rows, json_lines
-from services.jobs.client import Json
 from services.jobs.context import Context
 from services.jobs.disk_space import wait_for_space
 from services.jobs.leases import Lease

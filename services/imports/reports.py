@@ -6,9 +6,9 @@ from collections.abc import Iterable
 
 import orjson
 
+from runtime.json_type import Json
 from services.imports.batches import Batch
 from services.imports.entries import Fault
-from services.jobs.client import Json
 
 
 def json_lines(rows: Iterable[Json]) -> bytes:

@@ -15,10 +15,11 @@ from dynamo.expressions import parse_update
 from dynamo.expressions.nodes import AddAction, Arithmetic, Call, Operand, Path, SetAction
 from dynamo.json_pieces import loads_any_size
 from router.operations.time_to_live import SETTING as TIME_TO_LIVE
+from runtime.json_type import Json
 from runtime.texts import printable
 from services.interception import facts
 from services.interception.log import Record
-from services.interception.parts import TEXT_CHARACTERS_MAX, Json, Part, as_list, as_object, as_text, parts_of
+from services.interception.parts import TEXT_CHARACTERS_MAX, Part, as_list, as_object, as_text, parts_of
 from topology.catalog.tables import TableInfo
 
 # For values. Keys may be as long as the base64 of the longest sort or partition key.

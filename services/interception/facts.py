@@ -13,7 +13,8 @@ from dynamo.errors import DynamoError
 from dynamo.partiql import Delete, Exists, Insert, Select, UpdateStatement, bind, plan_action, plan_get
 from dynamo.partiql.lexer import TokenKind, tokenize
 from dynamo.values import Item
-from services.interception.parts import TEXT_CHARACTERS_MAX, Json, Part, as_list, as_object, as_text, parts_of
+from runtime.json_type import Json
+from services.interception.parts import TEXT_CHARACTERS_MAX, Part, as_list, as_object, as_text, parts_of
 from topology.catalog.tables import TableInfo
 
 KINDS: Final = (

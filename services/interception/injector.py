@@ -20,6 +20,7 @@ from dynamo.values import canonical_item
 from router.operations.large import check_size, has_long_text, is_large
 from router.operations.registry import Operations
 from router.regions.region_check import reject_remote_regions
+from runtime.json_type import Json
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from services.interception.calls import LoggedCall
@@ -27,7 +28,6 @@ from services.interception.effects import Effects, Response
 from services.interception.facts import INVOKE_FUNCTION, Facts, digest_of, facts_of, keys_of
 from services.interception.holdback import Holdback
 from services.interception.rules import LAGGING, Progress, Rule
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from wire.data_pb2 import GET_STRONG
 from wire.levels import HELD_FOLLOWERS_LEVEL, needs_finished_upgrade

@@ -13,8 +13,7 @@ from typing import Any, Final
 
 from dynamo.errors import DynamoError
 from dynamo.partiql import Select, Statement, parse_statement
-
-Json = dict[str, Any]
+from runtime.json_type import Json
 
 # Of an expression or a statement. A longer one is invalid.
 TEXT_CHARACTERS_MAX: Final = 8192

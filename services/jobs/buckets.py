@@ -6,8 +6,8 @@ from typing import Final
 
 from dynamo.arns import own_account
 from dynamo.errors import validation
+from runtime.json_type import Json
 from services.archive.stores import BucketOptions
-from services.jobs.client import Json
 from wire.levels import BUCKET_OPTIONS_LEVEL, needs_finished_upgrade
 
 _S3_ALGORITHMS: Final = {"": "", "AES256": "AES256", "KMS": "aws:kms"}

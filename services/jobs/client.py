@@ -20,9 +20,8 @@ from router.counts import Subject
 from router.operations.call import ClientWrite
 from router.operations.registry import Operations, target_of
 from router.operations.tables import SYSTEM_REGION
+from runtime.json_type import Json
 from runtime.pages import Pages
-
-Json = dict[str, Any]
 
 
 class AwaitedCall:

@@ -21,11 +21,12 @@ from router.regions.link import RegionCall as RegionCall
 from router.regions.link import Regions
 from router.routing.partition_map import PartitionMap
 from router.routing.pending import Failure, Pending
+from runtime.json_type import Json
 from runtime.root_key import RootKey
 from runtime.steady_clock import SteadyClock
 from runtime.threads import RunBlocking
 from services.archive.stores import Stores
-from services.jobs.client import AwaitedCall, Json, LocalClient
+from services.jobs.client import AwaitedCall, LocalClient
 from services.jobs.table import JobTable
 from topology.catalog.tables import TableInfo
 from topology.settings.cluster import ClusterSettings

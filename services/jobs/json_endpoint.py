@@ -22,9 +22,9 @@ from dynamo.requests.model import Service, Shape, service_input_shape
 from dynamo.requests.reading import read
 from router.http.answers import JSON_1_1_TYPE
 from router.http.exchange import Exchange
+from runtime.json_type import Json
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
-from services.jobs.client import Json
 
 log = get_logger()
 

@@ -14,8 +14,8 @@ from typing import Final
 import orjson
 
 from dynamo.errors import DynamoError, validation
+from runtime.json_type import Json
 from runtime.pages import page_after
-from services.jobs.client import Json
 from services.jobs.table import Job, JobTable
 
 TOKEN_MS: Final = 8 * 3_600_000

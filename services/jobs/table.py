@@ -20,8 +20,9 @@ from dynamo.arns import table_arn
 from dynamo.errors import DynamoError, service_unavailable
 from router.operations.tables import SYSTEM_REGION
 from router.routing.catalog_copy import CatalogCopy
+from runtime.json_type import Json
 from runtime.pages import Pages
-from services.jobs.client import Json, LocalClient
+from services.jobs.client import LocalClient
 from services.jobs.hidden_tables import create_hidden_table
 from topology.catalog.tables import JOBS_TABLE
 

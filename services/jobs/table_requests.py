@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from services.jobs.client import Json
+from runtime.json_type import Json
 
 INDEX_MEMBERS = ("LocalSecondaryIndexes", "GlobalSecondaryIndexes")
 

@@ -14,9 +14,9 @@ from dynamo.errors import DynamoError, service_unavailable
 from router.operations.call import Call
 from router.operations.registry import Operations
 from router.operations.tables import own_arn
+from runtime.json_type import Json
 from runtime.tasks import TaskOwner
 from services.archive.stores import StoreUnavailable
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster, Handler
 
 CALLS_MAX: Final = 256

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.cluster import Cluster
 from services.kms import errors, names
 from services.kms.key_requests import checked_alias_name

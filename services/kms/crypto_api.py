@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.cluster import Cluster
 from services.kms import builtin, errors, key_requests
 from services.kms.ciphertexts import material_of

@@ -8,7 +8,7 @@ from typing import Final
 
 from access.callers import Caller
 from dynamo.errors import DynamoError
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.cluster import Cluster
 from services.jobs.json_endpoint import JsonService, parse_call
 from services.kms import alias_api, crypto_api, errors, key_api, permissions

@@ -13,9 +13,9 @@ from functools import lru_cache
 from typing import Any, Final
 
 from runtime.ciphers import KEY_BYTES
+from runtime.json_type import Json
 from runtime.threads import RunBlocking, Threads, run_within
 from services.archive.aws_sessions import NoCredentials, new_client, new_session
-from services.jobs.client import Json
 from services.kms.names import region_of
 from services.kms.port import DataKey, KmsRefused, KmsUnavailable
 from topology.settings.security import KmsSettings

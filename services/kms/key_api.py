@@ -8,9 +8,9 @@ from typing import Final
 
 from dynamo.arns import own_account
 from dynamo.errors import DynamoError
+from runtime.json_type import Json
 from runtime.logs import get_logger
 from services.jobs.agreed_time import latest_time_ms
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.kms import errors, key_requests, names
 from services.kms.builtin import current_material

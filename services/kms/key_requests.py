@@ -9,7 +9,7 @@ from typing import Final
 import orjson
 
 from dynamo.arns import root_arn
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.kms import errors, names
 from services.kms.port import KmsRefused
 

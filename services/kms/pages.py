@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from runtime.json_type import Json
 from runtime.pages import page_by_name
-from services.jobs.client import Json
 from services.kms.port import KmsRefused
 
 _DEFAULT_LIMIT: Final = 100

@@ -12,7 +12,7 @@ from access.callers import UNRESTRICTED, Caller, Context, Need
 from access.keys import SYMMETRIC_KEY, key_names
 from dynamo.arns import own_account, root_arn
 from router.access.needs import request_tag_keys, resource_tag_keys, tag_keys, tag_name_keys
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.cluster import Cluster
 from services.kms import names
 from services.kms.ciphertexts import material_of

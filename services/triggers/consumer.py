@@ -6,7 +6,7 @@ import asyncio
 from typing import Final
 
 from dynamo.errors import DynamoError
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.waiting import take_signal
 from services.triggers.lineage import ENDED, advanced, missed_shards
 from services.triggers.shards import Delivery, ShardConsumer

@@ -14,7 +14,7 @@ from pathlib import Path
 import orjson
 
 from runtime.files import write_atomically
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.table import Job
 from services.triggers.batches import Record, event_of
 from services.triggers.endpoint import Endpoint

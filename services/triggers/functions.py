@@ -12,7 +12,7 @@ from weakref import WeakKeyDictionary
 import orjson
 
 from dynamo.filters import compile_pattern
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.context import Context
 from services.jobs.kinds import Declined
 from services.jobs.leases import Lease

@@ -13,7 +13,7 @@ from typing import Final
 import orjson
 
 from dynamo.errors import DynamoError
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.context import Context
 from services.jobs.kinds import Declined
 from services.jobs.leases import Lease

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from runtime.clock import Clock
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.triggers.batches import Failure, Record
 
 # For this long after a refusal, a request has at most one record of each item. A refused entry then has no later entry

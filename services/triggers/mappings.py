@@ -14,8 +14,8 @@ from dataclasses import replace
 from typing import Final
 
 from dynamo.errors import DynamoError, resource_in_use
+from runtime.json_type import Json
 from runtime.pages import page_after
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job, ignoring
 from services.triggers import specs

@@ -13,7 +13,7 @@ from access.callers import UNRESTRICTED, Caller, Need
 from dynamo.arns import canonical_arn, own_account
 from dynamo.errors import DynamoError
 from router.access.needs import request_tag_keys, resource_tag_keys, tag_name_keys
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.cluster import Cluster
 from services.triggers import specs
 from services.triggers.names import name_in

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from runtime.clock import Clock
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.delivery_reports import DeliveryReport, RouterChannel
 from services.triggers.batches import Failure, Record
 from services.triggers.names import name_in

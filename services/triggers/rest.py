@@ -19,8 +19,8 @@ from dynamo.requests.model import service_input_shape
 from dynamo.requests.reading import read
 from router.http.answers import REST_TYPE, error_status
 from router.http.exchange import Exchange
+from runtime.json_type import Json
 from runtime.tasks import TaskOwner
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster
 from services.jobs.json_endpoint import CallRunner, check_constraints
 from services.triggers import permissions

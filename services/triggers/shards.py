@@ -17,7 +17,7 @@ import orjson
 from dynamo.errors import DynamoError
 from dynamo.streams.iterators import ShardIterator, encode_iterator
 from dynamo.streams.names import PLACES
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.waiting import take_signal

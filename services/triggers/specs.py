@@ -12,7 +12,7 @@ from typing import Final
 from dynamo.arns import own_account
 from dynamo.errors import DynamoError
 from dynamo.filters import compile_pattern
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.table import LEASE_S, Job
 from services.triggers.names import name_in
 

@@ -12,8 +12,9 @@ from collections.abc import AsyncIterator, Iterable
 from functools import partial
 from typing import Final
 
+from runtime.json_type import Json
 from runtime.pages import Pages
-from services.jobs.client import Json, LocalClient
+from services.jobs.client import LocalClient
 from services.jobs.table import TABLE
 
 PART_BYTES_MAX: Final = 256 * 1024

@@ -18,7 +18,7 @@ import orjson
 
 from dynamo.errors import DynamoError
 from runtime.clock import Clock
-from services.jobs.client import Json
+from runtime.json_type import Json
 from services.jobs.table import Job
 from services.triggers.batches import Failure, Policy, Record, pause_s, reported_failure
 from services.triggers.failures import Discarded, utc_time

@@ -11,12 +11,13 @@ from functools import partial
 from access.callers import UNRESTRICTED
 from dax.attribute_lists import Names
 from dax.cache.node import WRITE_WAIT_S
-from dax.operations.tables import Json, TableCall, item_key
+from dax.operations.tables import TableCall, item_key
 from dax.protocol.items import attribute_names, decode_item, list_id_of
 from dax.protocol.keys import decode_key
 from dax.protocol.replies import EncodedItem
 from dynamo.errors import DynamoError
 from dynamo.values import Item
+from runtime.json_type import Json
 from simulation.dax.database import TABLE
 from simulation.dax.history import ABSENT
 from simulation.dax.nodes import CacheCluster, CacheProcess, Work

@@ -15,10 +15,11 @@ from typing import TypeVar
 
 from dax.attribute_lists import Names
 from dax.cache.record import Record
-from dax.operations.tables import ItemKey, Json, TableCall
+from dax.operations.tables import ItemKey, TableCall
 from dynamo.errors import DynamoError, internal_server_error, service_unavailable
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.values import Item
+from runtime.json_type import Json
 from simulation.clock import DriftingClock
 from simulation.dax.database import TABLE, Host
 from simulation.dax.history import ABSENT

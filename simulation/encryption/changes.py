@@ -11,8 +11,8 @@ from contextlib import suppress
 from typing import Any
 
 from dynamo.errors import DynamoError
+from runtime.json_type import Json
 from services.encryption.admin_api import rotate_root_key
-from services.jobs.client import Json
 from services.jobs.cluster import Cluster as RouterCluster
 from services.kms.key_api import create_key
 from services.kms.port import KmsUnavailable

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from runtime.json_type import Json
 from simulation.regions.region import TABLE
 from simulation.workloads.backups import Backups
 from simulation.workloads.transfers import Transfers
-from testbed.histories.stream_writer import Json
 
 
 class Ledger(Backups):

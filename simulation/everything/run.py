@@ -13,6 +13,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
 
+from runtime.json_type import Json
 from services.jobs.kinds import Kind
 from services.triggers.specs import MAPPING
 from simulation.everything.ledger import Ledger
@@ -38,7 +39,7 @@ from testbed.histories.features.base import Finding, Step
 from testbed.histories.features.table import GaveUp, Restored
 from testbed.histories.regions import check_regions
 from testbed.histories.stream_records import item_text
-from testbed.histories.stream_writer import Json, Reply
+from testbed.histories.stream_writer import Reply
 from topology.settings.regions import RegionSettings
 
 HOME, REPLICA = "us-east-1", "us-west-1"

@@ -12,6 +12,7 @@ from contextlib import suppress
 import orjson
 
 from dynamo.errors import DynamoError
+from runtime.json_type import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.table import Job
@@ -24,7 +25,6 @@ from services.triggers.status import Status
 from simulation.knobs import ROUTERS
 from simulation.loop import run_on
 from simulation.workloads.base import Scene
-from testbed.histories.stream_writer import Json
 
 _CALL_S = 0.03
 _FAILURE_PROBABILITY = 0.1

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from dynamo.streams.names import partition_of
+from runtime.json_type import Json
 from simulation.client import Answer, Outcome
 from simulation.knobs import ROUTERS, Fault
 from simulation.process import newest_catalog
@@ -21,7 +22,7 @@ from simulation.workloads.base import Scene, Workload, together
 from testbed.histories import records
 from testbed.histories.stream_consumer import StreamConsumer
 from testbed.histories.stream_records import VIEWS, item_text
-from testbed.histories.stream_writer import Json, Reply, StreamWriter
+from testbed.histories.stream_writer import Reply, StreamWriter
 from testbed.histories.streams import Write, check_chains, check_ends, check_writes
 from topology.catalog.stream_changes import UNSETTLED
 from topology.settings.cluster import StreamSettings

@@ -10,6 +10,7 @@ import random
 from collections.abc import Mapping
 
 from dynamo.streams.names import PLACES
+from runtime.json_type import Json
 from simulation.knobs import ROUTERS
 from simulation.table import key_item
 from simulation.workloads.base import Scene, Workload
@@ -21,7 +22,7 @@ from testbed.histories.features.expiry import Expiry
 from testbed.histories.features.function import Function
 from testbed.histories.features.stream import Stream
 from testbed.histories.features.table import SharedTable
-from testbed.histories.stream_writer import Ask, Json, Reply
+from testbed.histories.stream_writer import Ask, Reply
 
 _PATIENCE_S = 90.0
 _PROBLEMS_SHOWN = 3

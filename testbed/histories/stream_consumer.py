@@ -11,9 +11,10 @@ import random
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
+from runtime.json_type import Json
 from testbed.histories.records import Outcome
 from testbed.histories.stream_records import Change, change_of
-from testbed.histories.stream_writer import Ask, Json, Reply
+from testbed.histories.stream_writer import Ask, Reply
 
 # As asyncio.gather: a partition that does not answer must not hold up the others.
 Gather = Callable[..., Awaitable[Sequence[object]]]

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import random
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from runtime.json_type import Json
 from testbed.histories.records import Outcome
 from testbed.histories.stream_records import item_text
 from testbed.histories.streams import Write
-
-Json = dict[str, Any]
 
 
 class Reply(NamedTuple):

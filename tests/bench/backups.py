@@ -32,8 +32,8 @@ from cli.backup_lines import troubles
 from cli.backups.admin import BackupOperator
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
-from local.clients.console_api import Json
 from local.data_dir.folder import read_settings
+from runtime.json_type import Json
 from topology.settings.archive import ArchiveSettings
 
 TABLE = CHANGE_PLAIN.table

@@ -26,10 +26,10 @@ from streams import now_s
 
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
-from local.clients.console_api import Json
 from local.scaling import resize as membership
 from local.status.member_discovery import Surveyor
 from local.status.node_changes import is_settled
+from runtime.json_type import Json
 from topology.placement import nodes
 from wire.catalog_pb2 import Catalog
 

@@ -17,8 +17,9 @@ from dax.protocol.keys import KeyAttributes
 from dax.protocol.methods import DATA_METHODS, WRITES, Method
 from dax.protocol.reader import MAGIC, Frame, RequestReader
 from dax.protocol.replies import Reply
-from dax.protocol.requests import Json, decode_call, json_request
+from dax.protocol.requests import decode_call, json_request
 from dynamo.errors import DynamoError
+from runtime.json_type import Json
 
 HELLO = MAGIC + b"\x00\xf6\xf6\x00"
 SCHEMAS: dict[str, KeyAttributes] = {"simple": (("pk", "S"),), "sorted": (("pk", "S"), ("sk", "N"))}

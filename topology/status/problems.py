@@ -7,12 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
+from runtime.json_type import Json
 from topology.settings.cluster import DAY_MS
 from wire import data_pb2
-
-Json = dict[str, Any]
 
 # A job that has failed cannot be repaired or dismissed, so it is reported for a limited time.
 FAILED_JOB_SHOWN_MS: Final = DAY_MS

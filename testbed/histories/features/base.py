@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import NamedTuple
 
+from runtime.json_type import Json
 from testbed.histories.features.table import SharedTable
-from testbed.histories.stream_writer import Json
 
 # What one client does next.
 Step = Callable[[], Awaitable[object]]

@@ -9,11 +9,11 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator
 
+from runtime.json_type import Json
 from testbed.histories.features.base import Contents, Feature, Finding, Step
 from testbed.histories.features.table import TAG, SharedTable
 from testbed.histories.records import Outcome
 from testbed.histories.stream_records import item_text
-from testbed.histories.stream_writer import Json
 
 ATTRIBUTE = "expires"
 SHORT_LIFE_S_MAX = 3

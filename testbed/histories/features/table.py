@@ -11,11 +11,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, Protocol
 
+from runtime.json_type import Json
 from runtime.pages import Pages
 from testbed.histories.records import Outcome
 from testbed.histories.stream_consumer import Gather, StreamConsumer
 from testbed.histories.stream_records import item_text
-from testbed.histories.stream_writer import Ask, Json
+from testbed.histories.stream_writer import Ask
 
 # A string attribute that the features' own items have, and no others.
 TAG = "tag"
