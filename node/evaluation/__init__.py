@@ -1,0 +1,1 @@
+"""Evaluates one write, or one page of a read, against stored data."""

@@ -1,0 +1,1 @@
+"""Holds the replicas of a node and drives them: catalog, routers, turns and syncs."""

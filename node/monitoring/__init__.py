@@ -1,0 +1,1 @@
+"""The metrics and reports that are read from a node on request."""

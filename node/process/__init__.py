@@ -1,0 +1,1 @@
+"""The node as a process: configuration, start-up, wiring, gRPC services and the event loop."""

@@ -1,0 +1,1 @@
+"""Runs range reads in slices, and serves eventually consistent reads on any replica."""
