@@ -2,7 +2,7 @@
 
 Invariants: the bytes that a partition holds, and the bytes that it has in flight, are limited. A proposed write counts
 with its size in the log, which is many times its request size if it changes many indexes. A write that is rejected here
-has had no effect. Large writes are not appended to a stalled log, where their outcome would become unknown.
+has had no effect. A stalled log accepts few bytes, because the outcome of the writes in it may become unknown.
 """
 
 from __future__ import annotations

@@ -284,10 +284,9 @@ class Leadership:
         return bool(operation.is_repeat or operation.owner) and self._handle_retry(proposal, session, operation)
 
     def _handle_retry(self, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation) -> bool:
-        """Handle a write that may be a duplicate. Returns False if no earlier attempt is applied or in flight.
+        """Handle a write that may be a duplicate. Returns False if it must be evaluated as a new write.
 
-        It gets the stored response, waits for the attempt in flight, is rejected as FORGOTTEN, or is sent to the
-        parent.
+        Otherwise it gets the stored response, joins the attempt in flight, is FORGOTTEN, or is sent to the parent.
         """
         request_id = operation.request_id
         answer = self._state.stored_response(request_id)
