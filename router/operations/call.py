@@ -36,7 +36,7 @@ class Call(Protocol):
     body: bytes
     target: bytes
     metric: int
-    # Whether a strong catalog read has run since this request arrived. If so, a table missing from the copy is absent.
+    # Whether a strong catalog read has run since the request arrived. Only then can a table be reported as missing.
     catalog_confirmed: bool
 
     @property

@@ -74,7 +74,7 @@ class _End(Pending):
 
 
 class _Applied(Pending):
-    """Notifies a partition of fully applied transactions. If this is lost, its leader finds out by itself."""
+    """Notifies a partition of fully applied transactions. Best effort: the leader's recovery covers a lost notice."""
 
     __slots__ = ()
 
@@ -94,7 +94,7 @@ class TransactionWriter:
         self._random_bytes = random_bytes
         # Partition -> IDs of fully applied transactions that it has not been notified of yet.
         self._applied: dict[int, list[bytes]] = {}
-        # Token key -> request digest. `_done` has the recently committed tokens, each with its hybrid time.
+        # Token key -> request digest, for transactions in flight. `_done` has (digest, hybrid time) of recent commits.
         self._in_flight: dict[bytes, bytes] = {}
         self._done: OrderedDict[bytes, tuple[bytes, int]] = OrderedDict()
 

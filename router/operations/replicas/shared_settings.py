@@ -28,7 +28,10 @@ class Key(NamedTuple):
 
 
 def join_settings(group: pb.GlobalTable, received: Iterable[pb.SharedSetting]) -> None:
-    """Merge settings into `group`, newest first. Drops those of removed members and of earlier same-name indexes."""
+    """Merge settings into `group`, keeping the newest value of each.
+
+    Drops the settings of removed members, and of deleted indexes whose name has been reused.
+    """
     by_age = sorted([*group.settings, *received], key=lambda one: (one.changed_at_ms, one.value_json))
     latest = {Key(one.index_name, one.name, one.member_id): one for one in by_age}
     gone = {member.id for member in group.members if member.state == pb.MEMBER_GONE}

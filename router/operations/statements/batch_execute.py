@@ -36,7 +36,7 @@ _CODES = {
     "ReplicatedWriteConflictException": "TransactionConflict",
     "RequestLimitExceeded": "RequestLimitExceeded",
     "ResourceNotFoundException": "ResourceNotFound",
-    # ThrottlingError is the only retryable statement error code that promises that nothing was written.
+    # Statements have no ServiceUnavailable code. ThrottlingError also tells the client that nothing happened.
     "ServiceUnavailable": "ThrottlingError",
     "ThrottlingException": "ThrottlingError",
     "TransactionConflictException": "TransactionConflict",

@@ -84,7 +84,7 @@ def _check(request: dict[str, Any], now_ms: int) -> None:
 
 
 def _start(request: dict[str, Any], stored: data_pb2.StreamShards, shard: data_pb2.Shard) -> tuple[int, int]:
-    """Return the log position of the first record to read, and the record's index within that position."""
+    """Return the stream position at which to start reading, and the index of the first record at that position."""
     # Use the leader's trim point, because a lagging replica may still have older records.
     horizon = (stored.trimmed_position, stored.trimmed_changes)
     match request["ShardIteratorType"]:
