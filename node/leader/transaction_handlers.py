@@ -31,7 +31,7 @@ def handle_transact(
     request = data_pb2.Transaction.FromString(operation.item)
     transactions, time = context.transactions, proposal.hybrid_time
     transaction_id = request.id
-    known = transactions.answer(transaction_id)
+    known = transactions.response(transaction_id)
     if known is not None:
         proposal.readers.append((session, operation.id, Decision(OK, returned=known)))
         return
@@ -80,7 +80,7 @@ def handle_transaction_end(
     transactions, transaction_id, time = context.transactions, operation.key, operation.issued_at
     vote = transactions.open.get(transaction_id)
     if vote is None:
-        if not time and transactions.answer(transaction_id) is None and not transactions.is_forgotten(transaction_id):
+        if not time and transactions.response(transaction_id) is None and not transactions.is_forgotten(transaction_id):
             _vote_no(context, proposal, session, operation)
         else:
             # The transaction has already ended, possibly in an entry that is still in flight.
@@ -104,7 +104,7 @@ def handle_vote_query(
     context: WriteContext, proposal: Proposal, session: RouterSession, operation: data_pb2.Operation
 ) -> None:
     """Handle TRANSACTION_ASK: repeat the existing vote, or log a no vote if there is none."""
-    known = context.transactions.answer(operation.key)
+    known = context.transactions.response(operation.key)
     if known is not None:
         proposal.readers.append((session, operation.id, Decision(OK, returned=known)))
     elif context.transactions.is_forgotten(operation.key):

@@ -91,7 +91,7 @@ class Transactions:
             or any(keyspace.without_table(key) >= first_hash for key in opened.keys)
         ]
 
-    def answer(self, transaction_id: bytes) -> bytes | None:
+    def response(self, transaction_id: bytes) -> bytes | None:
         """Return this partition's serialized vote, which may be in flight. None if it has not voted or has
         forgotten.
         """

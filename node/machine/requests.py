@@ -126,7 +126,7 @@ class RequestMemory:
         self._store.put(_OUTBOX, prefix + keyspace.FORGOTTEN, hybrid_time.to_bytes(8, "big"))
 
     # ------------------------------------------------------------------ responding to retries
-    def answer(self, prefix: bytes, request_id: bytes) -> data_pb2.Result | None:
+    def response(self, prefix: bytes, request_id: bytes) -> data_pb2.Result | None:
         """Return the response to an applied write, without its operation id, or None if the request id is unknown.
 
         Raises KeyError if the response is not in the store yet because its entry was applied in this turn.

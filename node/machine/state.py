@@ -365,7 +365,7 @@ class PartitionState:
     # ------------------------------------------------------------------ request ids
     def stored_response(self, request_id: bytes) -> data_pb2.Result | None:
         """The response to an applied write, without the operation id, or None if the request is not remembered."""
-        return self._requests.answer(self._read_prefix, request_id)
+        return self._requests.response(self._read_prefix, request_id)
 
     @property
     def forgotten_time(self) -> int:
@@ -375,7 +375,7 @@ class PartitionState:
     # ------------------------------------------------------------------ transactions
     def transaction_response(self, transaction_id: bytes) -> data_pb2.TransactionAnswer | None:
         """This partition's current response for a transaction, or None if it has no record of a vote."""
-        return self.transactions.answer(self._read_prefix, transaction_id)
+        return self.transactions.response(self._read_prefix, transaction_id)
 
     def token(self, key: bytes, hybrid_time: int) -> log_pb2.TokenRow | None:
         """Return the committed transaction that holds this idempotency token at `hybrid_time`, if any."""

@@ -216,7 +216,7 @@ class TransactionRecords:
                 return row if (hybrid_time - row.time) >> 16 <= TOKEN_MS else None
         return None
 
-    def answer(self, prefix: bytes, transaction_id: bytes) -> data_pb2.TransactionAnswer | None:
+    def response(self, prefix: bytes, transaction_id: bytes) -> data_pb2.TransactionAnswer | None:
         """Return this partition's current response for a transaction, or None if it has no record of a vote."""
         if transaction_id not in self.known:
             return None

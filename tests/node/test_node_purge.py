@@ -54,7 +54,7 @@ def test_no_file_keeps_what_was_deleted(tmp_path, recycled):
 
     async def purge_while_writing():
         compactor = Compactor(store, DiskSpace("n1", time.monotonic), time.monotonic, step_bytes=1)
-        purger = FilePurger(store, folder, compactor, patience_s=0)
+        purger = FilePurger(store, folder, compactor, stall_timeout_s=0)
         purge = asyncio.create_task(purger.purge())
         count = 0
         while not purge.done():

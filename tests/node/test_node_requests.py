@@ -224,9 +224,9 @@ def test_an_answer_that_is_not_written_yet_is_not_taken_for_a_write_that_was_not
     memory.applied[request(1)] = entry
     memory.remember(prefix, entry, {request(1): answer})
     with pytest.raises(KeyError):
-        memory.answer(prefix, request(1))
+        memory.response(prefix, request(1))
     store.write_batch()
-    assert memory.answer(prefix, request(1)) == answer
+    assert memory.response(prefix, request(1)) == answer
 
 
 def test_several_rows_are_one_request() -> None:

@@ -53,7 +53,7 @@ class Partition:
         return self.apply(end=log_pb2.TransactionEnd(id=name, time=time))
 
     def says(self, name: bytes) -> int | None:
-        answer = self.records.answer(PREFIX, name)
+        answer = self.records.response(PREFIX, name)
         return answer.vote if answer is not None else None
 
     def restart(self) -> None:

@@ -90,7 +90,7 @@ def say_no_without_a_record(patch: Patch) -> None:
     judge = HANDLERS[data_pb2.TRANSACTION_ASK]
 
     def judge_question(context: Any, proposal: Any, session: Any, operation: data_pb2.Operation) -> None:
-        if context.transactions.answer(operation.key) is not None:
+        if context.transactions.response(operation.key) is not None:
             judge(context, proposal, session, operation)
             return
         no = data_pb2.TransactionAnswer(vote=data_pb2.VOTE_NO).SerializeToString()
