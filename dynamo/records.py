@@ -1,9 +1,9 @@
-"""Records: how an item travels and lies, its size by DynamoDB's rule in front of its JSON.
+"""Records, the form in which items are stored and transferred: the item's size followed by its JSON.
 
-The router writes them for PutItem and reads them from answers, the leader makes them for updates, nodes store them as
-they are. Invariant: whoever makes an item measures it, once; pages, capacity and limits then cost no decoding.
+Routers build records for PutItem, leaders build them for updates, and nodes store them unchanged. Invariant: an item is
+measured once, when its record is built, so paging, capacity accounting and limit checks need no decoding.
 
-Layout: size in bytes (4, big-endian) | canonical item JSON.
+    size in bytes by DynamoDB's rules (4 bytes, big-endian) | canonical item JSON
 """
 
 from __future__ import annotations
@@ -22,26 +22,25 @@ _unpack_from = _SIZE.unpack_from
 
 
 def encode_record(item: Item, size_bytes: int | None = None) -> bytes:
-    """The record of a canonical item; `size_bytes` spares the measuring when it is known."""
+    """Return the record of a canonical item. Pass `size_bytes`, if it is known, to avoid measuring the item again."""
     return _pack(item_size(item) if size_bytes is None else size_bytes) + encode_item(item)
 
 
 def record_size(record: bytes) -> int:
-    """The item's size by DynamoDB's rule."""
+    """Return the item's size by DynamoDB's rules, which differs from the length of the record."""
     size: int = _unpack_from(record)[0]
     return size
 
 
 def record_json(record: bytes) -> bytes:
-    """The item's JSON."""
     return record[RECORD_HEAD_BYTES:]
 
 
 def same_item(first: bytes, second: bytes) -> bool:
-    """Whether two records hold equal items: attributes and the members of sets may come in any order."""
+    """Whether two records hold equal items, ignoring the order of attributes and of set elements."""
     if first == second:
         return True
-    # The low half of Adler-32 is the sum of the bytes, which no order changes: most pairs need no decoding.
+    # The low half of Adler-32 is the sum of the bytes, which is independent of order. It rules out most unequal pairs.
     if len(first) != len(second) or (zlib.adler32(first) ^ zlib.adler32(second)) & 0xFFFF:
         return False
     return equal_values({"M": decode_item(record_json(first))}, {"M": decode_item(record_json(second))})

@@ -1,4 +1,4 @@
-"""The limits that can throttle a request, and DynamoDB's errors for them. Pure.
+"""The limits that can throttle a request, and DynamoDB's errors for them.
 
 Source: API reference, ThrottlingReason and TransactionCanceledException.
 """
@@ -31,7 +31,7 @@ class Limit(Enum):
 class Reason(NamedTuple):
     """One limit that a request has exceeded."""
 
-    # Of the table or global index.
+    # The ARN of the table or global index.
     arn: str
     is_index: bool
     is_write: bool

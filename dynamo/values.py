@@ -1,9 +1,8 @@
-"""Attribute values and items in DynamoDB JSON form: validation, canonical form, size, comparison.
+"""Validation, canonical form, size and comparison of attribute values and items in DynamoDB JSON.
 
-Called by the router for every request (canonical_item, item_size, encode_item) and by expressions on the leader.
-Invariant: a canonical value has exactly one type member, canonical numbers, sets without duplicates and no unknown
-member, so what is stored can be spliced into a reply as it is. Types are judged before content over the whole map, as
-the service does.
+Invariant: a canonical value has exactly one type member, no unknown members, canonical numbers and sets without
+duplicates, so stored JSON can be copied into a response unchanged. As in DynamoDB, a wrong JSON type anywhere in a map
+is reported before any invalid content.
 """
 
 from __future__ import annotations
@@ -28,10 +27,10 @@ Item = dict[str, AttributeValue]
 
 encode_item: Final[Callable[[Item], bytes]] = orjson.dumps
 
-# A name of this many characters cannot be too long whatever its characters are, so most are not encoded to be measured.
+# A name of up to this many characters always fits (4 bytes per character at most), so it need not be encoded.
 _SURELY_SHORT_CHARACTERS = ATTRIBUTE_NAME_BYTES_MAX // 4
 
-# The nesting level at which values begin: attributes of an item, and operands, which may nest one level deeper.
+# The nesting level of a top-level value. Operands start at 0 because they may nest one level deeper than attributes.
 _ATTRIBUTE_LEVEL = 1
 _OPERAND_LEVEL = 0
 
@@ -45,17 +44,15 @@ _TOO_DEEP = (
 
 
 def decode_item(encoded: bytes) -> Item:
-    """The item that `encode_item` wrote. Raises orjson.JSONDecodeError on anything that is not JSON."""
     item: Item = orjson.loads(encoded)
     return item
 
 
 def canonical_item(raw: object, *, are_operands: bool = False) -> Item:
-    """Validate and normalise a map of attribute values as parsed from JSON, in place; returns it.
+    """Validate a parsed JSON map of attribute values, canonicalise it in place, and return it.
 
-    Used for Item, Key and ExpressionAttributeValues alike; the last are operands. `raw` must not be used after an
-    error. Raises SerializationException for wrong JSON types anywhere in the map, else ValidationException with
-    DynamoDB's texts.
+    Set `are_operands` for ExpressionAttributeValues. Raises SerializationException for a wrong JSON type anywhere in
+    the map, or else ValidationException. `raw` must not be used after an error.
     """
     level = _OPERAND_LEVEL if are_operands else _ATTRIBUTE_LEVEL
     if type(raw) is not dict:
@@ -65,7 +62,7 @@ def canonical_item(raw: object, *, are_operands: bool = False) -> Item:
         for name, value in raw.items():
             if not 0 < len(name) <= _SURELY_SHORT_CHARACTERS:
                 check_name(name)
-            # Strings and numbers are most of what is stored: settled here, without a call a value.
+            # Strings and numbers are the most common values, so they are handled inline to save a call.
             if type(value) is dict and len(value) == 1:
                 if type(value.get("S")) is str:
                     continue
@@ -84,11 +81,10 @@ def canonical_item(raw: object, *, are_operands: bool = False) -> Item:
 
 
 def canonical_value(value: object, *, is_operand: bool = False) -> AttributeValue:
-    """Validate and normalise one attribute value as parsed from JSON, in place where it can.
+    """Validate and canonicalise one parsed JSON attribute value, in place where possible.
 
-    `is_operand` says that it is compared with items and not stored as it is.
-
-    Raises as canonical_item does; `value` must not be used after an error.
+    `is_operand` means that the value is compared with items rather than stored. Raises the same errors as
+    `canonical_item`, and `value` must not be used after an error.
     """
     try:
         return _canonical(value, _OPERAND_LEVEL if is_operand else _ATTRIBUTE_LEVEL)
@@ -98,7 +94,7 @@ def canonical_value(value: object, *, is_operand: bool = False) -> AttributeValu
 
 
 def value_size(value: AttributeValue) -> int:
-    """Bytes a canonical value counts for: developer guide, "DynamoDB item sizes and formats"."""
+    """Return the size of a canonical value in bytes (developer guide, "DynamoDB item sizes and formats")."""
     for kind, inner in value.items():
         if kind == "S":
             return len(inner) if inner.isascii() else len(inner.encode())
@@ -120,7 +116,7 @@ def value_size(value: AttributeValue) -> int:
 
 
 def item_size(item: Item) -> int:
-    """Bytes a canonical item counts for: attribute names in UTF-8 plus values. The limit is limits.ITEM_BYTES_MAX."""
+    """Return the size of a canonical item in bytes: its attribute names in UTF-8 plus its values."""
     total = 0
     for name, value in item.items():
         total += len(name) if name.isascii() else len(name.encode())
@@ -133,9 +129,9 @@ def item_size(item: Item) -> int:
 
 
 def compare_values(left: AttributeValue, right: AttributeValue) -> int | None:
-    """-1, 0 or 1 by DynamoDB's order of canonical scalars of one type; None when the two cannot be compared.
+    """Compare two canonical values, and return -1, 0 or 1. Return None unless both are S, both N or both B.
 
-    S by UTF-8 bytes, N by value, B by unsigned bytes; every other type and every mixed pair is not comparable.
+    Strings are ordered by UTF-8 bytes, numbers by value, and binary values by unsigned bytes.
     """
     (kind,) = left
     inner, other = left[kind], right.get(kind)
@@ -147,14 +143,14 @@ def compare_values(left: AttributeValue, right: AttributeValue) -> int | None:
         inner, other = a2b_base64(inner), a2b_base64(other)
     elif kind != "S":
         return None
-    # Code point order of str is the byte order of its UTF-8 form.
+    # Python orders strings by code point, which is the same as UTF-8 byte order.
     if inner == other:
         return 0
     return -1 if inner < other else 1
 
 
 def equal_values(left: AttributeValue, right: AttributeValue) -> bool:
-    """Deep equality of canonical values: lists in order, sets in any order, maps by name."""
+    """Whether two canonical values are deeply equal. Order matters in lists, but not in sets or maps."""
     if left == right:
         return True
     (kind,) = left
@@ -172,7 +168,7 @@ def equal_values(left: AttributeValue, right: AttributeValue) -> bool:
 
 
 def check_name(name: str) -> None:
-    """Refuse a name that no attribute can have; raises ValidationException."""
+    """Raise ValidationException if an attribute name is empty or too long."""
     if not name:
         raise validation("Empty attribute name")
     if len(name) > _SURELY_SHORT_CHARACTERS and len(name.encode()) > ATTRIBUTE_NAME_BYTES_MAX:
@@ -180,14 +176,14 @@ def check_name(name: str) -> None:
 
 
 def ordered_elements(kind: str, elements: Iterable[str]) -> list[str]:
-    """The elements of a set in the order the service returns them: strings and bytes bytewise, numbers by value."""
+    """Sort the elements of a set as DynamoDB returns them: strings and binary values by bytes, numbers by value."""
     if kind == "SS":
         return sorted(elements)
     return sorted(elements, key=Decimal if kind == "NS" else a2b_base64)
 
 
 def _first_error(raw: dict[str, Any], error: DynamoError) -> DynamoError:
-    """The error the service would report first: JSON types of all values, then empty names, then what was found."""
+    """Return or raise the error that DynamoDB reports first: a wrong JSON type, then an empty name, then `error`."""
     check_attribute_map(raw)
     if "" in raw:
         return validation("Empty attribute name")
@@ -195,10 +191,10 @@ def _first_error(raw: dict[str, Any], error: DynamoError) -> DynamoError:
 
 
 def _canonical(value: Any, level: int) -> AttributeValue:
-    """One value at nesting level `level` (a top-level attribute is 1)."""
+    """Canonicalise one value at nesting level `level`. A top-level attribute is at level 1."""
     if type(value) is not dict:
         check_attribute_value(value)
-        raise TwoWordings(_EMPTY, None)  # null
+        raise TwoWordings(_EMPTY, None)  # the value is JSON null
     if level > NESTING_LEVELS_MAX:
         raise validation(_TOO_DEEP)
     if len(value) != 1:
@@ -214,11 +210,11 @@ def _canonical(value: Any, level: int) -> AttributeValue:
 
 
 def _canonical_of_several(value: dict[str, Any], level: int) -> AttributeValue:
-    """Members that are null or unknown do not count; of the rest exactly one may be left."""
+    """Canonicalise a value with no or several members. Exactly one must remain after dropping null and unknown ones."""
     members = {kind: inner for kind, inner in value.items() if inner is not None and kind in _CANONICAL_BY_KIND}
     if not members:
         raise TwoWordings(_EMPTY, None)
-    # Content is judged before the count, as the service does.
+    # Like DynamoDB, validate the content before the number of members.
     checked = {kind: _CANONICAL_BY_KIND[kind](inner, level) for kind, inner in members.items()}
     if len(checked) > 1:
         raise TwoWordings(_SEVERAL, None)
@@ -239,7 +235,7 @@ def _number(inner: Any, _level: int) -> str:
 
 
 def _binary(inner: Any, _level: int) -> str:
-    """Base64 as it came: only the one canonical encoding of some bytes is accepted."""
+    """Return a base64 string unchanged, after checking that its encoding is canonical."""
     if type(inner) is not str:
         check_attribute_value({"B": inner})
     text: str = inner
@@ -299,7 +295,10 @@ def _binary_set(inner: Any, level: int) -> list[str]:
 
 
 def _duplicates(kind: str, elements: list[str], ending: str, separator: str) -> DynamoError:
-    """The newer text quotes the elements, and sorts those that come before the first repeated one."""
+    """Return the error for a set with duplicates.
+
+    The newer message quotes the elements, and sorts those that precede the first duplicate.
+    """
     seen: set[str] = set()
     for element in elements:
         if element in seen:
@@ -312,12 +311,13 @@ def _duplicates(kind: str, elements: list[str], ending: str, separator: str) -> 
 
 
 def _ordered(kind: str, elements: list[str]) -> list[str]:
-    # With more elements than an item has bytes a set is refused for its size, or only compared: sorted for nobody.
+    # A set with more elements than the item size limit has bytes can never be stored, so sorting it would be wasted
+    # work.
     return ordered_elements(kind, elements) if 1 < len(elements) <= ITEM_BYTES_MAX else elements
 
 
 def _elements(kind: str, inner: Any) -> list[Any]:
-    """The elements of a set, each a string or null."""
+    """Check that `inner` is a list of strings or nulls, and return it."""
     if type(inner) is not list or not all(type(element) is str for element in inner):
         check_attribute_value({kind: inner})
     elements: list[Any] = inner
@@ -363,5 +363,5 @@ _CANONICAL_BY_KIND: Final[dict[str, Callable[[Any, int], Any]]] = {
 
 
 def _decoded_bytes(text: str) -> int:
-    """Bytes behind canonical base64, without decoding it."""
+    """Return the decoded length of a canonical base64 string, without decoding it."""
     return len(text) // 4 * 3 - text.count("=", -2)

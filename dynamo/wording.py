@@ -19,9 +19,9 @@ _PREFIXES: Final = {
 
 
 class TwoWordings(DynamoError):
-    """A ValidationException whose `message` is the older text and whose `newer` is the text since 2026.
+    """A ValidationException with two messages: `message` is the older one, and `newer` is the one used since 2026.
 
-    `newer` is None for errors that every operation still reports with the older text and without a prefix.
+    `newer` is None for errors that every operation still reports with the older message and without a prefix.
     """
 
     def __init__(self, older: str, newer: str | None) -> None:
@@ -30,14 +30,14 @@ class TwoWordings(DynamoError):
 
 
 def newer_text(error: DynamoError) -> str | None:
-    """The text of an error since 2026; None if the older validation still reports it."""
+    """Return the message that DynamoDB has used for an error since 2026, or None if it still uses the older one."""
     return error.newer if isinstance(error, TwoWordings) else error.message
 
 
 def reworded(error: DynamoError, target: bytes) -> DynamoError:
-    """An error in a request's values or expressions, as the operation with this X-Amz-Target reports it.
+    """Reword an error in a request's values or expressions for the operation with the X-Amz-Target `target`.
 
-    Not for errors that depend on the table or the item, nor for the size of an item: those never get the prefix.
+    Do not use this for errors that depend on the table, the item or the item's size. Those never get the prefix.
     """
     prefix, text = _PREFIXES.get(target.rpartition(b".")[2]), newer_text(error)
     if prefix is None or text is None or error.code != "ValidationException":

@@ -1,7 +1,7 @@
-"""PartiQL for DynamoDB: statements to native requests. See OVERVIEW.md.
+"""Translates PartiQL statements into native DynamoDB requests. See OVERVIEW.md.
 
-Called by router.operations.statements. Invariant: pure functions of their arguments; every refusal is a DynamoError
-with the service's text, in the service's order: the text of the statement, its parameters, then its table.
+Invariant: the functions are pure, and every rejection is a DynamoError with DynamoDB's message. Errors are reported in
+DynamoDB's order: the statement text, then its parameters, then its table.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ __all__ = [
     "unprefixed",
 ]
 
-# A text is at most 8,192 characters and its compiled form some ten times that; an application has tens of texts.
+# A statement has at most 8,192 characters, and its compiled form is about ten times larger. Applications use tens.
 CACHED_STATEMENTS_MAX = 512
 
 _SET_TYPES = frozenset({"SS", "NS", "BS"})
@@ -52,24 +52,23 @@ _SET_TYPES = frozenset({"SS", "NS", "BS"})
 
 @lru_cache(CACHED_STATEMENTS_MAX)
 def parse_statement(text: str, *, in_transaction: bool = False) -> Statement:
-    """The statement in `text`; EXISTS is one in a transaction alone. Cached; the result is immutable.
+    """Parse and compile a statement. The result is immutable and cached. Raises ValidationException.
 
-    Raises ValidationException with the service's text.
+    EXISTS is accepted as a statement only if `in_transaction` is true.
     """
     try:
         parser = StatementParser(text, in_transaction=in_transaction)
         tree = parser.parse()
         return StatementCompiler(text, parser.parameters).compile(tree)
     except RecursionError as error:
-        # The levels are counted, but how much of the stack the caller has used is not known.
+        # Nesting is limited, but the caller may already have used much of the stack.
         raise malformed(TOO_DEEP) from error
 
 
 def bind(statement: Statement, parameters: list[Any]) -> Item:
-    """Every value of the statement by placeholder: those of its text and the `parameters` of the request, canonical.
+    """Return the statement's literals and the request's `parameters` as canonical values, keyed by placeholder.
 
-    Raises ValidationException for a wrong number of parameters, a malformed value, or one of a type that its operator
-    never takes.
+    Raises ValidationException for a wrong number of parameters, a malformed value, or an unsupported operand type.
     """
     if len(parameters) != statement.parameters:
         raise validation(PARAMETER_COUNT)
@@ -86,7 +85,7 @@ def bind(statement: Statement, parameters: list[Any]) -> Item:
 
 
 def _check(statement: Statement, values: Item) -> None:
-    """What the checks of expressions say of the statement with these values."""
+    """Validate the statement's update and WHERE clause against `values`."""
     if isinstance(statement, UpdateStatement):
         for parameter in statement.set_parameters:
             if _SET_TYPES.isdisjoint(values[parameter.placeholder]):

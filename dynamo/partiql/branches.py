@@ -1,8 +1,7 @@
-"""Which key ranges a WHERE reads: its alternatives, each with a partition key value and perhaps a sort key range.
+"""Splits a WHERE clause into branches, each with a partition key value and an optional sort key range.
 
-Called by the planner of SELECT. Invariant: the union of the branches is exactly what the WHERE selects; a branch whose
-range is wider than its conditions keeps them as filters. A WHERE of which any alternative names no partition key value
-has no branches: it is a scan.
+Invariant: together, the branches select exactly what the clause selects. If a branch's range is wider than its
+conditions, the branch keeps them as filters. If any alternative lacks a partition key value, the statement is a scan.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from dynamo.numbers import sort_bytes
 from dynamo.partiql.error_texts import OVERLAPPING, TOO_MANY_READS
 from dynamo.values import AttributeValue, Item
 
-# Reads that one statement may become (recorded on the real service).
+# The maximum number of reads that one statement can expand to (observed on DynamoDB).
 READS_MAX: Final = 50
 
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
@@ -29,7 +28,7 @@ _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 @dataclass(frozen=True, slots=True)
 class SortRange:
-    """A condition on the sort key that a Query takes; `operator` may be BETWEEN or begins_with."""
+    """A sort key condition that Query supports. `operator` is a comparison, BETWEEN or begins_with."""
 
     operator: str
     operands: tuple[Value, ...]
@@ -37,19 +36,19 @@ class SortRange:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Branch:
-    """One key range and the conditions that its items must meet besides."""
+    """A key range, and the additional filters that its items must match."""
 
     partition: Value
     sort: SortRange | None
     filters: tuple[ConditionNode, ...]
-    # Its place among the others: bytes of the partition key, bounds of the sort key (end exclusive, None: no end).
+    # `order` is (partition key, start of the sort key range) as bytes. `end` is exclusive, or None if unbounded.
     order: tuple[bytes, bytes]
     end: bytes | None
     nodes: tuple[ConditionNode, ...]
 
 
 class BranchFinder:
-    """Finds the branches of one WHERE for one key."""
+    """Finds the branches of a WHERE clause for the key schema of one table or index."""
 
     def __init__(self, partition: KeyAttribute, sort: KeyAttribute | None, values: Item) -> None:
         self._partition = partition
@@ -57,9 +56,9 @@ class BranchFinder:
         self._values = values
 
     def find(self, where: ConditionNode) -> list[Branch] | None:
-        """The branches in the order of their keys, or None for a scan.
+        """Return the branches in key order, or None if the clause requires a scan.
 
-        Raises ValidationException for a key value of the wrong type, overlapping ranges and too many branches.
+        Raises ValidationException for a key value of the wrong type, overlapping ranges or too many branches.
         """
         if not self._is_keyed(where):
             return None
@@ -73,10 +72,10 @@ class BranchFinder:
             branches.append(branch)
         return self._without_overlap(sorted(branches, key=lambda branch: branch.order))
 
-    # The shape of the WHERE.
+    # The structure of the WHERE clause.
 
     def _is_keyed(self, node: ConditionNode) -> bool:
-        """Whether every alternative names a value of the partition key."""
+        """Whether every alternative of `node` specifies a partition key value."""
         if isinstance(node, And):
             return any(map(self._is_keyed, node.parts))
         if isinstance(node, Or):
@@ -91,7 +90,7 @@ class BranchFinder:
         return max(1, len(self._partition_values(node)), len(self._sort_ranges(node)))
 
     def _alternatives(self, node: ConditionNode) -> list[tuple[ConditionNode, ...]]:
-        """The node as alternatives of conjunctions; an OR that says nothing of the key stays whole."""
+        """Expand `node` into an OR of ANDs. An OR that does not constrain the key is not expanded."""
         if isinstance(node, And):
             return [sum(choice, ()) for choice in product(*map(self._alternatives, node.parts))]
         if isinstance(node, Or) and self._constrains_key(node):
@@ -108,11 +107,13 @@ class BranchFinder:
     # Conditions on keys.
 
     def _partition_values(self, node: ConditionNode) -> tuple[Value, ...]:
-        """The values that the node allows the partition key to have; empty when it does not say."""
+        """Return the partition key values that `node` allows, or () if it does not specify any."""
         return equal_values_of(node, self._partition.name)
 
     def _sort_ranges(self, node: ConditionNode) -> tuple[SortRange, ...]:
-        """The ranges of the sort key that the node allows; empty when it does not say, or says what no Query takes."""
+        """Return the sort key ranges that `node` allows, or () if it is not a sort key condition that Query
+        supports.
+        """
         if self._sort is None:
             return ()
         name = self._sort.name
@@ -132,7 +133,7 @@ class BranchFinder:
         return ()
 
     def _branch(self, nodes: tuple[ConditionNode, ...]) -> Branch | None:
-        """The branch of one conjunction; None when it names two values of the partition key."""
+        """Build the branch for a conjunction, or return None if it requires two different partition key values."""
         partitions: list[Value] = []
         ranges: list[tuple[ConditionNode, SortRange]] = []
         rest: list[ConditionNode] = []
@@ -158,7 +159,7 @@ class BranchFinder:
     def _sort_range(
         self, ranges: list[tuple[ConditionNode, SortRange]]
     ) -> tuple[SortRange | None, tuple[ConditionNode, ...]]:
-        """The range to read, and the conditions that it stands for in full; the others stay filters."""
+        """Return the sort key range to read, and the conditions that it fully covers. The others remain filters."""
         if not ranges:
             return None, ()
         assert self._sort is not None, "a table without a sort key has no conditions on it"
@@ -176,7 +177,7 @@ class BranchFinder:
         operands = (low[1].operands[0], high[1].operands[0])
         if self._bytes(operands[0]) > self._bytes(operands[1]):
             return low[1], (low[0],)
-        # BETWEEN includes its bounds: a bound that does not stays a filter.
+        # BETWEEN is inclusive, so an exclusive bound remains a filter.
         used = tuple([node for node, found in (low, high) if found.operator in (">=", "<=")])
         return SortRange("BETWEEN", operands), used
 
@@ -196,7 +197,7 @@ class BranchFinder:
                 group = [_merged(group)]
             reach: bytes | None = b""
             for branch in group:
-                # An empty range (BETWEEN with bounds the wrong way round) overlaps nothing.
+                # An empty range (a BETWEEN with reversed bounds) overlaps nothing.
                 if branch.end is not None and branch.end <= branch.order[1]:
                     continue
                 if branch is not group[0] and (reach is None or branch.order[1] < reach):
@@ -206,7 +207,7 @@ class BranchFinder:
         return result
 
     def _negates_sort(self, branch: Branch) -> bool:
-        """Whether a filter denies something of the sort key: such branches may overlap."""
+        """Whether the branch has a NOT or `<>` filter on the sort key. Such branches are allowed to overlap."""
         if self._sort is None:
             return False
         name = self._sort.name
@@ -217,7 +218,7 @@ class BranchFinder:
         return False
 
     def _bounds(self, sort: SortRange | None) -> tuple[bytes, bytes | None]:
-        """The range as bytes: start included, end excluded."""
+        """Return the inclusive start and the exclusive end of a range as bytes. The end is None if it is unbounded."""
         if sort is None:
             return b"", None
         first = self._bytes(sort.operands[0])
@@ -242,7 +243,7 @@ class BranchFinder:
 
 
 def equal_values_of(node: ConditionNode, attribute: str) -> tuple[Value, ...]:
-    """The values that `attribute = value` or `attribute IN [values]` allows; empty for any other condition."""
+    """Return the values in `attribute = value` or `attribute IN [values]`, or () for any other condition."""
     match node:
         case Comparison("=", left, right):
             if _is_attribute(left, attribute) and isinstance(right, Value):
@@ -256,7 +257,7 @@ def equal_values_of(node: ConditionNode, attribute: str) -> tuple[Value, ...]:
 
 
 def check_key_type(attribute: KeyAttribute, value: AttributeValue) -> None:
-    """Raises ValidationException for a key value that is not of the schema's type."""
+    """Raise ValidationException if a key value does not have the type that the schema declares."""
     if attribute.type not in value:
         raise validation(
             "Key attribute's data type should match its data type in table's schema: Key " + attribute.name
@@ -264,7 +265,7 @@ def check_key_type(attribute: KeyAttribute, value: AttributeValue) -> None:
 
 
 def attributes_of(node: ConditionNode | Operand) -> list[str]:
-    """The top-level attributes that a condition names, in reading order, each once."""
+    """Return the distinct top-level attributes that a condition refers to, in source order."""
     found: dict[str, None] = {}
     pending: list[ConditionNode | Operand] = [node]
     while pending:
@@ -287,12 +288,12 @@ def attributes_of(node: ConditionNode | Operand) -> list[str]:
 
 
 def conjunction(nodes: tuple[ConditionNode, ...]) -> ConditionNode:
-    """All of `nodes`, at least one, as one condition."""
+    """Join one or more conditions with AND."""
     return nodes[0] if len(nodes) == 1 else And(nodes)
 
 
 def _merged(group: list[Branch]) -> Branch:
-    """Branches of one partition key value as one that reads all of it."""
+    """Merge branches with the same partition key value into one that reads the whole item collection."""
     first = group[0]
     either = Or(tuple([conjunction(branch.nodes) for branch in group]))
     return Branch(
@@ -310,7 +311,7 @@ def _is_attribute(operand: Operand, name: str) -> bool:
 
 
 def _order_bytes(value: AttributeValue) -> bytes:
-    """Bytes in the order of key values of one type."""
+    """Encode a key value so that byte order is the sort order of its type."""
     ((kind, inner),) = value.items()
     if kind == "N":
         return sort_bytes(inner)

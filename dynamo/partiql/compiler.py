@@ -1,7 +1,6 @@
-"""From the syntax tree of a statement to what can be run.
+"""Compiles the syntax tree of a statement into a Statement.
 
-Called by dynamo.partiql.parse_statement through a cache. Invariant: everything that can be said of a statement without
-its parameters and its table is said here, once for each text.
+Invariant: everything that does not depend on the parameters or the table is checked here, once per statement text.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ _RETURN_VALUES = {
 
 
 def unprefixed(error: DynamoError) -> DynamoError:
-    """An error of an expression as a statement tells it: without the `Invalid FilterExpression: ` before it."""
+    """Remove a prefix such as `Invalid FilterExpression: ` from an error. PartiQL errors do not have it."""
     opening, colon, detail = error.message.partition(": ")
     if colon and opening.startswith("Invalid ") and opening.endswith("Expression"):
         return validation(detail)
@@ -53,15 +52,13 @@ def unprefixed(error: DynamoError) -> DynamoError:
 
 
 class StatementCompiler:
-    """Compiles one statement."""
-
     def __init__(self, text: str, parameters: int) -> None:
         self._text = text
         self._parameters = parameters
         self._conditions = ConditionCompiler(text)
 
     def compile(self, statement: tree.StatementTree) -> Statement:
-        """The statement. Raises ValidationException."""
+        """Raises ValidationException if the statement is invalid."""
         table = statement.source.names[0]
         if not table.startswith("arn:") and not (
             TABLE_NAME_CHARACTERS_MIN <= len(table) <= TABLE_NAME_CHARACTERS_MAX
@@ -190,7 +187,7 @@ class StatementCompiler:
 
 
 def path_elements(path: tree.Path) -> tuple[native.PathElement, ...]:
-    """The elements of a path without wildcards: the parser has refused the others."""
+    """Return the elements of a path. The parser has already rejected wildcards."""
     return tuple([element for element in path.elements if element is not None])
 
 
@@ -202,7 +199,7 @@ def _with_unprefixed_errors(work: Callable[[], _Result]) -> _Result:
 
 
 def _column_name(elements: tuple[native.PathElement, ...]) -> str:
-    """The last name of a path with the indexes behind it: m.k[0] is k[0]."""
+    """Return the last name in a path with the indexes that follow it. For example, m.k[0] becomes k[0]."""
     name = ""
     for element in elements:
         name = f"{name}[{element}]" if isinstance(element, int) else element

@@ -1,7 +1,7 @@
-"""The WHERE of a statement to a condition of the expression language.
+"""Compiles a WHERE clause into a dynamo.expressions condition.
 
-Called by the compiler. Invariant: the result means what the statement says, in the nodes of dynamo.expressions with the
-attributes' own names; which operands fit which operator is left to the checks of dynamo.expressions.
+Invariant: the result is equivalent to the clause, and uses attribute names rather than #placeholders. Operand types are
+checked later, by dynamo.expressions.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from dynamo.values import AttributeValue, Item
 _COMPARATORS = {"=": "=", "<>": "<>", "!=": "<>", "<": "<", "<=": "<=", ">": ">", ">=": ">="}
 _CONDITION_OPERATORS = frozenset({*_COMPARATORS, "and", "or", "not", "between", "in", "like"})
 _FUNCTIONS = frozenset({"attribute_exists", "attribute_not_exists", "attribute_type", "begins_with", "contains"})
-# `condition = operand` names the condition twice, so a chain of them would grow exponentially.
+# Compiling `condition = operand` duplicates the condition, so a chain of them would grow exponentially.
 _DOUBLINGS_MAX = 4
 _UNSUPPORTED_TYPE = (
     "Unsupported data type for IS operator: {}. Supported data types are "
@@ -40,7 +40,7 @@ _UNSUPPORTED_TYPE = (
 
 
 class ConditionCompiler:
-    """Compiles conditions and operands of one statement; `literals` collects its values by placeholder."""
+    """Compiles the conditions and operands of one statement, and collects its literals by placeholder in `literals`."""
 
     def __init__(self, text: str) -> None:
         self.text = text
@@ -48,11 +48,11 @@ class ConditionCompiler:
         self._doublings = 0
 
     def where(self, expression: tree.Expression) -> ConditionNode:
-        """A whole WHERE. Raises ValidationException."""
+        """Compile a WHERE clause. Raises ValidationException."""
         return self._condition(expression, "WHERE clause must contain an expression that resolves to a boolean")
 
     def operand(self, expression: tree.Expression) -> Operand:
-        """A path, a value or size(). Raises ValidationException."""
+        """Compile a path, a value or a function call. Raises ValidationException."""
         match expression:
             case tree.Path():
                 return Path(tuple([element for element in expression.elements if element is not None]))
@@ -72,24 +72,24 @@ class ConditionCompiler:
         return self.value(literal_value(expression, self.text))
 
     def call(self, call: tree.Call) -> Call:
-        """A call of a function that the expression language has. Raises ValidationException."""
+        """Compile a call to a function that native expressions support. Raises ValidationException."""
         if not call.arguments:
-            # The expression language cannot even spell this.
+            # A call without arguments cannot be written as a native expression, so reject it here.
             raise validation(operand_count(call.name, 0))
         return Call(call.name, tuple([self.operand(argument) for argument in call.arguments]))
 
     def value(self, value: AttributeValue) -> Value:
-        """The placeholder of a value of the text."""
+        """Register a literal, and return its placeholder."""
         placeholder = f":{len(self.literals)}"
         self.literals[placeholder] = value
         return Value(placeholder)
 
     def unrecognized(self, call: tree.Call) -> Exception:
-        """The error for a function that is not known, or not at this place."""
+        """Return the error for a function that is unknown or is not allowed in this position."""
         return located(f"Unrecognized function: {call.name}", self.text, call.start, call.length)
 
     def _condition(self, expression: tree.Expression, error_message: str) -> ConditionNode:
-        """A condition; `error_message` is the text for an expression that is none."""
+        """Compile a condition. Raises ValidationException with `error_message` if `expression` is not a condition."""
         match expression:
             case tree.Operation("and" | "or" as operator, operands):
                 message = "The arguments to AND/OR must be Expressions"
@@ -121,7 +121,7 @@ class ConditionCompiler:
         return Comparison(operator, self.operand(left), self.operand(right))
 
     def _compared_condition(self, operator: str, left: tree.Expression, right: tree.Expression) -> ConditionNode:
-        """A condition compared with something else: it counts as a boolean value."""
+        """Compile a comparison whose left side is itself a condition, which is treated as a boolean value."""
         if operator not in ("=", "<>"):
             raise validation(
                 f"Incorrect operand type for operator or function; operator or function: {operator}, operand type: BOOL"
@@ -145,7 +145,7 @@ class ConditionCompiler:
             return condition if other.text == "true" else _negated(condition)
         operand = self.operand(other)
         if is_literal(other):
-            # Nothing but a boolean equals a condition.
+            # A condition never equals a literal of another type, so the result is always false.
             return _joined("and", [condition, _negated(condition)])
         true, false = self.value({"BOOL": True}), self.value({"BOOL": False})
         return _joined(
@@ -179,7 +179,6 @@ class ConditionCompiler:
 
 
 def _is_condition(expression: tree.Expression) -> bool:
-    """Whether an expression says yes or no, rather than being a value."""
     match expression:
         case tree.Operation(operator):
             return operator in _CONDITION_OPERATORS
@@ -195,7 +194,7 @@ def _negated(node: ConditionNode) -> ConditionNode:
 
 
 def _joined(operator: str, parts: list[ConditionNode]) -> ConditionNode:
-    """Parts under one AND or OR, parts of the same kind merged."""
+    """Join `parts` with AND or OR, merging nested nodes of the same kind."""
     kind = And if operator == "and" else Or
     flat: list[ConditionNode] = []
     for part in parts:

@@ -1,8 +1,7 @@
-"""Error texts of PartiQL statements.
+"""Error messages for PartiQL statements.
 
-Called by the parser, the compiler and the planner. Invariant: the text is the service's, to the character. Sources:
-answers of the real service recorded by public conformance suites (paritysuite/dynamodb-conformance, floci), else the
-answers of DynamoDB Local.
+Invariant: they match DynamoDB's exactly. They come from responses recorded by public conformance suites
+(paritysuite/dynamodb-conformance, floci) or, where those have none, from DynamoDB Local.
 """
 
 from __future__ import annotations
@@ -51,17 +50,17 @@ ORDER_BY_NEEDS_PARTITION = (
 
 
 def malformed(detail: str) -> DynamoError:
-    """A statement that the grammar does not take; `detail` may be empty."""
+    """Return the error for a statement with a syntax error. `detail` may be empty."""
     return validation(f"Statement wasn't well formed, can't be processed: {detail}")
 
 
 def located(message: str, text: str, start: int, length: int) -> DynamoError:
-    """`message at line:column:length`, a part of the statement `text`; line and column count from 1, in characters."""
+    """Return the error `message at line:column:length` for a span of `text`. Lines and columns start at 1."""
     line = text.count("\n", 0, start) + 1
     column = start - (text.rfind("\n", 0, start) + 1) + 1
     return validation(f"{message} at {line}:{column}:{length}")
 
 
 def duplicate_item() -> DynamoError:
-    """DuplicateItemException: an INSERT of a key that exists (API reference: ExecuteStatement)."""
+    """Return the error for an INSERT of a key that already exists (API reference: ExecuteStatement)."""
     return DynamoError("DuplicateItemException", DUPLICATE_ITEM)

@@ -1,7 +1,7 @@
 """The grammar of PartiQL expressions.
 
-Called by the grammar of statements. Invariant: one token of look-ahead; levels of the grammar and of the tree that
-comes of it are both counted (operators in a row make a deep tree of a flat text), so no text exhausts the Python stack.
+Invariant: no input can exhaust the Python stack. Both the parser's recursion and the depth of the resulting tree are
+limited, because a flat sequence of operators also produces a deep tree.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ from dynamo.partiql.nodes import (
     Struct,
 )
 
-# Parentheses, brackets, calls, prefixes and operators inside one another; each takes a few frames of the Python stack.
+# The nesting limit for parentheses, brackets, calls and operators. Each level uses a few Python stack frames.
 NESTING_EXPRESSIONS_MAX = 100
 _LIST_INDEX_MAX = 2**31 - 1
-# int() refuses a text of thousands of digits.
+# Checked first, because int() rejects a string with thousands of digits.
 _LIST_INDEX_DIGITS_MAX = len(str(_LIST_INDEX_MAX))
 
 _PRECEDENCE = {
@@ -60,12 +60,12 @@ _NEGATABLE = frozenset({"in", "between", "like"})
 
 
 class ExpressionParser:
-    """A token stream over one statement, and the rules of expressions."""
+    """Parses the expressions in one statement, and owns its token stream."""
 
     def __init__(self, text: str) -> None:
         self.text = text
         self.parameters = 0
-        # The first fault that is not of the grammar: it is told only of a statement that parses.
+        # The first error that is not a syntax error. It is raised only if the whole statement parses.
         self.deferred_error: DynamoError | None = None
         self._tokens = tokenize(text)
         self._at = 0
@@ -74,54 +74,55 @@ class ExpressionParser:
     # The token stream.
 
     def peek(self) -> Token:
-        """The next token."""
         return self._tokens[self._at]
 
     def advance(self) -> Token:
-        """Consume the next token; END stays."""
+        """Consume and return the next token. The END token is never consumed."""
         token = self._tokens[self._at]
         if token.kind is not TokenKind.END:
             self._at += 1
         return token
 
     def at_word(self, word: str, ahead: int = 0) -> bool:
-        """Whether a keyword or a word operator comes, `ahead` tokens from here."""
+        """Whether the token `ahead` positions after the next one is the keyword or word operator `word`."""
         token = self._tokens[min(self._at + ahead, len(self._tokens) - 1)]
         return token.kind in (TokenKind.KEYWORD, TokenKind.OPERATOR) and token.text == word
 
     def take_word(self, word: str) -> bool:
-        """Consume this keyword if it comes."""
+        """Consume the next token if it is the keyword `word`, and return whether it was."""
         if self.at_word(word):
             self._at += 1
             return True
         return False
 
     def at_symbol(self, symbol: str, ahead: int = 0) -> bool:
-        """Whether this symbol or operator comes, `ahead` tokens from here."""
+        """Whether the token `ahead` positions after the next one is the symbol or operator `symbol`."""
         token = self._tokens[min(self._at + ahead, len(self._tokens) - 1)]
         return token.kind in (TokenKind.SYMBOL, TokenKind.OPERATOR) and token.text == symbol
 
     def take(self, symbol: str) -> bool:
-        """Consume this symbol if it comes."""
+        """Consume the next token if it is `symbol`, and return whether it was."""
         if self.at_symbol(symbol):
             self._at += 1
             return True
         return False
 
     def expect(self, symbol: str, name: str) -> None:
-        """Consume this symbol, or refuse the statement."""
+        """Consume `symbol`, or raise a syntax error that refers to it as `name`."""
         if not self.take(symbol):
             raise malformed(f"Expected {name}")
 
     def defer_error(self, error: DynamoError) -> None:
-        """Remember a fault that is told once the statement has parsed."""
+        """Record an error to be raised after the whole statement has parsed. Only the first one is kept."""
         if self.deferred_error is None:
             self.deferred_error = error
 
     # Expressions.
 
     def expression(self, precedence: int = 0) -> Expression:
-        """One expression whose operators bind tighter than `precedence`. Raises ValidationException."""
+        """Parse an expression whose operators have a higher precedence than `precedence`. Raises
+        ValidationException.
+        """
         self._depth += 1
         if self._depth > NESTING_EXPRESSIONS_MAX:
             raise malformed(TOO_DEEP)
@@ -135,7 +136,7 @@ class ExpressionParser:
         return left
 
     def _infix(self) -> tuple[str | None, int]:
-        """The operator that comes, with how many tokens it takes: NOT before IN, BETWEEN and LIKE is part of it."""
+        """Peek at the next infix operator, and return it with its token count (2 for NOT IN, NOT BETWEEN, NOT LIKE)."""
         token = self.peek()
         if token.kind is TokenKind.OPERATOR and token.text in _PRECEDENCE:
             return token.text, 1
@@ -189,7 +190,7 @@ class ExpressionParser:
         return name
 
     def _in_list(self) -> Expression:
-        """The right side of IN: `(a, b)` is a list there, whatever its length."""
+        """Parse the right side of IN, where parentheses denote a list, even with a single element."""
         token = self.peek()
         if self.take("("):
             items = self._items(")", "right parenthesis")
@@ -254,7 +255,7 @@ class ExpressionParser:
         raise malformed("Unexpected keyword")
 
     def from_first(self) -> NoReturn:
-        """FROM where a term should stand: the reference grammar reads the FROM-first form of an update there."""
+        """Handle FROM in place of a term, which the reference grammar parses as the start of a FROM-first update."""
         raise NotImplementedError
 
     def _call(self, token: Token) -> Expression:
@@ -337,7 +338,7 @@ class ExpressionParser:
 
 
 def _depth_above(below: Collection[Expression]) -> int:
-    """The depth of a node above these. Raises ValidationException when that is too deep."""
+    """Return the depth of a node with the children `below`. Raises ValidationException if it is too deep."""
     depth = 1 + max([node.depth for node in below], default=0)
     if depth > NESTING_EXPRESSIONS_MAX:
         raise malformed(TOO_DEEP)
@@ -350,14 +351,14 @@ def _operation(token: Token, operator: str, *operands: Expression) -> Operation:
 
 
 def _with_operand(left: Operation, token: Token, operand: Expression) -> Operation:
-    """An AND or OR with one more operand; the ones that it has are not looked at again."""
+    """Append an operand to an AND or OR, without recomputing the depth of its existing operands."""
     depth = max(left.depth, _depth_above((operand,)))
     length = token.end - token.start
     return Operation(left.operator, (*left.operands, operand), start=token.start, length=length, depth=depth)
 
 
 def _signed(token: Token, operand: Expression) -> Expression:
-    """A sign before a number is part of the number; before anything else it is an operator."""
+    """Apply a unary sign. It becomes part of a number literal, and is an operator for any other operand."""
     if isinstance(operand, Literal) and operand.kind == "N":
         if token.text == "+":
             return operand

@@ -1,8 +1,7 @@
-"""Words of PartiQL that are not names unless they stand in double quotes.
+"""PartiQL keywords, which must be in double quotes to be used as names. Matching is case-insensitive.
 
-Called by the lexer. Source: the reserved words of SQL-92 that PartiQL's reference parser keeps, and the words PartiQL
-adds (developer guide, "PartiQL for DynamoDB"); parts of dates (year, month ...) are names there. Matched without regard
-to case.
+Source: the SQL-92 reserved words that PartiQL's reference parser keeps, plus those that PartiQL adds (developer guide,
+"PartiQL for DynamoDB"). Date parts such as year and month are not reserved.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ bool boolean string symbol clob blob struct list sexp bag
 
 KEYWORDS = frozenset((_SQL + _PARTIQL).split())
 
-# Keywords that are also names of functions: a parenthesis behind them makes them a call.
+# Keywords that are parsed as function names when a parenthesis follows.
 _FUNCTIONS = """
 avg cast char_length character_length coalesce count date exists extract lower max min nullif size substring sum trim
 upper
@@ -42,7 +41,7 @@ _REFUSED_TYPES = """
 smallint int int2 int4 int8 integer integer2 integer4 integer8 float real decimal timestamp date time char character
 varchar symbol clob sexp bag any double
 """
-# Names of types for IS, with the attribute type that DynamoDB tests; None where it refuses the type.
+# Maps each type name that can follow IS to its attribute type, or to None if DynamoDB rejects the type.
 TYPE_NAMES: dict[str, str | None] = {
     "missing": "MISSING",
     "null": "NULL",

@@ -1,7 +1,6 @@
-"""Text of a PartiQL statement to tokens.
+"""Splits a PartiQL statement into tokens, dropping white space and comments.
 
-Called by the parser only. Invariant: white space and comments end here; a character or a literal outside the language
-is a fault of the whole statement, told without detail as the service does.
+As in DynamoDB, an invalid character or literal makes the whole statement malformed, and the error gives no details.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from dynamo.partiql.keywords import KEYWORDS
 
 
 class TokenKind(enum.Enum):
-    """What a token is. OPERATOR holds symbols and the words that stand between two operands."""
+    """OPERATOR covers both symbols, such as `<=`, and infix words, such as AND."""
 
     IDENTIFIER = "identifier"
     QUOTED = "quoted"
@@ -31,7 +30,7 @@ class TokenKind(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """One token; `text` is its value (keywords in lower case, literals without quotes), `start` and `end` its place."""
+    """A token and its character offsets. In `text`, keywords are in lower case and strings have no quotes."""
 
     kind: TokenKind
     text: str
@@ -52,12 +51,12 @@ _TOKEN = re.compile(
     r"|(?P<OPERATOR><>|!=|<=|>=|\|\||/(?!\*)|[=<>+\-*%])",
     re.DOTALL,
 )
-# The service reads exponent and scale of a number as signed 32-bit integers.
+# DynamoDB parses the exponent and the scale of a number as signed 32-bit integers.
 _INT32_MAX = 2**31 - 1
 
 
 def tokenize(text: str) -> list[Token]:
-    """The tokens in order, closed by one END token. Raises ValidationException."""
+    """Return the tokens of `text`, followed by one END token. Raises ValidationException."""
     tokens: list[Token] = []
     at = 0
     while at < len(text):

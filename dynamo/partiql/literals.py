@@ -1,7 +1,6 @@
-"""Literals of a statement to attribute values.
+"""Converts the literals of a statement into canonical attribute values.
 
-Called by the compiler. Invariant: what comes out is canonical (dynamo.values); a fault names the place inside the
-literal as the service does, `root` for the literal itself.
+As in DynamoDB, an error gives the path of the invalid part of a literal, starting from `root`.
 """
 
 from __future__ import annotations
@@ -34,12 +33,13 @@ _TYPE_NAMES: dict[type[Expression], str] = {
 
 
 def literal_value(expression: Expression, text: str) -> AttributeValue:
-    """The value of a literal in the statement `text`. Raises ValidationException, also for what is no literal."""
+    """Return the value of a literal in the statement `text`. Raises ValidationException if it is not a valid
+    literal.
+    """
     return _value(expression, text, ROOT, 0)
 
 
 def is_literal(expression: Expression) -> bool:
-    """Whether this is written as a value rather than computed."""
     return isinstance(expression, Literal | Sequence | Struct)
 
 
@@ -60,7 +60,7 @@ def _value(expression: Expression, text: str, path: str, level: int) -> Attribut
 
 
 def struct_members(struct: Struct, text: str, path: str, level: int) -> Item:
-    """The members of a map literal. Raises ValidationException."""
+    """Convert the members of a map literal to attribute values. Raises ValidationException."""
     members: Item = {}
     for name, value in struct_items(struct, path):
         members[name] = _value(value, text, f"{path}.{name}", level + 1)
@@ -68,7 +68,9 @@ def struct_members(struct: Struct, text: str, path: str, level: int) -> Item:
 
 
 def struct_items(struct: Struct, path: str = ROOT) -> list[tuple[str, Expression]]:
-    """Names and unread values of a map literal. Raises ValidationException for names that are no strings or repeat."""
+    """Return the names and expressions in a map literal. Raises ValidationException for non-string or duplicate
+    keys.
+    """
     items: dict[str, Expression] = {}
     for key, value in struct.members:
         if not isinstance(key, Literal) or key.kind != "S":

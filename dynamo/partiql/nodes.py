@@ -1,9 +1,4 @@
-"""The syntax tree of a PartiQL statement, as the grammar reads it.
-
-Built by the parser, read by the compiler. Invariant: immutable; nothing here knows which forms DynamoDB accepts.
-`start` and `length` of a node are those of the token that error texts point at; `depth` counts the nodes from it down
-to the lowest leaf, for whoever walks the tree does so by recursion.
-"""
+"""Syntax tree nodes of PartiQL statements. They are immutable, and can represent forms that DynamoDB rejects."""
 
 from __future__ import annotations
 
@@ -12,7 +7,11 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Expression:
-    """Any expression."""
+    """The base class of expression nodes.
+
+    `start` and `length` locate the token that error messages point to. `depth` is the height of the subtree, which is
+    tracked because the tree is walked recursively.
+    """
 
     start: int
     length: int
@@ -21,7 +20,7 @@ class Expression:
 
 @dataclass(frozen=True, slots=True)
 class Literal(Expression):
-    """A scalar: `kind` is S, N, BOOL, NULL or ION; the sign of a number is part of `text`."""
+    """A scalar literal. `kind` is S, N, BOOL, NULL or ION. A number's sign is part of `text`."""
 
     kind: str
     text: str
@@ -29,26 +28,26 @@ class Literal(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Missing(Expression):
-    """MISSING."""
+    """The MISSING keyword."""
 
 
 @dataclass(frozen=True, slots=True)
 class Parameter(Expression):
-    """A `?`; `index` counts from 0 in the order of the text."""
+    """A `?` parameter. `index` is its zero-based position among the statement's parameters."""
 
     index: int
 
 
 @dataclass(frozen=True, slots=True)
 class Path(Expression):
-    """A document path, as a.b[3]; an element None is a wildcard ([*] or .*)."""
+    """A document path, such as a.b[3]. None stands for a wildcard ([*] or .*) or an invalid index."""
 
     elements: tuple[str | int | None, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Sequence(Expression):
-    """A list [..], a bag <<..>> (`kind` list, bag) or a parenthesised list of an IN."""
+    """A list ([...], or (...) after IN) or a bag (<<...>>). `kind` is "list" or "bag"."""
 
     kind: str
     items: tuple[Expression, ...]
@@ -56,14 +55,14 @@ class Sequence(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Struct(Expression):
-    """A map {..}, with its keys as they were written."""
+    """A map literal, {...}. Its keys have not been validated."""
 
     members: tuple[tuple[Expression, Expression], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Operation(Expression):
-    """An operator with its operands: or, and, not, a comparison, between, in, like, arithmetic."""
+    """A logical, comparison, BETWEEN, IN, LIKE or arithmetic operator with its operands."""
 
     operator: str
     operands: tuple[Expression, ...]
@@ -79,7 +78,7 @@ class IsType(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Call(Expression):
-    """A function call; `name` is in lower case."""
+    """A function call. `name` is in lower case."""
 
     name: str
     arguments: tuple[Expression, ...]
@@ -87,21 +86,21 @@ class Call(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """What stands after FROM, INTO or UPDATE: a table, and perhaps an index."""
+    """The table name, and optionally the index name, after FROM, INTO or UPDATE."""
 
     names: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Returning:
-    """`RETURNING ALL OLD *` and so on."""
+    """A RETURNING clause. `everything` selects ALL rather than MODIFIED, and `new` selects NEW rather than OLD."""
 
     everything: bool
     new: bool
 
     @property
     def text(self) -> str:
-        """The clause as error texts show it."""
+        """The clause as error messages quote it."""
         return f"RETURNING {'ALL' if self.everything else 'MODIFIED'} {'NEW' if self.new else 'OLD'} *"
 
 
@@ -113,7 +112,7 @@ class OrderTerm:
 
 @dataclass(frozen=True, slots=True)
 class SelectTree:
-    """SELECT; `projection` None is `*`."""
+    """A SELECT statement. `projection` is None for `*`."""
 
     projection: tuple[Expression, ...] | None
     source: Source
@@ -123,7 +122,7 @@ class SelectTree:
 
 @dataclass(frozen=True, slots=True)
 class InsertTree:
-    """INSERT INTO source VALUE value."""
+    """`INSERT INTO source VALUE value`."""
 
     source: Source
     value: Expression
@@ -131,7 +130,7 @@ class InsertTree:
 
 @dataclass(frozen=True, slots=True)
 class Assignment:
-    """`SET path = value`; `value` None: `REMOVE path`."""
+    """`SET path = value`, or `REMOVE path` if `value` is None."""
 
     path: Expression
     value: Expression | None
@@ -139,7 +138,7 @@ class Assignment:
 
 @dataclass(frozen=True, slots=True)
 class UpdateTree:
-    """UPDATE, and its FROM-first form."""
+    """An UPDATE statement, or the equivalent `FROM ... SET` form."""
 
     source: Source
     assignments: tuple[Assignment, ...]
@@ -149,8 +148,6 @@ class UpdateTree:
 
 @dataclass(frozen=True, slots=True)
 class DeleteTree:
-    """DELETE FROM."""
-
     source: Source
     where: Expression | None
     returning: Returning | None
@@ -158,13 +155,12 @@ class DeleteTree:
 
 @dataclass(frozen=True, slots=True)
 class ExistsTree:
-    """EXISTS(SELECT ...) in the place of a statement."""
+    """`EXISTS(SELECT ...)` used as a statement."""
 
     select: SelectTree
 
     @property
     def source(self) -> Source:
-        """What it looks into."""
         return self.select.source
 
 

@@ -1,7 +1,6 @@
 """The grammar of PartiQL statements.
 
-Called by dynamo.partiql.parse_statement through a cache. Invariant: faults of the grammar are told where they are met;
-every other fault of the statement is noted and told once the whole text has parsed.
+Invariant: a syntax error is raised immediately. Any other error is deferred until the whole text has been parsed.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ _MULTIPLE_INSERT = (
     "Unsupported operation: Inserting multiple items in a single statement is not supported, use "
     '"INSERT INTO tableName VALUE item" instead'
 )
-# What the service calls an expression that stands in the place of a statement.
+# DynamoDB's names for expression types, used in the error for an expression given instead of a statement.
 _EXPRESSION_NAMES: dict[type[Expression], str] = {
     Literal: "Literal",
     Missing: "LiteralMissing",
@@ -59,14 +58,14 @@ _EXPRESSION_NAMES: dict[type[Expression], str] = {
 
 
 class StatementParser(ExpressionParser):
-    """Parses one statement. `in_transaction`: EXISTS may be one."""
+    """Parses one statement. EXISTS is accepted as a statement only if `in_transaction` is true."""
 
     def __init__(self, text: str, *, in_transaction: bool = False) -> None:
         super().__init__(text)
         self._in_transaction = in_transaction
 
     def parse(self) -> StatementTree:
-        """The statement. Raises ValidationException."""
+        """Return the syntax tree. Raises ValidationException."""
         tree = self._statement()
         self.take(";")
         if self.peek().kind is not TokenKind.END:
@@ -95,7 +94,7 @@ class StatementParser(ExpressionParser):
         return None
 
     def from_first(self) -> NoReturn:
-        """Read as a FROM-first update, which nothing but a whole statement may be."""
+        """Parse a FROM-first update inside an expression, and then reject it. It is valid only as a whole statement."""
         self._from_first_update()
         raise malformed(_LEFTOVER)
 
@@ -301,7 +300,7 @@ class StatementParser(ExpressionParser):
         return Source(tuple(names))
 
     def _reject_alias(self) -> None:
-        """`AS name`, or just a name, after a table or a projected path."""
+        """Consume an alias (`AS name`, or just a name) if there is one, and defer an error for it."""
         if self.take_word("as"):
             if self.peek().kind not in (TokenKind.IDENTIFIER, TokenKind.QUOTED):
                 raise malformed("Expected identifier for alias")

@@ -1,8 +1,7 @@
-"""A bound SELECT and its table to native reads.
+"""Plans a SELECT as native GetItem, Query or Scan requests, in the format of the public API.
 
-Called by router.operations.statements. Invariant: a native request means exactly what the statement says, or the read
-carries a residual condition that the caller applies to what comes back; requests are as the public operations take
-them.
+Invariant: each request either selects exactly what the statement does, or comes with a residual condition that the
+caller must apply to its results.
 """
 
 from __future__ import annotations
@@ -36,19 +35,18 @@ from dynamo.partiql.rendering import Renderer
 from dynamo.partiql.statements import Column, Select
 from dynamo.values import Item
 
-# Templates kept: one for each statement and key schema in use.
+# The cache holds one template per combination of statement and key schema.
 CACHED_TEMPLATES_MAX = 512
 
 
 @dataclass(frozen=True, slots=True)
 class Residual:
-    """A condition that the native read could not take."""
+    """A condition that the native read cannot express, and that the caller must apply to its results."""
 
     condition: Condition
     bindings: Bindings
 
     def holds(self, item: Item) -> bool:
-        """Whether an item that came back belongs to the answer."""
         return matches(self.condition, item, self.bindings)
 
 
@@ -63,9 +61,9 @@ class Read:
 
 @dataclass(frozen=True, slots=True)
 class SelectPlan:
-    """The reads of a SELECT in order.
+    """The reads of a SELECT, in order.
 
-    `columns` says how to cut the answer out of an item; None: the items that come back are the answer.
+    `columns` are the columns to extract from each item, or None if the items are returned unchanged.
     """
 
     reads: tuple[Read, ...]
@@ -81,9 +79,9 @@ def plan_select(
     consistent: bool = False,
     single_item: bool = False,
 ) -> SelectPlan:
-    """The reads of a SELECT; `index` is the one the statement names. `single_item`: in a batch, only by the full key.
+    """Plan the reads of a SELECT. `index` is the index that the statement names, if any. Raises ValidationException.
 
-    Raises ValidationException.
+    Batches set `single_item`, which requires the statement to select one item by its full key.
     """
     if index is None:
         template = _item_template(select, table_key)
@@ -93,9 +91,9 @@ def plan_select(
 
 
 def plan_get(select: Select, values: Item, table_key: KeySchema) -> dict[str, Any] | None:
-    """The Get of a SELECT in a transaction; None when it does not name one item by its key and nothing else.
+    """Return the Get for a SELECT in a transaction, or None unless its WHERE clause is exactly the key of one item.
 
-    The item keeps the form of its paths, as a ProjectionExpression gives it.
+    Projected paths stay nested in the result, as with a ProjectionExpression.
     """
     template = _item_template(select, table_key)
     if template is None:
@@ -104,7 +102,7 @@ def plan_get(select: Select, values: Item, table_key: KeySchema) -> dict[str, An
     request: dict[str, Any] = {"TableName": select.table, "Key": key}
     if select.columns is not None:
         renderer = Renderer()
-        # Of two paths that overlap the service names the later one first.
+        # Reversed, because DynamoDB's error for two overlapping paths names the later one first.
         paths = [renderer.path(column.path) for column in reversed(select.columns)]
         request["ProjectionExpression"] = ", ".join(paths)
         request["ExpressionAttributeNames"] = renderer.names
@@ -113,7 +111,7 @@ def plan_get(select: Select, values: Item, table_key: KeySchema) -> dict[str, An
 
 @dataclass(frozen=True, slots=True)
 class _ItemTemplate:
-    """A SELECT of one item by its key and nothing else: the usual one, so its plans share all that they can."""
+    """The precomputed parts of a plan for the most common SELECT, which reads one item by its key."""
 
     key: tuple[tuple[KeyAttribute, str], ...]
     members: dict[str, Any]
@@ -130,7 +128,7 @@ class _ItemTemplate:
 
 @lru_cache(CACHED_TEMPLATES_MAX)
 def _item_template(select: Select, table_key: KeySchema) -> _ItemTemplate | None:
-    """The template of a SELECT whose WHERE is one equality on each key attribute; None for any other."""
+    """Return the template of a SELECT whose WHERE clause is one equality per key attribute, or else None."""
     if select.where is None or select.order:
         return None
     node = select.where.node
@@ -157,8 +155,6 @@ def _item_template(select: Select, table_key: KeySchema) -> _ItemTemplate | None
 
 
 class _SelectPlanner:
-    """Plans one SELECT."""
-
     def __init__(self, select: Select, values: Item, table_key: KeySchema, index: IndexDefinition | None) -> None:
         self._select = select
         self._values = values
@@ -171,7 +167,6 @@ class _SelectPlanner:
             self._partition, self._sort = index.partition[0], index.sort[0] if index.sort else None
 
     def plan(self, *, consistent: bool, single_item: bool) -> SelectPlan:
-        """The plan. Raises ValidationException."""
         if single_item and self._index is not None:
             raise validation(BATCH_NEEDS_KEY)
         self._check_index(consistent)
@@ -189,7 +184,7 @@ class _SelectPlanner:
         reads = tuple([self._read(branch, forward) for branch in branches])
         return SelectPlan(reads, self._output_columns(reads))
 
-    # What the statement may ask for.
+    # Validation.
 
     def _check_index(self, consistent: bool) -> None:
         index = self._index
@@ -203,7 +198,7 @@ class _SelectPlanner:
             raise invalid_parameter(f"Global secondary index {index.name} does not project [{', '.join(missing)}]")
 
     def _check_filters(self, branches: list[Branch]) -> None:
-        """A read by an index key may only filter on what the index holds; one clean branch excuses the others."""
+        """Reject filters on attributes that the index does not project, unless some branch has no such filter."""
         projected = None if self._index is None else self._index.projected_names
         if self._index is None or projected is None:
             return
@@ -232,7 +227,7 @@ class _SelectPlanner:
         return self._sort is None or (branch.sort is not None and branch.sort.operator == "=")
 
     def _direction(self, branches: list[Branch]) -> bool:
-        """Put the branches in the order that ORDER BY asks for; whether each reads forwards."""
+        """Sort `branches` in place as ORDER BY requires, and return whether each branch is read in ascending order."""
         terms = self._select.order
         if not terms:
             return True
@@ -247,7 +242,7 @@ class _SelectPlanner:
         partitions = {branch.order[0] for branch in branches}
         if len(partitions) > 1 and self._partition.name not in descending:
             raise validation(ORDER_BY_NEEDS_PARTITION)
-        # Recorded on the real service: with an ORDER BY that does not name it, the sort key comes in descending order.
+        # Observed on DynamoDB: if ORDER BY omits the sort key, items come in descending sort key order.
         backward = self._sort is not None and descending.get(self._sort.name, True)
         branches.sort(key=lambda branch: branch.order[1], reverse=backward)
         branches.sort(key=lambda branch: branch.order[0], reverse=descending.get(self._partition.name, False))
@@ -261,7 +256,7 @@ class _SelectPlanner:
         return tuple(dict.fromkeys(column.attribute for column in self._select.columns or ()))
 
     def _output_columns(self, reads: tuple[Read, ...]) -> tuple[Column, ...] | None:
-        """How to cut columns out of items; None when the native projection gives just them."""
+        """Return the columns to extract from each item, or None if the native projection already returns them."""
         columns = self._select.columns
         if columns is None:
             return None
@@ -324,7 +319,7 @@ class _SelectPlanner:
         return f"{name} {branch.sort.operator} {operands[0]}"
 
     def _project(self, request: dict[str, Any], renderer: Renderer, residual: tuple[ConditionNode, ...]) -> None:
-        """Ask for the attributes of the projection, and those a residual condition looks at."""
+        """Add a ProjectionExpression with the selected attributes and those that the `residual` conditions need."""
         if self._select.columns is None:
             return
         residual_names = [name for node in residual for name in attributes_of(node)]
@@ -341,7 +336,7 @@ class _SelectPlanner:
 
 
 def select_columns(item: Item, columns: tuple[Column, ...]) -> Item:
-    """The answer's form of an item: each column under its name, those that are not there left out."""
+    """Return a row that maps each column's name to its value in `item`. Missing columns are omitted."""
     row: Item = {}
     for column in columns:
         value: Any = {"M": item}
@@ -359,7 +354,7 @@ def select_columns(item: Item, columns: tuple[Column, ...]) -> Item:
 
 
 def _hash_set_order(names: list[str]) -> list[str]:
-    """Names in the order of a Java HashSet, which is the order in which the service's text lists them."""
+    """Sort names in the iteration order of a Java HashSet, which is how DynamoDB's error message lists them."""
     buckets = 16
     while len(names) > buckets * 3 // 4:
         buckets *= 2

@@ -1,8 +1,7 @@
-"""Conditions and updates of statements to texts of the expression language.
+"""Renders the conditions and updates of a statement as native expression strings.
 
-Called by the compiler for the checks and by the planner for native requests. Invariant: one renderer serves all
-expressions of one request, so that a name has one placeholder; the same tree always gives the same text, so that the
-caches of dynamo.expressions hold it.
+Invariant: one Renderer serves all expressions of a request, so each name has one placeholder. The same tree always
+renders to the same string, so the caches of dynamo.expressions are effective.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ from dynamo.values import Item
 
 
 class Renderer:
-    """Collects the placeholders of one request."""
+    """Renders the expressions of one request, and collects their placeholders."""
 
     def __init__(self) -> None:
         self._placeholder_by_name: dict[str, str] = {}
@@ -41,7 +40,7 @@ class Renderer:
 
     @property
     def names(self) -> dict[str, str]:
-        """ExpressionAttributeNames."""
+        """The request's ExpressionAttributeNames."""
         return {placeholder: name for name, placeholder in self._placeholder_by_name.items()}
 
     @property
@@ -50,18 +49,17 @@ class Renderer:
         return tuple(self._values)
 
     def add_to(self, request: dict[str, Any], values: Item) -> None:
-        """Put names and values into a native request; `values` has every value of the statement."""
+        """Add the names and values in use to a native request. `values` holds all values of the statement."""
         if self._placeholder_by_name:
             request["ExpressionAttributeNames"] = self.names
         if self._values:
             request["ExpressionAttributeValues"] = {key: values[key] for key in self._values}
 
     def name(self, attribute: str) -> str:
-        """The placeholder of one attribute name."""
+        """Return the placeholder for an attribute name, allocating one if necessary."""
         return self._placeholder_by_name.setdefault(attribute, f"#{len(self._placeholder_by_name)}")
 
     def path(self, path: Path) -> str:
-        """A document path."""
         text = ""
         for element in path.elements:
             if isinstance(element, int):
@@ -71,7 +69,6 @@ class Renderer:
         return text
 
     def operand(self, operand: Operand) -> str:
-        """A path, a value or a call."""
         if isinstance(operand, Path):
             return self.path(operand)
         if isinstance(operand, Value):
@@ -80,7 +77,7 @@ class Renderer:
         return self._call(operand)
 
     def condition(self, node: ConditionNode) -> str:
-        """A condition; only what binds looser than its surroundings stands in parentheses."""
+        """Render a condition, with parentheses only where precedence requires them."""
         match node:
             case And(parts):
                 return " AND ".join([self._within(part, Or) for part in parts])
@@ -98,7 +95,7 @@ class Renderer:
                 return self._call(node)
 
     def update(self, actions: Sequence[UpdateAction]) -> str:
-        """An UpdateExpression; actions keep their order within each section."""
+        """Render an UpdateExpression. Actions keep their order within each section."""
         sections: dict[str, list[str]] = {}
         for action in actions:
             match action:

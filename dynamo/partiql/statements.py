@@ -1,7 +1,7 @@
-"""A statement as it can be run: compiled once for each text, without its parameters and its table.
+"""Compiled statements, which do not depend on parameter values or on the table's schema.
 
-Made by the compiler, read by the planner. Invariant: immutable and compared by identity; values of the text stand under
-placeholders :0, :1 ..., parameters under :p0, :p1 ...; names in conditions and paths are the attributes' own.
+Invariant: statements are immutable and are compared by identity. Literals have the placeholders :0, :1, ... and
+parameters have :p0, :p1, ... Conditions and paths use attribute names rather than #placeholders.
 """
 
 from __future__ import annotations
@@ -14,13 +14,12 @@ from dynamo.values import AttributeValue, Item
 
 
 def parameter_placeholder(index: int) -> str:
-    """The placeholder of the `index`-th `?`."""
     return f":p{index}"
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Filter:
-    """A WHERE: its tree, and its compiled form with the names it was rendered with, for the checks of each request."""
+    """A WHERE clause: its tree, plus the compiled condition and placeholders that each request is validated with."""
 
     node: ConditionNode
     condition: Condition
@@ -30,7 +29,7 @@ class Filter:
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """One term of ORDER BY; `attribute` is None for what is no plain name, then `kind` says what it is."""
+    """One ORDER BY term. If it is not a plain name, `attribute` is None and `kind` names its expression type."""
 
     attribute: str | None
     kind: str
@@ -39,14 +38,14 @@ class Order:
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """One projected path and the name of its value in the answer."""
+    """A projected path, and the name that its value has in the response."""
 
     path: Path
     name: str
 
     @property
     def attribute(self) -> str:
-        """The top-level attribute the path begins with."""
+        """The top-level attribute that the path starts with."""
         head = self.path.elements[0]
         assert isinstance(head, str), "a document path starts with a name"
         return head
@@ -54,7 +53,7 @@ class Column:
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class Statement:
-    """What all statements have. `literals` are the values written in the text; do not modify them."""
+    """The base class of compiled statements. `literals` are the values in the text, and must not be modified."""
 
     text: str
     table: str
@@ -65,7 +64,7 @@ class Statement:
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class Select(Statement):
-    """SELECT; `columns` None: every attribute."""
+    """A SELECT statement. `columns` is None for `*`."""
 
     index: str | None
     columns: tuple[Column, ...] | None
@@ -74,21 +73,21 @@ class Select(Statement):
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class Exists(Statement):
-    """EXISTS(SELECT ...): a check of one item in a transaction that writes."""
+    """`EXISTS(SELECT ...)`, a condition check on one item in a write transaction."""
 
     index: str | None
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class Insert(Statement):
-    """INSERT; an attribute's value is a literal, or the placeholder of a parameter."""
+    """An INSERT statement. Each attribute's value is either a literal or the placeholder of a parameter."""
 
     attributes: tuple[tuple[str, AttributeValue | str], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class SetParameter:
-    """A parameter that must be a set: of set_add or set_delete; `error_message` is the text when it is not."""
+    """A parameter of set_add or set_delete. If its value is not a set, the request fails with `error_message`."""
 
     placeholder: str
     error_message: str
@@ -96,7 +95,7 @@ class SetParameter:
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class UpdateStatement(Statement):
-    """UPDATE; `return_values` is the ReturnValues of UpdateItem."""
+    """An UPDATE statement. `return_values` is the ReturnValues to pass to UpdateItem."""
 
     actions: tuple[UpdateAction, ...]
     update: Update
@@ -108,6 +107,6 @@ class UpdateStatement(Statement):
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class Delete(Statement):
-    """DELETE; `return_values` is the ReturnValues of DeleteItem."""
+    """A DELETE statement. `return_values` is the ReturnValues to pass to DeleteItem."""
 
     return_values: str

@@ -1,8 +1,7 @@
-"""NextToken of a SELECT: where the next page begins, bound to the statement that it belongs to.
+"""The NextToken of a SELECT, which records where the next page starts.
 
-Called by router.operations.statements. Invariant: a token is opaque to clients, carries its version, and serves only
-the same statement with the same parameters; Limit and ConsistentRead may differ between pages (recorded on the real
-service).
+Invariant: a token is opaque, versioned, and valid only for the same statement and parameters. Limit and ConsistentRead
+may differ between pages (observed on DynamoDB).
 """
 
 from __future__ import annotations
@@ -24,20 +23,19 @@ _DIGEST_BYTES = 16
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """The next page: a read of the plan, and the ExclusiveStartKey in it (None: its beginning)."""
+    """The start of a page: the index of a read in the plan, and that read's ExclusiveStartKey, if any."""
 
     read: int
     start_key: Item | None
 
 
 def encode_token(statement: Statement, values: Item, position: Position) -> str:
-    """The token for the page at `position` of the bound statement."""
     state = orjson.dumps([position.read, position.start_key])
     return b64encode(_VERSION + _digest(statement, values) + state).decode()
 
 
 def decode_token(statement: Statement, values: Item, token: str) -> Position:
-    """Where the page begins. Raises ValidationException for no token of ours, or one of another request."""
+    """Return the position in a token. Raises ValidationException if it is invalid or belongs to another request."""
     try:
         raw = b64decode(token, validate=True)
     except ValueError as error:

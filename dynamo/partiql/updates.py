@@ -1,7 +1,6 @@
-"""The SET and REMOVE of a statement to actions of the expression language.
+"""Compiles the SET and REMOVE clauses of a statement into dynamo.expressions actions.
 
-Called by the compiler. Invariant: set_add and set_delete become ADD and DELETE, everything else keeps its form; operand
-types are left to the checks of dynamo.expressions.
+set_add and set_delete become ADD and DELETE. Operand types are checked later, by dynamo.expressions.
 """
 
 from __future__ import annotations
@@ -28,14 +27,14 @@ _SET_FUNCTIONS = frozenset({"set_add", "set_delete"})
 
 
 class UpdateCompiler:
-    """Compiles the actions of one statement; `set_parameters` collects parameters that must be sets."""
+    """Compiles the actions of one statement, and collects the parameters that must be sets in `set_parameters`."""
 
     def __init__(self, conditions: ConditionCompiler) -> None:
         self._conditions = conditions
         self.set_parameters: list[SetParameter] = []
 
     def action(self, assignment: tree.Assignment) -> UpdateAction:
-        """One SET or REMOVE. Raises ValidationException."""
+        """Compile one SET or REMOVE. Raises ValidationException."""
         target = assignment.path
         if not isinstance(target, tree.Path):
             name = target.name if isinstance(target, tree.Call) else type(target).__name__
@@ -77,7 +76,7 @@ class UpdateCompiler:
         if not isinstance(first, tree.Path) or self._conditions.operand(first) != path:
             message = f"The first argument to {name} must equal the assignment value"
             raise located(message, text, call.start, call.length)
-        # The place is the first argument's: the service points there.
+        # DynamoDB's message points to the first argument, although it is about the second.
         fault = located(f"The second argument to {name} must be a value with type SET", text, first.start, first.length)
         if isinstance(second, tree.Parameter):
             value = Value(parameter_placeholder(second.index))

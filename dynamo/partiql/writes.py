@@ -1,7 +1,6 @@
-"""A bound INSERT, UPDATE or DELETE and its table to a native write.
+"""Plans an INSERT, UPDATE or DELETE as a native write.
 
-Called by router.operations.statements. Invariant: one statement is one write of one item, named by its whole key; what
-else the WHERE says is the condition of the write.
+Invariant: a statement writes one item, identified by its full key. The rest of the WHERE clause becomes the condition.
 """
 
 from __future__ import annotations
@@ -20,13 +19,13 @@ from dynamo.partiql.statements import Delete, Exists, Insert, UpdateStatement
 from dynamo.values import Item
 
 _OPERATIONS: Final = {UpdateStatement: "UpdateItem", Delete: "DeleteItem", Exists: "ConditionCheck"}
-# Templates kept: one for each statement and key schema in use.
+# The cache holds one template per combination of statement and key schema.
 CACHED_TEMPLATES_MAX = 512
 
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """One native write; `duplicate` says that a failed condition means a duplicate key."""
+    """A native write. If `duplicate` is true, a failed condition means that the key already exists."""
 
     operation: str
     request: dict[str, Any]
@@ -34,7 +33,7 @@ class Write:
 
 
 def plan_write(statement: Insert | UpdateStatement | Delete, values: Item, table_key: KeySchema) -> Write:
-    """The native write of a statement. Raises ValidationException."""
+    """Return the native write for a statement outside a transaction. Raises ValidationException."""
     if isinstance(statement, Insert):
         write = _plan_insert(statement, values, table_key)
         for attribute in table_key.attributes:
@@ -59,9 +58,9 @@ def plan_write(statement: Insert | UpdateStatement | Delete, values: Item, table
 
 
 def plan_action(statement: Insert | UpdateStatement | Delete | Exists, values: Item, table_key: KeySchema) -> Write:
-    """The native write of a statement in a transaction; for EXISTS its operation is ConditionCheck.
+    """Return the native action for a statement in a transaction. EXISTS becomes a ConditionCheck.
 
-    The types of its keys are judged with those of native actions, in their words. Raises ValidationException.
+    Key types are checked later, with the same messages as for native actions. Raises ValidationException.
     """
     if isinstance(statement, Insert):
         return _plan_insert(statement, values, table_key)
@@ -94,14 +93,13 @@ def _plan_insert(insert: Insert, values: Item, table_key: KeySchema) -> Write:
 
 @dataclass(frozen=True, slots=True)
 class _Template:
-    """What requests of one statement on one key schema share."""
+    """The parts of a write request that depend only on the statement and the key schema."""
 
     key: tuple[tuple[KeyAttribute, tuple[str, ...]], ...]
     members: dict[str, Any]
     placeholders: tuple[str, ...]
 
     def fill(self, statement: UpdateStatement | Delete | Exists, values: Item, key: Item) -> Write:
-        """The write of the item with this key."""
         request: dict[str, Any] = {"TableName": statement.table, "Key": key, **self.members}
         if self.placeholders:
             request["ExpressionAttributeValues"] = {name: values[name] for name in self.placeholders}
@@ -110,7 +108,7 @@ class _Template:
 
 @lru_cache(CACHED_TEMPLATES_MAX)
 def _template(statement: UpdateStatement | Delete | Exists, table_key: KeySchema) -> _Template | None:
-    """None when the WHERE does not name one item; an EXISTS must ask something else of it besides."""
+    """Build the template, or return None if the WHERE clause lacks the full key or an EXISTS has no other condition."""
     if statement.where is None:
         return None
     nodes = statement.where.node.parts if isinstance(statement.where.node, And) else (statement.where.node,)
@@ -141,7 +139,7 @@ def _members(
     renderer: Renderer,
     rest: tuple[ConditionNode, ...],
 ) -> dict[str, Any]:
-    """Those of the native request that say what is done to the item, and on which condition."""
+    """Build the members of the native request other than its table, key and values. `rest` are non-key conditions."""
     members: dict[str, Any] = {}
     if isinstance(statement, Exists):
         members["ConditionExpression"] = renderer.condition(conjunction(rest))
@@ -150,14 +148,14 @@ def _members(
         return members
     partition = renderer.name(table_key.partition.name)
     if isinstance(statement, UpdateStatement):
-        # Nothing is created: what the service says of a missing item is that the condition failed.
+        # UPDATE never creates an item. DynamoDB reports a missing item as a failed condition.
         condition = f"attribute_exists({partition})"
         if rest:
             condition += f" AND {_grouped(renderer, rest)}"
         members["UpdateExpression"] = renderer.update(statement.actions)
         members["ConditionExpression"] = condition
     elif rest:
-        # A missing item is not looked at: it is gone, which is what the statement wants.
+        # Deleting a missing item succeeds regardless of the condition.
         members["ConditionExpression"] = f"attribute_not_exists({partition}) OR {renderer.condition(conjunction(rest))}"
     if "ConditionExpression" in members:
         members["ExpressionAttributeNames"] = renderer.names
@@ -167,7 +165,7 @@ def _members(
 
 
 def _grouped(renderer: Renderer, nodes: tuple[ConditionNode, ...]) -> str:
-    """All of `nodes` as text that may stand beside an AND."""
+    """Render the conjunction of `nodes` as an operand of AND, in parentheses if necessary."""
     if len(nodes) == 1 and isinstance(nodes[0], Or):
         return f"({renderer.condition(nodes[0])})"
     return renderer.condition(conjunction(nodes))

@@ -1,5 +1,5 @@
-"""What Query and Scan mean: key conditions, legacy parameters, key ranges, filters, selection. Pure.
+"""The semantics of Query and Scan: key conditions, legacy parameters, key ranges, filters and selection.
 
-Called by router.operations. Invariant: a request is judged in the service's order with the service's texts, whether it
-came as expressions or as legacy parameters; after that both are the same thing. See dynamo/expressions/OVERVIEW.md.
+Invariant: requests are validated in DynamoDB's order and with its messages. After validation, expressions and legacy
+parameters have the same representation. See dynamo/expressions/OVERVIEW.md.
 """

@@ -1,7 +1,7 @@
-"""The expressions of one Query or Scan, parsed and checked in the service's order.
+"""Parses and validates the expressions of a Query or Scan, before the table is looked up.
 
-Called by the router before the table is looked up. Invariant: one expression is judged completely before the next is
-even parsed: the key condition, then the filter, then the projection; what only the placeholders show comes last.
+Invariant: as in DynamoDB, each expression is validated before the next is parsed: first the key condition, then the
+filter, then the projection. Unused placeholders are reported after that.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _NO_VALUES: Item = {}
 
 @dataclass(frozen=True, slots=True)
 class ReadExpressions:
-    """What the expressions of a request say; None where it has none."""
+    """The parsed expressions of a Query or Scan. A field is None if the request does not have that expression."""
 
     key_conditions: KeyConditions | None
     filter: Condition | None
@@ -42,9 +42,9 @@ def read_expressions(
     names: Mapping[str, str] | None,
     values: Item | None,
 ) -> ReadExpressions:
-    """Parse and check; `names` and `values` are the placeholders, canonical, None where the request has none.
+    """Parse and validate a request's expressions. `names` and the canonical `values` are None if absent.
 
-    Raises ValidationException. Legacy parameters are not checked here but by dynamo.queries.legacy.
+    Raises ValidationException. Legacy parameters are validated by dynamo.queries.legacy instead.
     """
     if names is not None:
         check_names_map(names)

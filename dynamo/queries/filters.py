@@ -1,8 +1,7 @@
-"""Filters of Query and Scan, and paths that must not go into key attributes.
+"""Checks of filters and document paths against the key attributes of a table or index.
 
-Called by the router when table and index are known. Invariant: a filter of a Query says nothing about the key
-attributes of what is queried, those are the business of the key conditions; and no path looks into a key attribute, as
-keys are scalars.
+A Query's filter must not refer to the key attributes being queried, which belong in the key condition. No path may
+descend into a key attribute, because keys are scalars.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ FILTER = "FilterExpression"
 
 
 def check_filter_keys(condition: Condition, names: Mapping[str, str] | None, layout: KeyLayout) -> None:
-    """Refuse a Query's filter that names a key attribute of what is queried; raises ValidationException."""
+    """Raise ValidationException if a Query's filter refers to a key attribute of the queried table or index."""
     heads = {_head(path, names or {}) for path in condition.paths}
     for attribute in layout.attributes:
         if attribute.name in heads:
@@ -36,17 +35,14 @@ def check_key_paths(
     table_key: KeySchema,
     indexes: Iterable[IndexDefinition],
 ) -> None:
-    """Refuse paths that go into a key attribute of the table or of any of its indexes; raises ValidationException.
-
-    `paths` are Condition.paths, Projection.paths or Update.paths.
-    """
+    """Raise ValidationException if a path descends into a key attribute of the table or of any of its indexes."""
     nested = {_head(path, names or {}) for path in paths if len(path.elements) > 1}
     if not nested:
         return
     for name in table_key.names:
         if name in nested:
             raise _not_scalar("Key", name)
-    # The service goes through global indexes first, the last one first.
+    # DynamoDB checks global indexes before local ones, each in reverse order.
     for kind in (IndexKind.GLOBAL, IndexKind.LOCAL):
         for index in reversed([index for index in indexes if index.kind is kind]):
             for attribute in (*index.partition, *index.sort):

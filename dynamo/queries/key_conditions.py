@@ -1,8 +1,8 @@
-"""Key conditions: which entries of a table or index a Query is about.
+"""Key conditions, which determine the entries of a table or index that a Query reads.
 
-KeyConditionExpression and the legacy KeyConditions both become KeyConditions, by attribute name; bind_key_conditions
-fits them to the keys of what is queried. Called by the router for Query and by PartiQL. Invariant: the structure of a
-text is judged once and cached, a request only looks up its placeholders.
+KeyConditionExpression and the legacy KeyConditions are both converted to `KeyConditions`, which `bind_key_conditions`
+then matches to the key schema. The structure of an expression is validated once and cached, so a request only has to
+resolve its placeholders.
 """
 
 from __future__ import annotations
@@ -41,28 +41,28 @@ SortOperator = Literal["=", "<", "<=", ">", ">=", "BETWEEN", "begins_with"]
 
 _RANGES: Final = frozenset({"<", "<=", ">", ">=", "BETWEEN", "begins_with"})
 _INDEXABLE: Final = _RANGES | {"="}
-# `:v < a` says `a > :v`.
+# `:v < a` is equivalent to `a > :v`.
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
-# The service's older limit; since indexes have several key attributes it holds for the number of those.
+# DynamoDB's original limit. An index with more key attributes than this allows one condition per attribute.
 _CONDITIONS_MAX: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
 class AttributeCondition:
-    """What a request says of one attribute; `operator` is a SortOperator or a legacy one that no key can have."""
+    """The condition on one attribute. `operator` is a SortOperator, or a legacy operator that is invalid for keys."""
 
     operator: str
     values: tuple[AttributeValue, ...]
 
 
-# By attribute name, in the order of the request.
+# Maps attribute names to their conditions, in request order.
 KeyConditions = Mapping[str, AttributeCondition]
 
 
 @dataclass(frozen=True, slots=True)
 class SortCondition:
-    """The condition on the last sort attribute that has one; BETWEEN has two values, the others one."""
+    """The condition on the last constrained sort attribute. BETWEEN has two values, and other operators have one."""
 
     operator: SortOperator
     values: tuple[AttributeValue, ...]
@@ -70,9 +70,10 @@ class SortCondition:
 
 @dataclass(frozen=True, slots=True)
 class KeyCondition:
-    """Key conditions fitted to a key: one value for each partition attribute, equalities for leading sort attributes.
+    """Key conditions matched to a key schema.
 
-    `sort` is the condition on the sort attribute after `sort_equal`, None when there is none.
+    `partition` has one value per partition attribute, and `sort_equal` has the values of the leading sort attributes.
+    `sort` is the condition on the next sort attribute, or None if there is none.
     """
 
     partition: tuple[AttributeValue, ...]
@@ -81,9 +82,9 @@ class KeyCondition:
 
 
 def key_conditions_of_expression(text: str, bindings: Bindings) -> KeyConditions:
-    """The conditions in a KeyConditionExpression that has been parsed and checked (dynamo.queries.expressions).
+    """Extract the conditions from a KeyConditionExpression that dynamo.queries.expressions has validated.
 
-    Raises ValidationException for what is a condition, but none on keys.
+    Raises ValidationException if it is a valid condition but not a valid key condition.
     """
     template = _template(text)
     conditions: dict[str, AttributeCondition] = {}
@@ -100,10 +101,10 @@ def key_conditions_of_expression(text: str, bindings: Bindings) -> KeyConditions
 
 
 def bind_key_conditions(conditions: KeyConditions, layout: KeyLayout, start_key: Item | None = None) -> KeyCondition:
-    """Fit conditions to the keys of what is queried; `start_key` is the ExclusiveStartKey, judged along with them.
+    """Match conditions to the key schema of the queried table or index. Raises ValidationException.
 
-    Of the start key only the attributes of `layout` are judged here, attribute by attribute together with the
-    conditions, as the service does (dynamo.queries.start_keys does the rest). Raises ValidationException.
+    To report errors in DynamoDB's order, each key attribute of the ExclusiveStartKey `start_key` is checked together
+    with the condition on it. dynamo.queries.start_keys checks the rest of the start key.
     """
     _check_condition_count(conditions, layout)
     if start_key is not None and len(start_key) != len(layout.key_names):
@@ -136,13 +137,13 @@ def bind_key_conditions(conditions: KeyConditions, layout: KeyLayout, start_key:
 
 
 def _check_start_attribute(attribute: KeyAttribute, start_key: Item | None) -> None:
-    """One key attribute of an ExclusiveStartKey must be there and have its type."""
+    """Check that the ExclusiveStartKey, if given, has `attribute` with the right type."""
     if start_key is not None and attribute.type not in start_key.get(attribute.name, ()):
         raise validation("The provided starting key is invalid")
 
 
 def _check_partition_equalities(conditions: KeyConditions, layout: KeyLayout) -> None:
-    """Of a partition key of several attributes the service names all that lack an equality at once."""
+    """Require an equality on every partition attribute. Like DynamoDB, list all offending attributes in one error."""
     lacking = []
     for attribute in layout.partition:
         condition = conditions.get(attribute.name)
@@ -164,7 +165,6 @@ def _check_condition_count(conditions: KeyConditions, layout: KeyLayout) -> None
 
 
 def _has_non_key_condition(conditions: KeyConditions, layout: KeyLayout) -> bool:
-    """Whether there is a condition on an attribute that is no key attribute."""
     return len(conditions) > sum(attribute.name in conditions for attribute in layout.attributes)
 
 
@@ -179,7 +179,10 @@ def _check_operator_and_types(attribute: KeyAttribute, condition: AttributeCondi
 def _bind_sort_conditions(
     partition: tuple[AttributeValue, ...], sort: list[AttributeCondition | None], layout: KeyLayout
 ) -> KeyCondition:
-    """Sort conditions must be without gaps, all but the last equalities (developer guide, multi-attribute keys)."""
+    """Build the KeyCondition. Every sort attribute before the last constrained one must have an equality.
+
+    Source: developer guide, multi-attribute keys.
+    """
     count = len(sort)
     while count and sort[count - 1] is None:
         count -= 1
@@ -213,7 +216,7 @@ def _missing_key_error(attribute: KeyAttribute) -> DynamoError:
 
 @dataclass(frozen=True, slots=True)
 class _Clause:
-    """One condition of a text; `name` is a name or a #placeholder."""
+    """One condition in a KeyConditionExpression. `name` is an attribute name or a #placeholder."""
 
     name: str
     operator: str
@@ -221,14 +224,14 @@ class _Clause:
 
 
 class _Template(NamedTuple):
-    """The clauses of a text up to its first fault; `fault` is the error text, empty for a proper key condition."""
+    """The clauses of an expression up to its first error. `fault` is the error message, or "" if there is none."""
 
     clauses: tuple[_Clause, ...]
     fault: str
 
 
 class _KeyConditionError(Exception):
-    """A text that is no key condition; the argument is the error text."""
+    """The expression is not a valid key condition. The argument is the error message."""
 
 
 @lru_cache(CACHED_EXPRESSIONS_MAX)
@@ -244,7 +247,7 @@ def _template(text: str) -> _Template:
 def _collect(condition: Condition, clauses: list[_Clause]) -> None:
     node: ConditionNode = condition.node
     for part in node.parts if isinstance(node, And) else (node,):
-        # An AND holds no AND: the parser merges them.
+        # The parser flattens nested ANDs.
         if isinstance(part, Or | Not):
             raise _operator_error("OR" if isinstance(part, Or) else "NOT")
         assert not isinstance(part, And), "conditions under an AND are flat"
@@ -278,7 +281,7 @@ def _clause(node: SimpleCondition) -> _Clause:
 
 
 def _operator(node: SimpleCondition) -> str:
-    """The operator of a condition that may be one on a key."""
+    """Return the operator of a condition. Raises _KeyConditionError if a key condition cannot use it."""
     if isinstance(node, Comparison):
         if node.operator == "<>":
             raise _operator_error("<>")

@@ -1,7 +1,6 @@
-"""The keys of what is read: a table or one of its indexes, and where its entries lie.
+"""The key attributes of the table or index that a Query or Scan reads.
 
-Made by the router for each Query and Scan; read by the rest of this package. Invariant: byte order of entries is the
-order of the sort attributes, then of the table's key.
+Invariant: within a partition key, entries are ordered by the sort attributes and then by the table's key.
 
     table    hash | partition key, delimited | sort key raw
     local    hash | table partition key, delimited | index sort key, delimited | table sort key raw
@@ -18,36 +17,32 @@ from dynamo.keys import KeyAttribute, KeySchema
 
 @dataclass(frozen=True, slots=True)
 class KeyLayout:
-    """What a read goes to; `index` None is the table itself. Make it with table_layout or index_layout."""
+    """The key of a table (`index` is None) or of an index. Create it with `table_layout` or `index_layout`."""
 
     table_key: KeySchema
     index: IndexDefinition | None
     partition: tuple[KeyAttribute, ...]
     sort: tuple[KeyAttribute, ...]
-    # What LastEvaluatedKey and ExclusiveStartKey hold.
+    # The attribute names in LastEvaluatedKey and ExclusiveStartKey.
     key_names: tuple[str, ...]
 
     @property
     def is_global(self) -> bool:
-        """Whether this is a global index."""
         return self.index is not None and self.index.kind is IndexKind.GLOBAL
 
     @property
     def is_local(self) -> bool:
-        """Whether this is a local index."""
         return self.index is not None and self.index.kind is IndexKind.LOCAL
 
     @property
     def attributes(self) -> tuple[KeyAttribute, ...]:
-        """Key attributes of what is read, partition attributes first."""
+        """The key attributes of the table or index, partition attributes first."""
         return self.partition + self.sort
 
 
 def table_layout(key: KeySchema) -> KeyLayout:
-    """The layout of a table's own rows."""
     return KeyLayout(key, None, (key.partition,), () if key.sort is None else (key.sort,), key.names)
 
 
 def index_layout(index: IndexDefinition) -> KeyLayout:
-    """The layout of an index's entries."""
     return KeyLayout(index.table_key, index, index.partition, index.sort, index.key_names)

@@ -1,12 +1,11 @@
-"""Legacy parameters (Expected, filters, AttributeUpdates, AttributesToGet, KeyConditions) as expressions.
+"""Translates legacy parameters (Expected, filters, AttributeUpdates, AttributesToGet, KeyConditions) to expressions.
 
-Called by the router before the table is looked up. Invariant: what a legacy parameter means is said by an expression,
-so leader and replicas know only expressions; the text depends on the shape of the parameter only, so that its parsed
-form is found in the cache. Only this module makes translations (dynamo.expressions.translations), which no client can
-write.
+The router does this before it looks up the table, so nodes only handle expressions. The translated text (see
+dynamo.expressions.translations) depends only on the structure of the parameter, so its parsed form can be cached. Only
+this module creates translations, and clients cannot send them.
 
-Placeholders of conditions are #c0 and :c0, of updates #u0 and :u0, of projections #p0: names and values of several
-translations can be joined.
+Conditions use the placeholders #c0 and :c0, updates use #u0 and :u0, and projections use #p0, so the names and values
+of several translations can be merged.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from dynamo.limits import LEGACY_ATTRIBUTES_MAX, LEGACY_LISTED_VALUES_MAX
 from dynamo.queries.key_conditions import AttributeCondition, KeyConditions
 from dynamo.values import AttributeValue, Item, canonical_value, check_name, compare_values
 
-# Arguments of a comparison operator: at least, at most.
+# The minimum and maximum number of arguments of each comparison operator.
 _ONE: Final = (1, 1)
 _ARGUMENTS: Final[Mapping[str, tuple[int, int | None]]] = {
     "EQ": _ONE,
@@ -39,7 +38,7 @@ _ARGUMENTS: Final[Mapping[str, tuple[int, int | None]]] = {
     "BETWEEN": (2, 2),
 }
 _SCALARS: Final = frozenset({"S", "N", "B"})
-# Types of the arguments; operators that are not here take all.
+# The argument types that each operator accepts. Operators that are not listed accept all types.
 _TYPES: Final[Mapping[str, frozenset[str]]] = {
     "LE": _SCALARS,
     "LT": _SCALARS,
@@ -66,7 +65,7 @@ _ADDABLE: Final = _SETS | {"N", "L"}
 
 @dataclass(frozen=True, slots=True)
 class Translated:
-    """An expression and its placeholders; `values` are canonical. The text goes wherever an expression's text goes."""
+    """A translated parameter with its names and canonical values. `text` is used in place of an expression string."""
 
     text: str
     names: dict[str, str]
@@ -74,7 +73,7 @@ class Translated:
 
 
 class _Placeholders:
-    """Numbers the names and values of one translation."""
+    """Allocates the name and value placeholders of one translation."""
 
     def __init__(self, kind: str) -> None:
         self.names: dict[str, str] = {}
@@ -92,7 +91,7 @@ class _Placeholders:
         return placeholder
 
     def translated(self, text: str) -> Translated:
-        """The finished translation. Raises ValidationException when it is too long."""
+        """Return the finished translation. Raises ValidationException if it has too many attributes."""
         if len(self.names) > LEGACY_ATTRIBUTES_MAX:
             raise invalid_parameter(f"Too many attributes in one parameter, the limit is {LEGACY_ATTRIBUTES_MAX}")
         return Translated(text, self.names, self.values)
@@ -102,11 +101,10 @@ class _Placeholders:
 
 
 def translate_filter(conditions: Mapping[str, Any] | None, conditional_operator: str | None) -> Translated | None:
-    """QueryFilter or ScanFilter as a FilterExpression; None without one. Values become canonical in place.
+    """Translate QueryFilter or ScanFilter to a filter, or return None if absent. Values are canonicalised in place.
 
-    The service takes a filter on an attribute without a name, which no item has.
-
-    Raises SerializationException for wrong JSON types of values, else ValidationException.
+    DynamoDB accepts an empty attribute name in a filter, although no item can have one. Raises SerializationException
+    for a value with wrong JSON types, and ValidationException for other errors.
     """
     checked: dict[str, tuple[str, list[AttributeValue]]] = {}
     for attribute, condition in (conditions or {}).items():
@@ -118,15 +116,15 @@ def translate_filter(conditions: Mapping[str, Any] | None, conditional_operator:
 
 
 def translate_expected(expected: Mapping[str, Any] | None, conditional_operator: str | None) -> Translated | None:
-    """Expected as a ConditionExpression; None without one. Raises as translate_filter does."""
+    """Translate Expected to a condition, or return None if absent. Raises the same errors as `translate_filter`."""
     checked = {attribute: _expectation(attribute, condition) for attribute, condition in (expected or {}).items()}
     return _condition(checked, conditional_operator)
 
 
 def key_conditions_of_parameter(conditions: Mapping[str, Any]) -> KeyConditions:
-    """KeyConditions of a Query, as key_conditions_of_expression gives those of an expression.
+    """Convert the legacy KeyConditions parameter to the form that `key_conditions_of_expression` returns.
 
-    Raises SerializationException for wrong JSON types of values, else ValidationException.
+    Raises SerializationException for a value with wrong JSON types, and ValidationException for other errors.
     """
     keyed: dict[str, AttributeCondition] = {}
     for attribute, condition in conditions.items():
@@ -140,7 +138,7 @@ def key_conditions_of_parameter(conditions: Mapping[str, Any]) -> KeyConditions:
 
 
 def _expectation(attribute: str, condition: Mapping[str, Any]) -> tuple[str, list[AttributeValue]]:
-    """Operator and arguments of one entry of Expected, whichever of its three forms it has."""
+    """Return the operator and arguments of one entry of Expected, in any of its three forms."""
     check_name(attribute)
     operator: str | None = condition.get("ComparisonOperator")
     listed = condition.get("AttributeValueList")
@@ -162,7 +160,7 @@ def _expectation(attribute: str, condition: Mapping[str, Any]) -> tuple[str, lis
 
 
 def _existence(attribute: str, listed: Any, single: Any, exists: bool | None) -> tuple[str, list[AttributeValue]]:
-    """The older form, without an operator: Value, or Exists."""
+    """Return the operator and arguments of an Expected entry that uses Value or Exists without a ComparisonOperator."""
     if listed is not None:
         raise invalid_parameter(
             f"AttributeValueList can only be used with a ComparisonOperator for Attribute: {attribute}"
@@ -178,12 +176,11 @@ def _existence(attribute: str, listed: Any, single: Any, exists: bool | None) ->
 
 
 def _operands(raw: Iterable[Any] | None) -> list[AttributeValue]:
-    """The values that a condition compares with."""
     return [canonical_value(value, is_operand=True) for value in raw or ()]
 
 
 def _check_arguments(operator: str, values: list[AttributeValue]) -> None:
-    """Number, types and order of the arguments of an operator."""
+    """Check the number, types and order of an operator's arguments."""
     at_least, at_most = _ARGUMENTS[operator]
     if len(values) < at_least or (at_most is not None and len(values) > at_most):
         raise invalid_parameter(f"Invalid number of argument(s) for the {operator} ComparisonOperator")
@@ -230,14 +227,14 @@ def _condition(
 
 
 def translate_updates(updates: Mapping[str, Any] | None) -> Translated | None:
-    """AttributeUpdates as an UpdateExpression; None when there is nothing to update. Values become canonical in place.
+    """Translate AttributeUpdates to an update, or return None if it is empty. Values are canonicalised in place.
 
-    Raises SerializationException for wrong JSON types of values, else ValidationException.
+    Raises SerializationException for a value with wrong JSON types, and ValidationException for other errors.
     """
     placeholders = _Placeholders("u")
     actions = []
     for attribute, update in (updates or {}).items():
-        # Before anything is stored under a name with which PutItem would refuse the item.
+        # Prevents storing an attribute under a name that PutItem would reject.
         check_name(attribute)
         action = update.get("Action") or "PUT"
         raw = update.get("Value")
@@ -252,7 +249,7 @@ def translate_updates(updates: Mapping[str, Any] | None) -> Translated | None:
 
 
 def translate_attributes_to_get(attributes: Iterable[str]) -> Translated:
-    """AttributesToGet as a ProjectionExpression. Raises ValidationException for duplicates."""
+    """Translate AttributesToGet to a projection. Raises ValidationException for an invalid or duplicate name."""
     placeholders = _Placeholders("p")
     seen: set[str] = set()
     for attribute in attributes:

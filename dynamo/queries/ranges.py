@@ -1,8 +1,7 @@
-"""Ranges of keys: from a bound key condition to the bytes that a node reads, and on from where a page ended.
+"""Converts key conditions, scan segments and page positions into the byte ranges that nodes read.
 
-Called by dynamo.queries.start_keys and by the router. Invariant: a range holds exactly the entries that the condition
-describes, so nodes never look at key values. Ranges are below the id of the table or index; `start` is inclusive, `end`
-exclusive, and an empty `end` is the end of everything.
+Invariant: a range contains exactly the entries that match the condition, so nodes never inspect key values. Ranges do
+not include the table or index id that prefixes stored keys.
 """
 
 from __future__ import annotations
@@ -23,27 +22,26 @@ _RING_SIZE: Final = 1 << (8 * PARTITION_HASH_BYTES)
 
 
 class KeyRange(NamedTuple):
-    """Keys from `start` up to, not including, `end`; b"" as `end` means all keys from `start` on."""
+    """The keys from `start` (inclusive) to `end` (exclusive). An empty `end` means that there is no upper bound."""
 
     start: bytes
     end: bytes
 
     @property
     def is_empty(self) -> bool:
-        """Whether no key can lie in it."""
         return bool(self.end) and self.start >= self.end
 
 
 def prefix_end(prefix: bytes) -> bytes:
-    """The smallest key above every key with this prefix; b"" when there is none."""
+    """Return the smallest key that is greater than every key with this prefix, or b"" if there is none."""
     kept = prefix.rstrip(b"\xff")
     return kept[:-1] + bytes((kept[-1] + 1,)) if kept else b""
 
 
 def range_of(condition: KeyCondition, layout: KeyLayout) -> KeyRange:
-    """The entries that a condition describes; all in one partition, located by the first 16 bytes of `start`.
+    """Return the range of entries that match a condition. The first 16 bytes of its `start` identify the partition.
 
-    Raises ValidationException for values that no key can have: empty or too long ones.
+    Raises ValidationException for a key value that is empty or too long.
     """
     prefix = _partition_prefix(condition.partition, layout)
     for attribute, value in zip(layout.sort, condition.sort_equal, strict=False):
@@ -60,7 +58,7 @@ def range_of(condition: KeyCondition, layout: KeyLayout) -> KeyRange:
 
 
 def start_after(key_range: KeyRange, entry_key: bytes, *, backward: bool) -> KeyRange:
-    """What is left of a range after the entry that a page ended with; never more than the range."""
+    """Return the part of a range that remains to be read after `entry_key`, the last entry of the previous page."""
     if backward:
         end = entry_key if not key_range.end or entry_key < key_range.end else key_range.end
         return KeyRange(key_range.start, end)
@@ -68,7 +66,7 @@ def start_after(key_range: KeyRange, entry_key: bytes, *, backward: bool) -> Key
 
 
 def segment_range(segment: int, total: int) -> KeyRange:
-    """The part of the hash ring that one segment of a parallel Scan covers; all segments cover it exactly."""
+    """Return the range of the hash ring for one segment of a parallel Scan. Segments have no gaps or overlaps."""
     start = -(-_RING_SIZE * segment // total)
     end = -(-_RING_SIZE * (segment + 1) // total)
     return KeyRange(
@@ -78,7 +76,7 @@ def segment_range(segment: int, total: int) -> KeyRange:
 
 
 def require_key_value(attribute: KeyAttribute, value: AttributeValue, *, partition: bool) -> None:
-    """Refuse a value of the right type that no key can have; raises ValidationException as PutItem does for keys."""
+    """Raise ValidationException, with PutItem's messages, if a key value of the right type is empty or too long."""
     fault = key_fault(attribute, value, PARTITION_KEY_BYTES_MAX if partition else SORT_KEY_BYTES_MAX)
     if fault is KeyFault.EMPTY:
         kind = "string" if attribute.type == "S" else "binary"
@@ -87,7 +85,7 @@ def require_key_value(attribute: KeyAttribute, value: AttributeValue, *, partiti
             f"empty {kind} value. Key: {attribute.name}"
         )
     if fault is KeyFault.TOO_LONG and partition:
-        # The missing space is the service's.
+        # DynamoDB's message also lacks the space after "of".
         raise invalid_parameter(
             f"Size of hashkey has exceeded the maximum size limit of{PARTITION_KEY_BYTES_MAX} bytes"
         )
@@ -98,7 +96,7 @@ def require_key_value(attribute: KeyAttribute, value: AttributeValue, *, partiti
 
 
 def _partition_prefix(values: tuple[AttributeValue, ...], layout: KeyLayout) -> bytes:
-    """What all entries with this partition key begin with."""
+    """Return the key prefix shared by all entries with these partition key values."""
     if layout.index is None or not layout.is_global:
         attribute = layout.table_key.partition
         return KeySchema(attribute, None, layout.table_key.hash_key).item_key_of_key({attribute.name: values[0]})
@@ -122,7 +120,7 @@ def _raw(attribute: KeyAttribute, value: AttributeValue) -> bytes:
 
 
 def _raw_range(prefix: bytes, attribute: KeyAttribute, sort: SortCondition) -> KeyRange:
-    """Rows of a table: the sort key is the end of the key, so the next key after a value has a 0x00 more."""
+    """Return the range for a sort condition on a table. The sort key ends the key, so its successor appends 0x00."""
     for value in sort.values:
         require_key_value(attribute, value, partition=False)
     low = prefix + _raw(attribute, sort.values[0])
@@ -133,7 +131,7 @@ def _raw_range(prefix: bytes, attribute: KeyAttribute, sort: SortCondition) -> K
 
 
 def _delimited_range(prefix: bytes, attribute: KeyAttribute, sort: SortCondition) -> KeyRange:
-    """Entries of an index: more follows the value, so all keys of one value share a prefix."""
+    """Return the range for a sort condition on an index, where each sort value is a prefix of its entries' keys."""
     if sort.operator == "begins_with":
         require_key_value(attribute, sort.values[0], partition=False)
         begin = prefix + escape(_raw(attribute, sort.values[0]))
@@ -144,7 +142,10 @@ def _delimited_range(prefix: bytes, attribute: KeyAttribute, sort: SortCondition
 
 
 def _comparison_range(prefix: bytes, operator: str, low: bytes, after_low: bytes, after_high: bytes) -> KeyRange:
-    """`low` is where the keys of the first value begin, `after_low` where they end, `after_high` those of the last."""
+    """Return the range for a comparison or a BETWEEN.
+
+    Keys with the first operand span [`low`, `after_low`), and keys with the last operand end at `after_high`.
+    """
     if operator == "<":
         return KeyRange(prefix, low)
     if operator == "<=":

@@ -1,7 +1,7 @@
-"""What a Query or Scan gives back: Select, AttributesToGet, ProjectionExpression, and what an index can give.
+"""Determines which attributes a Query or Scan returns, based on Select, the projection and the index.
 
-Called by the router: check_select before the table is looked up, the others after. Invariant: nothing is promised that
-the index does not hold, except from a local index, which fetches the item from the table that lies beside it.
+A global index can return only the attributes that it projects. A local index can fetch the others from the table,
+because both are stored in the same partition.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ from dynamo.queries.layout import KeyLayout
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """What to read and to answer, as RangeRead of the node wants it."""
+    """The attributes to read and return, in the form that a node's RangeRead takes."""
 
-    # Select COUNT: no items.
+    # Select is COUNT, so no items are returned.
     count_only: bool
-    # The attributes that a local index holds; empty: all.
+    # The attributes that a local index projects. Empty means all attributes.
     projected: tuple[str, ...]
-    # A local index that does not hold all that is asked for: whole items from the table, for more capacity.
+    # Whether a local index lacks requested attributes, so that items are fetched from the table at extra capacity cost.
     fetch: bool
 
 
 def check_select(request: Mapping[str, Any], *, is_query: bool) -> None:
-    """Select against AttributesToGet, ProjectionExpression and IndexName; raises ValidationException.
+    """Raise ValidationException if Select conflicts with AttributesToGet, ProjectionExpression or IndexName.
 
-    Source: recorded answers of the service, which says "Querying" to a Scan too, and counts errors for a Query only.
+    In DynamoDB's recorded responses, the message says "Querying" even for a Scan, and only Query adds the error count.
     """
     message = _select_error_message(request) if "Select" in request else ""
     if message:
@@ -38,7 +38,7 @@ def check_select(request: Mapping[str, Any], *, is_query: bool) -> None:
 
 
 def _select_error_message(request: Mapping[str, Any]) -> str:
-    """What is wrong with a Select; empty when it fits."""
+    """Return the error message for an invalid Select, or "" if it is valid."""
     select = request["Select"]
     projection = next((name for name in ("ProjectionExpression", "AttributesToGet") if name in request), None)
     if select == "SPECIFIC_ATTRIBUTES":
@@ -54,13 +54,13 @@ def _select_error_message(request: Mapping[str, Any]) -> str:
 
 
 def check_consistent_read(layout: KeyLayout, consistent_read: bool) -> None:
-    """A global index has no leader to read from; raises ValidationException."""
+    """Raise ValidationException for a consistent read of a global index, which is only eventually consistent."""
     if consistent_read and layout.is_global:
         raise validation("Consistent reads are not supported on global secondary indexes")
 
 
 def check_all_attributes(layout: KeyLayout, select: str | None) -> None:
-    """A global index gives ALL_ATTRIBUTES only when it holds them all; raises ValidationException."""
+    """Raise ValidationException if Select is ALL_ATTRIBUTES and the global index does not project all attributes."""
     index = layout.index
     if select == "ALL_ATTRIBUTES" and index is not None and layout.is_global and index.projected_names is not None:
         raise invalid_parameter(
@@ -70,7 +70,7 @@ def check_all_attributes(layout: KeyLayout, select: str | None) -> None:
 
 
 def projection_heads(projection: Projection | None, names: Mapping[str, str] | None) -> list[str] | None:
-    """The top-level attributes that a checked projection names, in its order; None without one."""
+    """Return the top-level attribute names of a validated projection in order, or None if there is no projection."""
     if projection is None:
         return None
     if projection.flat:
@@ -81,9 +81,9 @@ def projection_heads(projection: Projection | None, names: Mapping[str, str] | N
 
 
 def select_attributes(layout: KeyLayout, select: str | None, wanted: Iterable[str] | None) -> Selection:
-    """What to read for a request; `wanted` are the attributes it asks for, None when it does not say.
+    """Decide what a request must read. `wanted` lists the requested attributes, or is None without a projection.
 
-    Raises ValidationException when a global index cannot give them.
+    Raises ValidationException if a global index does not project them.
     """
     check_all_attributes(layout, select)
     index = layout.index

@@ -1,8 +1,7 @@
-"""ExclusiveStartKey: what a client may send to go on with a Query or Scan, and what is left to read after it.
+"""Validates ExclusiveStartKey, and computes the range that a Query or Scan still has to read.
 
-Called by the router once the table is known; canonical_start_key before that. Invariant: the complaints come in the
-order recorded from the service (dynalite's test/query.js and test/scan.js), conditions and start key attribute by
-attribute.
+Invariant: errors are reported in the order recorded from DynamoDB (dynalite's test/query.js and test/scan.js), which
+checks the conditions and the start key together, one attribute at a time.
 """
 
 from __future__ import annotations
@@ -28,11 +27,11 @@ from dynamo.wording import TwoWordings, newer_text
 _INVALID: Final = "The provided starting key is invalid"
 _OUTSIDE: Final = "The provided starting key is outside query boundaries based on provided conditions"
 _NO_MATCH: Final = "The provided starting key does not match the range key predicate"
-# Recorded so, also where the condition is met by many rows.
+# DynamoDB was recorded to use this message even when many rows match the condition.
 _ONE_ROW: Final = "The query can return at most one row and cannot be restarted"
 _NOTHING_FOLLOWS: Final = "The provided exclusive start key is invalid"
 
-# What the order of a value and that of a condition must be.
+# For each operator, whether the result of comparing a value with the operand satisfies it.
 _ORDER_TESTS: Final[Mapping[str, Callable[[int], bool]]] = {
     "=": lambda order: order == 0,
     "<": lambda order: order < 0,
@@ -41,7 +40,7 @@ _ORDER_TESTS: Final[Mapping[str, Callable[[int], bool]]] = {
     ">=": lambda order: order >= 0,
 }
 
-# Values that the service judges while it reads the key, so that it does not say where it found them.
+# DynamoDB detects these errors while it deserialises the key, so their messages lack the "starting key" prefix.
 _UNPREFIXED: Final = (
     "One or more parameter values were invalid: An number set",
     "One or more parameter values were invalid: Input collection",
@@ -54,9 +53,9 @@ _UNPREFIXED: Final = (
 
 
 def canonical_start_key(raw: object) -> Item:
-    """The ExclusiveStartKey of a request, validated and normalised in place, before the table is looked up.
+    """Validate a request's ExclusiveStartKey and canonicalise it in place. This does not need the table.
 
-    Raises SerializationException for wrong JSON types, else ValidationException.
+    Raises SerializationException for wrong JSON types, and ValidationException for other errors.
     """
     try:
         return canonical_item(raw)
@@ -69,10 +68,10 @@ def canonical_start_key(raw: object) -> Item:
 def query_range(
     conditions: KeyConditions, layout: KeyLayout, start_key: Item | None = None, *, backward: bool = False
 ) -> KeyRange:
-    """What a Query reads: the entries of its key conditions, after the start key when there is one.
+    """Return the range that a Query reads: the entries that match its key conditions and follow the start key.
 
-    All lie in one partition, located by the first 16 bytes of `start`. Raises ValidationException for everything that
-    can be wrong with conditions and start key, in the service's order.
+    The range is within one partition, which the first 16 bytes of its `start` identify. Raises ValidationException for
+    invalid conditions or an invalid start key, in DynamoDB's order.
     """
     condition = bind_key_conditions(conditions, layout, start_key)
     if start_key is None:
@@ -81,7 +80,7 @@ def query_range(
         raise validation(_INVALID)
     entry_key = entry_key_of(layout, start_key)
     if layout.index is None and not layout.sort:
-        # One row at most, of which no page ends with a key: neither its own nor another's goes on anywhere.
+        # Without a sort key, a Query returns at most one row and never a LastEvaluatedKey, so no start key is valid.
         raise validation(_NOTHING_FOLLOWS)
     _check_within(condition, layout, start_key, backward=backward)
     return start_after(range_of(condition, layout), entry_key, backward=backward)
@@ -95,10 +94,10 @@ def scan_range(
     total_segments: int | None = None,
     select: str | None = None,
 ) -> KeyRange:
-    """What a Scan reads over all partitions: its segment of the ring, after the start key when there is one.
+    """Return the range that a Scan reads across all partitions: its segment of the ring, after any start key.
 
-    `select` is the Select of the request: an index that cannot give ALL_ATTRIBUTES is refused between two checks of the
-    start key. Raises ValidationException.
+    Raises ValidationException. `select` is validated here because DynamoDB rejects an unsupported ALL_ATTRIBUTES
+    between two of its start key checks.
     """
     if start_key is not None:
         _check_names_and_types(layout, start_key)
@@ -131,7 +130,7 @@ def _check_names_and_types(layout: KeyLayout, start_key: Item) -> None:
 
 
 def check_segments(segment: int | None, total_segments: int | None) -> None:
-    """Segment and TotalSegments of a Scan, before the table is looked up; raises ValidationException."""
+    """Validate the Segment and TotalSegments of a Scan. Raises ValidationException."""
     if segment is None and total_segments is None:
         return
     if total_segments is None:
@@ -152,9 +151,9 @@ def check_segments(segment: int | None, total_segments: int | None) -> None:
 
 
 def entry_key_of(layout: KeyLayout, start_key: Item) -> bytes:
-    """The key of the entry that a start key names, there or not. Its index attributes have been judged.
+    """Encode a start key as an entry key. The entry need not exist. Index attribute types must already be checked.
 
-    Raises ValidationException when the table's part does not match its schema, or a value cannot be in a key.
+    Raises ValidationException if the table's key attributes do not match the schema, or a value is empty or too long.
     """
     table_key = layout.table_key
     try:
@@ -172,10 +171,10 @@ def entry_key_of(layout: KeyLayout, start_key: Item) -> bytes:
 
 
 def _check_within(condition: KeyCondition, layout: KeyLayout, start_key: Item, *, backward: bool) -> None:
-    """The start key must be one of the entries that the conditions describe, and of a table not the last possible one.
+    """Check that the start key matches the key conditions and, for a table, is not the last key that could match.
 
-    No page of a table ends with a key that no other can follow (node.evaluation.range_pages): such a start key was made
-    up.
+    A page of a table never returns that last key as its LastEvaluatedKey (see node.evaluation.range_pages), so the
+    client made it up.
     """
     same_partition = all(
         start_key[attribute.name] == value
@@ -200,14 +199,14 @@ def _check_within(condition: KeyCondition, layout: KeyLayout, start_key: Item, *
 
 
 def _last_value(sort: SortCondition, *, backward: bool) -> AttributeValue | None:
-    """The sort key at which a read ends at the latest; None when there is none that the condition names."""
+    """Return the last sort key that the condition allows in the read direction, or None if no operand is that key."""
     if sort.operator in ("=", "BETWEEN"):
         return sort.values[0 if backward else -1]
     return sort.values[0] if sort.operator in ((">=", "begins_with") if backward else ("<=",)) else None
 
 
 def _matches(value: AttributeValue, sort: SortCondition) -> bool:
-    """Whether a value of the right type meets the condition."""
+    """Whether a sort key value, whose type has been checked, satisfies the condition."""
     first = sort.values[0]
     if sort.operator == "begins_with":
         if "S" in value:

@@ -1,4 +1,4 @@
-"""dynamo.requests: see OVERVIEW.md."""
+"""Validates requests against AWS's service models and DynamoDB's additional rules. See dynamo/OVERVIEW.md."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Second pass over a request: required members, lengths, ranges, patterns, enumerations, all reported together.
+"""The second pass of request validation: required members, lengths, ranges, patterns and enumerations.
 
-Called by dynamo.requests.validator on what dynamo.requests.reading returned. Invariant: violations come in the
-service's order and words, at most ten ("2 validation errors detected: Value ... at ... failed to satisfy constraint:
-...").
+It runs on the output of dynamo.requests.reading. Invariant: up to ten violations are reported together, in DynamoDB's
+order and wording ("2 validation errors detected: Value ... at ... failed to satisfy constraint: ...").
 """
 
 from __future__ import annotations
@@ -19,10 +18,10 @@ _ECHO_BYTES_MAX = 4096
 
 
 def violations(shape: Shape, value: Any, path: str = "") -> list[str]:
-    """The violated constraints of `value` and what it holds; `path` is where it stands in the request.
+    """Return a message for each constraint that `value` or its contents violate. `path` locates it in the request.
 
-    The search of a collection ends soon after the reported number is reached, or a body of a million nulls would become
-    a million texts.
+    The search of a collection stops at the reporting limit, so a body with a million nulls does not produce a million
+    messages.
     """
     found = _own_violations(shape, value, path)
     if shape.kind == "Structure":
@@ -36,7 +35,7 @@ def violations(shape: Shape, value: Any, path: str = "") -> list[str]:
             found += violations(shape.element, element, where) if element is not None else [_null(where)]
     elif shape.kind == "Map" and shape.element is not None:
         found += _map_rules(shape, value, path)
-        # Lists and structures in a map are searched; the constraints of the values themselves are map rules.
+        # Recurse into nested containers. `_map_rules` has already checked the constraints on the values themselves.
         for name, element in value.items():
             if len(found) >= VALIDATION_ERRORS_MAX:
                 break
@@ -46,7 +45,7 @@ def violations(shape: Shape, value: Any, path: str = "") -> list[str]:
 
 
 def violation_error(found: list[str]) -> DynamoError:
-    """The ValidationException that reports `found` (not empty)."""
+    """Return the ValidationException for a non-empty list of violations."""
     listed = found[:VALIDATION_ERRORS_MAX]
     plural = "s" if len(listed) > 1 else ""
     return validation(f"{len(listed)} validation error{plural} detected: {'; '.join(listed)}")
@@ -68,7 +67,7 @@ def _member(member: Member, value: Any, path: str) -> list[str]:
 
 
 def _own_violations(shape: Shape, value: Any, path: str) -> list[str]:
-    """The constraints of this value alone."""
+    """Return the violations of `value` itself, not of its members or elements."""
     rules = _broken_rules(shape, value)
     if rules and not shape.echoes_value:
         return [f"Value at '{path}' failed to satisfy constraint: {rule}" for rule in rules]
@@ -83,7 +82,7 @@ def _broken_rules(shape: Shape, value: Any) -> list[str]:
         is_long = len(value) > TABLE_ARN_CHARACTERS_MAX
         return [f"Member must have length less than or equal to {TABLE_ARN_CHARACTERS_MAX}"] if is_long else []
     broken = []
-    # An empty name is reported as too short only.
+    # An empty string is reported only as too short, not as a pattern mismatch.
     if shape.pattern is not None and value and not shape.pattern.fullmatch(value):
         broken.append(f"Member must satisfy regular expression pattern: {shape.pattern_text}")
     if shape.minimum is None and maximum is None:
@@ -98,7 +97,7 @@ def _broken_rules(shape: Shape, value: Any) -> list[str]:
 
 
 def _map_rules(shape: Shape, value: dict[str, Any], path: str) -> list[str]:
-    """Constraints of a map's keys and values are reported once for the whole map."""
+    """Return the violations of a map's keys and values. Each kind is reported once for the whole map."""
     found = []
     for rules_of, elements, noun in ((shape.key, value.keys(), "keys"), (shape.element, value.values(), "value")):
         if rules_of is None:
@@ -113,7 +112,7 @@ def _map_rules(shape: Shape, value: dict[str, Any], path: str) -> list[str]:
 
 
 def _json(value: Any) -> str:
-    """The start of a value, for a message. A batch can have megabytes of items."""
+    """Format a value as JSON for an error message, truncated because a batch can contain megabytes of items."""
     try:
         text = orjson.dumps(value)
     except orjson.JSONEncodeError:
@@ -122,7 +121,7 @@ def _json(value: Any) -> str:
 
 
 def _rules(shape: Shape) -> list[str]:
-    """All constraints of a map's key or value, in the order the service lists them there."""
+    """Return all constraints on a map's keys or values, in the order in which DynamoDB's message lists them."""
     if shape.enum:
         return [f"Member must satisfy enum value set: [{', '.join(shape.enum)}]"]
     rules = []
@@ -140,7 +139,7 @@ def _without_rules(shape: Shape) -> Shape:
 
 
 def _format_value(shape: Shape, value: Any) -> str:
-    """`value` as the service prints it: `[a, b]`, `{k=v}`, `KeySchemaElement(attributeName=pk, keyType=HASH)`."""
+    """Format `value` as DynamoDB does: `[a, b]`, `{k=v}` or `KeySchemaElement(attributeName=pk, keyType=HASH)`."""
     if value is None:
         return "null"
     if isinstance(value, bool):

@@ -1,7 +1,6 @@
-"""CreateTable beyond the model: key schema, indexes, billing, and what this version does not offer.
+"""The rules for CreateTable that the service model does not cover: key schema, indexes and billing.
 
-Called by the router's CreateTable with a body that its validator accepted. Invariant: what is not built is refused by
-name, never accepted and ignored.
+Invariant: a request for an unsupported feature is rejected with the feature's name, and never silently ignored.
 """
 
 from __future__ import annotations
@@ -32,19 +31,19 @@ from dynamo.requests.indexes import (
 from dynamo.requests.resource_policy import canonical_policy
 from dynamo.requests.tags import check_tags
 
-# Members that are kept with the table as the client gave them.
+# Members that are stored with the table exactly as the client sent them.
 _SETTINGS: Final = ("BillingMode", "ProvisionedThroughput", "Tags", "TableClass", "DeletionProtectionEnabled")
-# The same, unless they are empty.
+# Members that are stored with the table unless they are empty.
 _STRUCTURES: Final = ("OnDemandThroughput", "WarmThroughput")
 _MULTI_ACCOUNT_MEMBERS: Final = ("GlobalTableSourceArn", "GlobalTableSettingsReplicationMode")
 
 
 @dataclass(frozen=True, slots=True)
 class CreateTableRequest:
-    """A CreateTable that may be carried out.
+    """A validated CreateTable request.
 
-    `settings` holds the members that the table keeps, as JSON values; `policy` is its ResourcePolicy in canonical form.
-    Local indexes come first.
+    `settings` holds the members that are stored with the table, as JSON values. `policy` is the canonical
+    ResourcePolicy. In `indexes`, local indexes come first.
     """
 
     name: str
@@ -53,14 +52,14 @@ class CreateTableRequest:
     indexes: tuple[IndexRequest, ...]
     settings: dict[str, Any]
     policy: str | None
-    # Its StreamSpecification; None: it has no stream.
+    # The StreamSpecification, or None if the table has no stream.
     stream: dict[str, Any] | None
-    # The id, ARN or alias of its KMS key; empty for the AWS owned key.
+    # The id, ARN or alias of the KMS key, or empty for the AWS owned key.
     key_id: str
 
 
 def parse_create_table(body: dict[str, Any]) -> CreateTableRequest:
-    """The table that a validated CreateTable body asks for. Raises ValidationException."""
+    """Parse a CreateTable body that has passed model validation. Raises ValidationException."""
     refuse_unsupported(body)
     billing_mode = body.get("BillingMode", throughput.PROVISIONED)
     throughput.check_table_throughput(body.get("ProvisionedThroughput"), billing_mode)
@@ -100,14 +99,14 @@ def _parse_key_schema(body: dict[str, Any]) -> KeySchema:
     if len(elements) == 2 and elements[1]["KeyType"] != "RANGE":
         raise validation(SECOND_NOT_RANGE)
     definitions_of(body["AttributeDefinitions"])
-    # Definitions may serve an index as well; without one, each must belong to the key.
+    # Extra definitions are allowed only if there are indexes that could use them.
     has_indexes = any(_INDEX_MEMBERS.keys() & body.keys())
     if len(names) != len(body["AttributeDefinitions"]) and not has_indexes:
         raise invalid_parameter(
             "Number of attributes in KeySchema does not exactly match number of attributes defined in "
             "AttributeDefinitions"
         )
-    # The model counts characters. The text is that of DynamoDB Local for a key attribute; the service's was not seen.
+    # The model limits characters, not bytes. The message is DynamoDB Local's, because DynamoDB's was not recorded.
     if any(len(name.encode()) > KEY_ATTRIBUTE_NAME_BYTES_MAX for name in names):
         raise validation("Attribute name size has exceeded the maximum size")
     partition, *rest = (KeyAttribute(name, defined[name]) for name in names)
@@ -154,7 +153,7 @@ def _check_all_used(defined: Sequence[str], key_schema: KeySchema, indexes: Sequ
 
 
 def _check_each(listed: Sequence[tuple[IndexKind, dict[str, Any]]], billing_mode: str) -> None:
-    """What may be wrong with an index besides its keys; then how many there are of each kind."""
+    """Check each index's projection, throughput and name, and then the limits on indexes per table."""
     names: set[str] = set()
     for kind, index in listed:
         check_projection(index["Projection"])
@@ -188,7 +187,7 @@ def _check_stream(stream: dict[str, Any]) -> None:
 
 
 def refuse_unsupported(body: dict[str, Any]) -> None:
-    """Raises ValidationException for a CreateTable member that asks for a feature that Trizone lacks."""
+    """Raise ValidationException if a CreateTable request asks for a feature that Trizone does not support."""
     if "VectorIndexes" in body:
         raise unsupported("Vector indexes")
     for member in _MULTI_ACCOUNT_MEMBERS:
@@ -197,5 +196,4 @@ def refuse_unsupported(body: dict[str, Any]) -> None:
 
 
 def unsupported(what: str) -> DynamoError:
-    """ValidationException for something of the API that is not built."""
     return validation(f"{what}: not supported by this version of Trizone")

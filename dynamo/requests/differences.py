@@ -1,7 +1,7 @@
-"""Where the service differs from its public model: stricter limits, other orders, other rules for table names.
+"""The ways in which DynamoDB differs from its public service model: limits, ordering and table name rules.
 
-Read once by dynamo.requests.model. Invariant: the model decides; only what was seen in the service's own answers is
-written here (among them the recorded answers in the test suite of dynalite).
+Invariant: the model applies unless a difference was observed in DynamoDB's responses, including those recorded in
+dynalite's test suite.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Final
 
 from dynamo.limits import KEY_SCHEMA_ELEMENTS_MAX
 
-# The order in which the service lists the values of an enumeration; any other one is listed as the model has it.
+# The order in which DynamoDB lists the values of an enumeration. Other enumerations use the model's order.
 ENUM_ORDER: Final[dict[str, tuple[str, ...]]] = {
     "ScalarAttributeType": ("B", "N", "S"),
     "KeyType": ("HASH", "RANGE"),
@@ -25,7 +25,7 @@ ENUM_ORDER: Final[dict[str, tuple[str, ...]]] = {
     ),
 }
 
-# The order in which violations of a structure's members are listed; members not named follow in the model's order.
+# The order in which violations of a structure's members are reported. Other members follow in the model's order.
 MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
     "PutItemInput": (
         *("ReturnConsumedCapacity", "TableName", "Item", "ConditionalOperator", "Expected"),
@@ -63,13 +63,13 @@ MEMBER_ORDER: Final[dict[str, tuple[str, ...]]] = {
     "Projection": ("ProjectionType", "NonKeyAttributes"),
 }
 
-# Members the service insists on although the model does not.
+# Members that DynamoDB requires although the model does not.
 REQUIRED: Final[dict[str, tuple[str, ...]]] = {
     "CreateTableInput": ("AttributeDefinitions", "KeySchema"),
     "ShardFilter": ("Type",),
 }
 
-# The longest value by (structure, member) where the service is stricter than the member's shape.
+# Maximum lengths by (structure, member), where DynamoDB is stricter than the model.
 LENGTH_MAX: Final[dict[tuple[str, str], int]] = {
     ("CreateTableInput", "KeySchema"): KEY_SCHEMA_ELEMENTS_MAX,
     ("LocalSecondaryIndex", "KeySchema"): KEY_SCHEMA_ELEMENTS_MAX,
@@ -79,7 +79,7 @@ LENGTH_MAX: Final[dict[tuple[str, str], int]] = {
     ("ScanInput", "AttributesToGet"): 255,
 }
 
-# The shortest value by (structure, member) where the service has words of its own for a shorter one.
+# Minimum lengths by (structure, member), lowered because DynamoDB has a specific message for shorter values.
 LENGTH_MIN: Final[dict[tuple[str, str], int]] = {
     ("TimeToLiveSpecification", "AttributeName"): 0,
     ("BatchWriteItemInput", "RequestItems"): 0,
@@ -88,8 +88,8 @@ LENGTH_MIN: Final[dict[tuple[str, str], int]] = {
     ("ListStreamsInput", "ExclusiveStartStreamArn"): 0,
 }
 
-# A violation that, when it is the only one, is told without its value and with the member's own name: by operation,
-# what finds it, its place and the rule.
+# Violations that are reported without the value, and with a capitalised member name, if they are the request's only
+# violation. Each operation's pattern captures the path and the rule.
 REPORTED_WITHOUT_VALUE: Final[dict[str, re.Pattern[str]]] = {
     "Query": re.compile("Value '.*' at '(limit|indexName)' (failed to satisfy constraint: Member must have .*)"),
     "BatchGetItem": re.compile(
@@ -98,23 +98,23 @@ REPORTED_WITHOUT_VALUE: Final[dict[str, re.Pattern[str]]] = {
     ),
 }
 
-# Patterns of the model that only Java reads, by shape, as Python reads them.
+# Python equivalents of the model's patterns that use Java-only syntax, by shape name.
 PATTERN_IN_PYTHON: Final[dict[str, str]] = {
-    # Of Lambda. Beyond ASCII its letters, spaces and digits are not told from other characters.
+    # Lambda's tags. This approximation does not distinguish letters, spaces and digits from other non-ASCII characters.
     **dict.fromkeys(("TagKey", "TagValue"), r"[\w .:/=+\-@\u00A0-\U0010FFFF]*"),
     **dict.fromkeys(("AutoScalingPolicyName", "PolicyName"), r"[\x20-\x7E]+"),
     "AutoScalingRoleArn": r"[\u0020-\uD7FF\uE000-\uFFFD\U00010000-\U0010FFFF\r\n\t]*",
 }
 
-# The operation that gives a table its name reports an invalid name alone, and an empty one as shorter than 3.
+# These operations report an invalid table name on its own, and report an empty name as shorter than 3 characters.
 NAMING_OPERATIONS: Final = frozenset({"CreateTable"})
 
-# These say "The parameter 'TableName' is required ..." at once instead of listing a null member with other violations.
+# These operations report a missing TableName on its own, as "The parameter 'TableName' is required ...".
 TABLE_NAME_FIRST_OPERATIONS: Final = frozenset(
     {"CreateTable", "DeleteTable", "DescribeTable", "UpdateTable", "UpdateTimeToLive", "DescribeTimeToLive"}
 )
 
-# These say "Invalid TableArn" at once when there is no ResourceArn.
+# These operations report a missing ResourceArn on its own, as "Invalid TableArn".
 RESOURCE_ARN_FIRST_OPERATIONS: Final = frozenset({"TagResource", "UntagResource", "ListTagsOfResource"})
 
 TABLE_NAME_PATTERN: Final = "[a-zA-Z0-9_.-]+"

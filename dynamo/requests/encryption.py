@@ -1,4 +1,4 @@
-"""SSESpecification, as far as the request alone tells. Most error messages are the service's."""
+"""The checks of SSESpecification that need only the request. Most error messages are DynamoDB's."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, Final
 from dynamo.errors import invalid_parameter
 
 AWS_MANAGED_ALIAS: Final = "alias/aws/dynamodb"
-# The limit of KMS, whose errors quote the id.
+# KMS has the same limit, and its errors quote the id.
 _KEY_ID_CHARACTERS_MAX: Final = 2048
 
 
@@ -33,5 +33,5 @@ def requested_key(specification: Mapping[str, Any]) -> str:
 
 
 def specification_of(key_id: str) -> dict[str, Any]:
-    """The reverse of `requested_key`."""
+    """Return the SSESpecification that selects `key_id`. This is the inverse of `requested_key`."""
     return {"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": key_id} if key_id else {"Enabled": False}

@@ -1,9 +1,8 @@
-"""Whether the attributes of a write fit the keys of the table's indexes, in DynamoDB's words.
+"""Validates the attributes of a written item against the keys of the table's indexes.
 
-Called by the router for whole items (PutItem, BatchWriteItem) and by the leader after an update. Invariant: an
-attribute that is missing is no fault, one that is there must fit every index that it keys; among several faults a wrong
-type is reported before an empty or an oversized value, and of several indexes the first by name (seen on the real
-service).
+The router checks complete items, and the leader checks the result of an update. A key attribute may be missing, but if
+present it must be valid for every index that uses it. As observed on DynamoDB, a wrong type is reported before an empty
+or oversized value, and ties go to the index whose name sorts first.
 """
 
 from __future__ import annotations
@@ -24,9 +23,8 @@ _EMPTY_NOUN: Final = {"S": "string", "B": "binary", "N": "number"}
 
 
 def check_index_keys(indexes: Iterable[IndexDefinition], item: Item) -> None:
-    """For an item that is written whole (PutItem, BatchWriteItem). `item`: canonical. Hot path when it is fit.
-
-    Raises ValidationException in the words of PutItem.
+    """Raise ValidationException if a canonical item of a PutItem or BatchWriteItem has an invalid index key. Hot
+    path.
     """
     found = _first_fault(indexes, item)
     if found is not None:
@@ -36,11 +34,11 @@ def check_index_keys(indexes: Iterable[IndexDefinition], item: Item) -> None:
 def check_updated_index_keys(
     indexes: Iterable[IndexDefinition], new: Item, old: Item | None, literal_names: Collection[str] = ()
 ) -> None:
-    """For the item that an update makes. `new`, `old`: canonical, before and after; only what differs is judged.
+    """Raise ValidationException if an update from the canonical item `old` to `new` sets an invalid index key.
 
-    An attribute that did not fit before an index was added stays as it is while no update touches it. `literal_names`
-    are the attributes whose new type the request itself tells (a value, an arithmetic result): their type is refused
-    in the words of PutItem. Raises ValidationException.
+    Only changed attributes are checked, so an invalid value that predates its index does not block other updates.
+    `literal_names` are the attributes whose new type is evident from the request (a value or an arithmetic result).
+    Their type errors use PutItem's message.
     """
     changed = new if not old else {name: value for name, value in new.items() if old.get(name) != value}
     found = _first_fault(indexes, changed)
@@ -70,7 +68,7 @@ def _put_error(found: _InvalidKey, item: Item) -> DynamoError:
     if fault is KeyFault.TYPE:
         return _type_error(index, attribute, item)
     if attribute in index.partition:
-        # The missing space is the service's.
+        # DynamoDB's message also lacks the space after "of".
         return invalid_parameter(
             f"Size of hashkey has exceeded the maximum size limit of{PARTITION_KEY_BYTES_MAX} bytes"
         )

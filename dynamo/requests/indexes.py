@@ -1,8 +1,7 @@
-"""Indexes as CreateTable and UpdateTable ask for them: key schemas, projections, how many.
+"""Validates the index definitions in CreateTable and UpdateTable: key schemas, projections and limits.
 
-Called by dynamo.requests.create_table and by the router's UpdateTable. Invariant: texts and their order are the
-service's, recorded in the dynalite test-suite and, for keys of several attributes, by public probes of the real
-service.
+Invariant: messages and their order are DynamoDB's, as recorded in the dynalite test suite and, for multi-attribute
+keys, by public probes of the service.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from dynamo.indexes import IndexKind
 from dynamo.keys import KeyAttribute, KeySchema, KeyType
 from dynamo.limits import INDEX_KEY_ATTRIBUTES_MAX, PROJECTED_ATTRIBUTES_MAX
 
-# AttributeDefinitions by name.
+# Maps each attribute name in AttributeDefinitions to its type.
 Definitions = Mapping[str, KeyType]
 
 SAME_NAME: Final = "Both the Hash Key and the Range Key element in the KeySchema have the same name"
@@ -26,7 +25,7 @@ SECOND_NOT_RANGE: Final = "Invalid KeySchema: The second KeySchemaElement is not
 
 @dataclass(frozen=True, slots=True)
 class IndexRequest:
-    """A valid index. `settings` is what DescribeTable shows besides: Projection, throughputs."""
+    """A validated index definition. `settings` holds the Projection and throughput members that DescribeTable shows."""
 
     name: str
     kind: IndexKind
@@ -38,7 +37,7 @@ class IndexRequest:
 
 
 def definitions_of(listed: Sequence[Mapping[str, Any]]) -> Definitions:
-    """AttributeDefinitions by name. Raises ValidationException for a name that comes twice."""
+    """Convert AttributeDefinitions to a map from name to type. Raises ValidationException for a duplicate name."""
     definitions: dict[str, KeyType] = {}
     for definition in listed:
         name = definition["AttributeName"]
@@ -49,7 +48,7 @@ def definitions_of(listed: Sequence[Mapping[str, Any]]) -> Definitions:
 
 
 def undefined_keys(names: Iterable[str], definitions: Iterable[str]) -> DynamoError:
-    """A key attribute has no definition."""
+    """Return the error for key attributes that are missing from AttributeDefinitions."""
     return invalid_parameter(
         "Some index key attributes are not defined in AttributeDefinitions. "
         f"Keys: [{', '.join(names)}], AttributeDefinitions: [{', '.join(definitions)}]"
@@ -57,7 +56,7 @@ def undefined_keys(names: Iterable[str], definitions: Iterable[str]) -> DynamoEr
 
 
 def check_local_keys(index: Mapping[str, Any], table_key: KeySchema, defined: Sequence[str]) -> None:
-    """The KeySchema of a local index. Raises ValidationException."""
+    """Validate the KeySchema of a local index. Raises ValidationException."""
     elements = index["KeySchema"]
     names = _defined_names(elements, defined)
     if len(names) == 2 and names[0] == names[1]:
@@ -76,7 +75,7 @@ def check_local_keys(index: Mapping[str, Any], table_key: KeySchema, defined: Se
 
 
 def check_global_keys(index: Mapping[str, Any], defined: Sequence[str]) -> None:
-    """The KeySchema of a global index: up to four HASH, then up to four RANGE. Raises ValidationException."""
+    """Validate the KeySchema of a global index: up to four HASH attributes, then up to four RANGE attributes."""
     elements = index["KeySchema"]
     names = _defined_names(elements, defined)
     if len(set(names)) != len(names):
@@ -93,7 +92,7 @@ def check_global_keys(index: Mapping[str, Any], defined: Sequence[str]) -> None:
 
 
 def check_projection(projection: Mapping[str, Any]) -> None:
-    """Raises ValidationException."""
+    """Validate the Projection of an index. Raises ValidationException."""
     kind, included = projection.get("ProjectionType"), projection.get("NonKeyAttributes")
     if kind is None:
         raise invalid_parameter("Unknown ProjectionType: null")
@@ -109,24 +108,24 @@ def check_projection(projection: Mapping[str, Any]) -> None:
 
 
 def check_projected_sum(projections: Iterable[Mapping[str, Any]]) -> None:
-    """NonKeyAttributes over all indexes of a table. Raises ValidationException."""
+    """Raise ValidationException if a table's indexes have too many NonKeyAttributes in total."""
     if sum(len(projection.get("NonKeyAttributes", ())) for projection in projections) > PROJECTED_ATTRIBUTES_MAX:
-        # Nobody recorded the service's words for this.
+        # DynamoDB's message for this case has not been recorded.
         raise invalid_parameter(
             f"Number of NonKeyAttributes of all indexes exceeds per-table limit of {PROJECTED_ATTRIBUTES_MAX}"
         )
 
 
 def index_request(kind: IndexKind, index: Mapping[str, Any], definitions: Definitions) -> IndexRequest:
-    """The index of a member that the checks of this module accepted."""
+    """Build an IndexRequest from an index definition that has passed this module's checks."""
     elements = index["KeySchema"]
     keys = {role: _attributes(elements, role, definitions) for role in ("HASH", "RANGE")}
     projection = dict(index["Projection"])
     if "NonKeyAttributes" in projection:
-        # The service gives them back in this order.
+        # DynamoDB returns them sorted.
         projection["NonKeyAttributes"] = sorted(projection["NonKeyAttributes"])
     settings = {"Projection": projection}
-    # An empty structure is taken as if it were not there.
+    # An empty structure is treated as absent.
     kept = ("ProvisionedThroughput", "OnDemandThroughput", "WarmThroughput")
     settings |= {name: index[name] for name in kept if index.get(name)}
     return IndexRequest(

@@ -1,8 +1,7 @@
-"""The official service model as a tree of shapes, one tree for each operation.
+"""Loads AWS's service models, and builds a tree of shapes for each operation's request.
 
-Called by dynamo.requests.validator when the first request of an operation arrives. Invariant: shapes come from
-our copy of AWS's models, joined with dynamo.requests.differences, so validation does not depend on the installed
-botocore. Nothing about an operation is typed by hand elsewhere.
+Invariant: shapes come from our own copy of the models plus dynamo.requests.differences, so validation does not depend
+on the installed botocore. Request shapes are never written by hand.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from dynamo.requests.differences import (
 # Written by scripts/generate_models.py.
 MODELS: Final = Path(__file__).with_name("models")
 
-# As botocore names them.
+# The service names that botocore uses.
 Service = Literal["dynamodb", "dynamodbstreams", "lambda", "kms", "dax", "cloudwatch", "application-autoscaling"]
 
 Kind = Literal[
@@ -43,7 +42,7 @@ Kind = Literal[
     "List",
     "Map",
     "Structure",
-    # Left to dynamo.values: one attribute value, and a map of them.
+    # A single attribute value, and a map of them. dynamo.values validates both.
     "AttributeValue",
     "AttributeMap",
 ]
@@ -65,20 +64,20 @@ _KIND_BY_TYPE: Final[dict[str, Kind]] = {
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """One node of a request: its JSON type and its constraints."""
+    """The JSON type and the constraints of one value in a request."""
 
     name: str
     kind: Kind
     members: tuple[Member, ...] = ()
-    element: Shape | None = None  # of a list or of a map's values
-    key: Shape | None = None  # of a map's keys
-    # Length of strings and collections, value of numbers.
+    element: Shape | None = None  # the shape of a list's elements or a map's values
+    key: Shape | None = None  # the shape of a map's keys
+    # Bounds on the length of a string or collection, or on the value of a number.
     minimum: int | None = None
     maximum: int | None = None
     pattern: re.Pattern[str] | None = None
-    pattern_text: str = ""  # as the service prints it
+    pattern_text: str = ""  # the pattern as error messages show it
     enum: tuple[str, ...] = ()
-    # A table by name or ARN: the pattern and the limits are those of names, and do not apply to ARNs.
+    # Whether this is a table name or ARN. The pattern and the bounds apply only to names.
     is_table_reference: bool = False
     # Whether a violation quotes the value.
     echoes_value: bool = True
@@ -86,7 +85,7 @@ class Shape:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A named member of a structure; `path_name` is how violations spell it."""
+    """A named member of a structure. `path_name` is its spelling in violation messages."""
 
     name: str
     path_name: str
@@ -96,13 +95,13 @@ class Member:
 
 @cache
 def load_service_model(service: Service = "dynamodb") -> dict[str, Any]:
-    """`operations` has the name of each operation's request shape, and `shapes` has the shapes by name."""
+    """Load a service model. `operations` maps operations to request shape names, and `shapes` maps names to shapes."""
     model: dict[str, Any] = orjson.loads((MODELS / f"{service}.json").read_bytes())
     return model
 
 
 def input_shape(operation: str) -> Shape:
-    """The request shape of `operation`. Raises KeyError when neither model has such an operation."""
+    """Return the request shape of a DynamoDB or DynamoDB Streams operation. Raises KeyError if it is unknown."""
     is_of_streams = operation not in load_service_model()["operations"]
     model = load_service_model("dynamodbstreams") if is_of_streams else load_service_model()
     return _Builder(model["shapes"], echoes_values=not is_of_streams).build(model["operations"][operation])
@@ -116,14 +115,14 @@ def service_input_shape(service: Service, operation: str) -> Shape:
 
 
 class _Builder:
-    """Turns shape descriptions into Shape objects. Only AttributeValue refers to itself, and it is a leaf here."""
+    """Builds Shape objects from a model. The only recursive shape is AttributeValue, which is treated as a leaf."""
 
     def __init__(self, described: dict[str, Any], *, echoes_values: bool = True) -> None:
         self._described = described
         self._echoes_values = echoes_values
 
     def build(self, name: str, *, length_min: int | None = None, length_max: int | None = None) -> Shape:
-        """The shape called `name`; the lengths replace those of its description."""
+        """Build the shape called `name`. `length_min` and `length_max` override the model's bounds."""
         shape = self._described[name]
         if name == "AttributeValue":
             return Shape(name, "AttributeValue")
@@ -199,5 +198,5 @@ def _compiled(name: str, pattern: str) -> re.Pattern[str]:
 def _ordered_enum(name: str, shape: dict[str, Any]) -> tuple[str, ...]:
     values: list[str] = shape.get("enum", [])
     known = [value for value in ENUM_ORDER.get(name, ()) if value in values]
-    # A value the model has learned since is listed last.
+    # Values that were added to the model after ENUM_ORDER was recorded are listed last.
     return (*known, *(value for value in values if value not in known))

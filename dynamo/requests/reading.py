@@ -1,8 +1,7 @@
-"""First pass over a request: JSON types, and the form every later step sees.
+"""The first pass of request validation: checks JSON types and normalises the request.
 
-Called by dynamo.requests.validator when a request is not plainly valid. Invariant: the result has no null and no
-unknown member, booleans and whole numbers are what they say, attribute values are type-checked in full but otherwise
-untouched; the first wrong type in the body's order ends the request with SerializationException.
+Invariant: the result has no null or unknown members, and its booleans and integers have their Python types. Attribute
+values are fully type-checked but not changed. The first wrong type in the body raises SerializationException.
 """
 
 from __future__ import annotations
@@ -13,12 +12,12 @@ from dynamo import json_types
 from dynamo.errors import serialization
 from dynamo.requests.model import Shape
 
-# What an Integer and a Long can hold: they are Java's.
+# The ranges of Java's Integer and Long.
 INTEGER_BOUNDS: Final = {"Integer": (-(2**31), 2**31 - 1), "Long": (-(2**63), 2**63 - 1)}
 
 
 def read(shape: Shape, value: Any, *, is_element: bool = False) -> Any:
-    """`value` in the form of `shape`; null is read as None. Raises SerializationException."""
+    """Check `value` against the JSON types of `shape`, and return it normalised. Raises SerializationException."""
     if value is None:
         return None
     kind = shape.kind
@@ -42,7 +41,7 @@ def read(shape: Shape, value: Any, *, is_element: bool = False) -> Any:
 
 def _read_integer(kind: str, value: int | float) -> int:
     least, most = INTEGER_BOUNDS[kind]
-    # Compared as it came: the parser makes a float of whatever is beyond 64 bits, so `most` as a float is too much.
+    # Compare before converting: orjson parses integers beyond 64 bits as floats, and float(most) exceeds a Long.
     if not least <= value <= most:
         raise serialization(f"NUMBER_VALUE cannot be converted to {kind}")
     return int(value)

@@ -1,6 +1,6 @@
-"""ReplicaUpdates of UpdateTable, with witnesses and consistency, as far as the request alone tells.
+"""The checks of UpdateTable's ReplicaUpdates, witnesses and consistency mode that need only the request.
 
-Invariant: texts are the service's where they are known (public probes of the real service).
+Error messages are DynamoDB's where public probes of the service have recorded them.
 """
 
 from __future__ import annotations
@@ -11,19 +11,19 @@ from typing import Any, Final
 
 from dynamo.errors import DynamoError, validation
 
-# Beside the table's own.
+# The number of regions that a strongly consistent table needs in addition to its own.
 _STRONG_OTHER_REGIONS: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaUpdates:
-    """One kind of action: Create, Update, Delete or Disassociate."""
+    """The replica changes of one request. All have the same `action`: Create, Update, Delete or Disassociate."""
 
     action: str
-    # What each says, by region.
+    # The parameters of the action, by region.
     replicas: dict[str, dict[str, Any]]
     witnesses: list[str]
-    # Empty: it was not given.
+    # MultiRegionConsistency, or empty if it was not given.
     consistency: str
 
     @property
@@ -37,24 +37,24 @@ class ReplicaUpdates:
 
 
 def strong_consistency_error(what: str) -> DynamoError:
-    """ValidationException of a table that is strongly consistent over regions."""
+    """Return the error for something that a global table with strong consistency does not allow."""
     return validation(f"{what} for global tables with MultiRegionConsistency set to STRONG.")
 
 
 def multiple_replica_actions_error() -> DynamoError:
-    """For all but strong tables."""
+    """Return the error for creating or deleting several replicas at once, which requires strong consistency."""
     return validation("Update table operation with more than one create or delete replica actions not allowed")
 
 
 def actions_of(updates: Sequence[Mapping[str, Any]]) -> list[tuple[str, dict[str, Any]]]:
-    """(action, what it says) of a list of updates. Raises ValidationException for an empty one."""
+    """Flatten a list of updates into (action, parameters) pairs. Raises ValidationException if an update is empty."""
     if not all(updates):
         raise _no_actions()
     return [action for update in updates for action in update.items()]
 
 
 def parse_replica_updates(body: Mapping[str, Any]) -> ReplicaUpdates:
-    """Of a validated UpdateTable that has some. Raises ValidationException."""
+    """Parse the ReplicaUpdates of an UpdateTable body that has passed model validation. Raises ValidationException."""
     replicas, witnesses = actions_of(body["ReplicaUpdates"]), actions_of(body.get("GlobalTableWitnessUpdates", ()))
     both = replicas + witnesses
     if len({action for action, _ in both}) > 1:

@@ -1,7 +1,7 @@
-"""Resource policies: the form of the document and the revision a change expects.
+"""Validates the structure of resource policies, and the revision that a policy change expects.
 
-Called by CreateTable and by Put- and DeleteResourcePolicy (API reference). Pure. access.policy checks the statements
-where policies are enforced. Texts: public probes of the real service, and tests verified against it.
+access.policy validates the statements if policies are enforced. Error messages come from public probes of DynamoDB, and
+from tests that were verified against it.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ import orjson
 from dynamo.errors import DynamoError, invalid_parameter
 from dynamo.limits import RESOURCE_POLICY_BYTES_MAX
 
-# What ExpectedRevisionId says when there must be no policy yet.
+# The ExpectedRevisionId that requires the resource to have no policy.
 NO_POLICY: Final = "NO_POLICY"
 
 
 def canonical_policy(text: str) -> str:
-    """The policy without white space between its parts, as the service gives it back. Raises ValidationException."""
+    """Validate a policy and return it as compact JSON, as DynamoDB does. Raises ValidationException."""
     if len(text.encode()) > RESOURCE_POLICY_BYTES_MAX:
         raise invalid_parameter(f"Maximum policy size of {RESOURCE_POLICY_BYTES_MAX} bytes exceeded")
     try:
@@ -39,7 +39,10 @@ def canonical_policy(text: str) -> str:
 
 
 def check_expected_revision(current: dict[str, Any] | None, expected: str | None, arn: str, table_name: str) -> None:
-    """`current`: {"Policy", "RevisionId"} or None. Raises PolicyNotFoundException when another one is expected."""
+    """Raise PolicyNotFoundException unless the current policy has the `expected` revision, if one is given.
+
+    `current` has the keys Policy and RevisionId, or is None if there is no policy.
+    """
     if expected is None or (current is None and expected == NO_POLICY):
         return
     if current is None:
@@ -58,7 +61,7 @@ def check_expected_revision(current: dict[str, Any] | None, expected: str | None
 
 
 def policy_not_found(detail: str) -> DynamoError:
-    """PolicyNotFoundException; `detail` is the ARN, or what was expected instead."""
+    """Return a PolicyNotFoundException. `detail` is the resource's ARN, or a description of the revision mismatch."""
     return DynamoError(
         "PolicyNotFoundException", f"Resource-based policy not found for the provided ResourceArn: {detail}"
     )

@@ -1,7 +1,4 @@
-"""Tags of a table: which are valid, and what a set becomes.
-
-Called by CreateTable, TagResource and UntagResource (API reference). Pure. Texts: public probes of the real service.
-"""
+"""Validates and merges the tags of a table. Error messages come from public probes of DynamoDB."""
 
 from __future__ import annotations
 
@@ -14,12 +11,12 @@ from dynamo.limits import TAGS_PER_TABLE_MAX
 
 Tag = dict[str, Any]
 
-# Letters, digits and white space of any script, and these.
+# Letters, digits and white space in any script, plus a few punctuation characters.
 _VALID: Final = re.compile(r"[\w\s.:/=+\-@]*")
 
 
 def check_tags(tags: Sequence[Tag]) -> None:
-    """Keys and values of the tags of one request. Raises ValidationException."""
+    """Validate the keys, values and number of the tags in a request. Raises ValidationException."""
     seen: set[str] = set()
     for tag in tags:
         check_tag_keys([tag["Key"]])
@@ -32,7 +29,7 @@ def check_tags(tags: Sequence[Tag]) -> None:
 
 
 def check_tag_keys(keys: Iterable[str]) -> None:
-    """Raises ValidationException for a key that no client may use."""
+    """Raise ValidationException if a key has the reserved prefix `aws:` or an invalid character."""
     for key in keys:
         if key.lower().startswith("aws:"):
             raise validation(f"Tag Key cannot be prefixed with aws:, Key: {key}")
@@ -41,13 +38,12 @@ def check_tag_keys(keys: Iterable[str]) -> None:
 
 
 def check_tag_count(tags: Sequence[Tag]) -> None:
-    """Raises ValidationException for more tags than a table may have."""
     if len(tags) > TAGS_PER_TABLE_MAX:
         raise validation("Number of Tags exceed the current limit for the provided ResourceArn")
 
 
 def merged_tags(present: Sequence[Tag], added: Sequence[Tag]) -> list[Tag]:
-    """The set after TagResource. Raises ValidationException when it is too large."""
+    """Return a resource's tags after TagResource. Raises ValidationException if there would be too many."""
     merged = list(({tag["Key"]: tag for tag in present} | {tag["Key"]: tag for tag in added}).values())
     check_tag_count(merged)
     return merged

@@ -1,8 +1,7 @@
-"""Throughput of tables and indexes: which of its forms a billing mode allows, and within which bounds.
+"""Validates the throughput settings of tables and indexes against the billing mode and the limits.
 
-Called by dynamo.requests.create_table and by the router's UpdateTable. Invariant: pure rules about what a request says;
-what changes, and when, is the caller's. Sources of the texts: the dynalite test-suite, public probes of the real
-service.
+The caller decides what changes and when. Error messages come from the dynalite test suite and from public probes of
+DynamoDB.
 """
 
 from __future__ import annotations
@@ -18,20 +17,20 @@ Throughput = Mapping[str, Any]
 PAY_PER_REQUEST: Final = "PAY_PER_REQUEST"
 PROVISIONED: Final = "PROVISIONED"
 UNITS: Final = ("ReadCapacityUnits", "WriteCapacityUnits")
-# What WarmThroughput and ProvisionedThroughput call the same direction.
+# Maps each WarmThroughput member to the corresponding ProvisionedThroughput member.
 _WARM_UNITS: Final = {"ReadUnitsPerSecond": "ReadCapacityUnits", "WriteUnitsPerSecond": "WriteCapacityUnits"}
 _ON_DEMAND_WARM: Final = {"ReadUnitsPerSecond": WARM_READ_UNITS, "WriteUnitsPerSecond": WARM_WRITE_UNITS}
 
 
 def units_not_allowed_error() -> DynamoError:
-    """ProvisionedThroughput for an on-demand table."""
+    """Return the error for specifying ProvisionedThroughput for an on-demand table."""
     return invalid_parameter(
         "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when BillingMode is PAY_PER_REQUEST"
     )
 
 
 def check_table_throughput(throughput: Throughput | None, billing_mode: str) -> None:
-    """ProvisionedThroughput of a new table. Raises ValidationException."""
+    """Validate the ProvisionedThroughput of a new table. Raises ValidationException."""
     if billing_mode == PAY_PER_REQUEST:
         if throughput is not None:
             raise units_not_allowed_error()
@@ -44,7 +43,7 @@ def check_table_throughput(throughput: Throughput | None, billing_mode: str) -> 
 
 
 def check_bounds(throughput: Throughput, index_name: str = "") -> None:
-    """ProvisionedThroughput or WarmThroughput. Raises ValidationException for more units than there can be."""
+    """Raise ValidationException if a ProvisionedThroughput or WarmThroughput value exceeds the maximum."""
     of_index = f" for index {index_name}" if index_name else ""
     for name in (*UNITS, *_WARM_UNITS):
         if throughput.get(name, 0) > CAPACITY_UNITS_MAX:
@@ -52,7 +51,7 @@ def check_bounds(throughput: Throughput, index_name: str = "") -> None:
 
 
 def check_index_throughput(index: Mapping[str, Any], billing_mode: str) -> None:
-    """ProvisionedThroughput of a global index in CreateTable. Raises ValidationException."""
+    """Validate the ProvisionedThroughput of a global index in CreateTable. Raises ValidationException."""
     name, throughput = index["IndexName"], index.get("ProvisionedThroughput")
     if billing_mode == PAY_PER_REQUEST:
         if throughput is not None:
@@ -68,7 +67,7 @@ def check_index_throughput(index: Mapping[str, Any], billing_mode: str) -> None:
 def check_on_demand(
     limits: Throughput | None, billing_mode: str, index_name: str = "", *, may_clear: bool = False
 ) -> None:
-    """OnDemandThroughput; `may_clear`: -1 takes a limit away. Raises ValidationException."""
+    """Validate OnDemandThroughput. If `may_clear` is true, -1 is accepted to remove a limit."""
     for name in ("MaxReadRequestUnits", "MaxWriteRequestUnits"):
         value = (limits or {}).get(name)
         if value is None:
@@ -84,13 +83,13 @@ def check_on_demand(
 
 
 def merged_on_demand(current: Throughput | None, wanted: Throughput) -> dict[str, int]:
-    """OnDemandThroughput after an update: member by member, -1 clears one."""
+    """Merge the `wanted` OnDemandThroughput into the `current` one. A value of -1 removes that limit."""
     merged = {**(current or {}), **wanted}
     return {name: value for name, value in merged.items() if value != -1}
 
 
 def initial_warm(throughput: Throughput | None) -> dict[str, int]:
-    """The WarmThroughput of a table or index that nobody warmed: its provisioned units, or those of on-demand."""
+    """Return the default WarmThroughput: the provisioned `throughput`, or the on-demand default if that is None."""
     if throughput is None:
         return dict(_ON_DEMAND_WARM)
     return {warm: throughput[units] for warm, units in _WARM_UNITS.items()}
@@ -99,7 +98,9 @@ def initial_warm(throughput: Throughput | None) -> dict[str, int]:
 def check_initial_warm(
     warm: Throughput | None, throughput: Throughput | None, billing_mode: str, index_name: str = ""
 ) -> None:
-    """WarmThroughput of a new table or index. Raises ValidationException: less than there is anyway, or too much."""
+    """Raise ValidationException if a new table's or index's WarmThroughput is below the default or above the
+    maximum.
+    """
     subject = f"index {index_name}" if index_name else "table"
     initial = initial_warm(None if billing_mode == PAY_PER_REQUEST else throughput)
     for name, units in _WARM_UNITS.items():
@@ -115,7 +116,7 @@ def check_initial_warm(
 
 
 def raised_warm(current: Throughput, wanted: Throughput, index_name: str = "") -> dict[str, int]:
-    """WarmThroughput after an update. Raises ValidationException for a decrease, or more than there can be."""
+    """Return the WarmThroughput after an update. Raises ValidationException if it decreases or exceeds the maximum."""
     subject = f"index {index_name}" if index_name else "table"
     for name, value in wanted.items():
         if value < current[name]:

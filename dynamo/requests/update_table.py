@@ -1,7 +1,6 @@
-"""UpdateTable as far as the request alone tells: what it must say, what may stand together, what is not built.
+"""The checks of UpdateTable that need only the request: required, conflicting and unsupported members.
 
-Called by the router's UpdateTable with a body that its validator accepted, before it looks for the table. Invariant:
-texts and their order are the service's (dynalite test-suite, public probes of the real service).
+Invariant: messages and their order are DynamoDB's (from the dynalite test suite and public probes of the service).
 """
 
 from __future__ import annotations
@@ -18,13 +17,13 @@ _ACTIONS: Final = ("Update", "Create", "Delete")
 
 SETTINGS_REPLICATION: Final = "GlobalTableSettingsReplicationMode"
 
-# Anything that UpdateTable can change.
+# The members that request a change.
 _CHANGES: Final = (
     *("ProvisionedThroughput", "BillingMode", "StreamSpecification", "GlobalSecondaryIndexUpdates"),
     *("SSESpecification", "DeletionProtectionEnabled", "TableClass", "OnDemandThroughput", "WarmThroughput"),
     *("ReplicaUpdates", "DisassociationProtectionEnabled", SETTINGS_REPLICATION, "VectorIndexUpdates"),
 )
-# These stand alone; the noun of the complaint.
+# Changes that cannot be combined with any other, with their names in the error message.
 _EXCLUSIVE_CHANGES: Final = {
     "ReplicaUpdates": "Replica modification",
     "SSESpecification": "Server-Side Encryption modification",
@@ -35,8 +34,8 @@ _EXCLUSIVE_CHANGES: Final = {
 
 
 def check_update_table(body: Mapping[str, Any]) -> None:
-    """Raises ValidationException for a request that no table could follow."""
-    # An empty structure or list is taken as if it were not there.
+    """Raise ValidationException if the request is invalid regardless of the table's state."""
+    # An empty structure or list is treated as absent.
     given = [name for name in _CHANGES if body.get(name) not in (None, {}, [])]
     if not given:
         raise validation(
@@ -70,18 +69,18 @@ def check_update_table(body: Mapping[str, Any]) -> None:
 
 
 def action_of(update: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
-    """(Update, Create or Delete; what it says) of one GlobalSecondaryIndexUpdate that was checked."""
+    """Return the action (Update, Create or Delete) and the parameters of a validated GlobalSecondaryIndexUpdate."""
     return next((name, update[name]) for name in _ACTIONS if name in update)
 
 
 def online_actions(body: Mapping[str, Any]) -> int:
-    """How many indexes are to be created or deleted."""
+    """Return the number of indexes that the request creates or deletes."""
     updates = body.get("GlobalSecondaryIndexUpdates", ())
     return sum("Create" in update or "Delete" in update for update in updates)
 
 
 def online_index_limit() -> DynamoError:
-    """More than one index of a table would be coming or going."""
+    """Return the error for creating or deleting more than one index of a table at a time."""
     return limit_exceeded(
         "Subscriber limit exceeded: Only 1 online index can be created or deleted simultaneously per table"
     )

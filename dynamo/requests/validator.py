@@ -1,9 +1,8 @@
-"""Validates the body of a request against the service model.
+"""Validates request bodies against the service model.
 
-Called by the router once a request. Invariant: what `validate` returns satisfies the model, except that attribute
-values (Item, Key, ExpressionAttributeValues, ...) are left to dynamo.values.canonical_item: their insides are looked at
-here only when the request is not plainly valid, because a wrong JSON type anywhere is reported before any other
-violation.
+Invariant: the result of `validate` satisfies the model, except for attribute values (Item, Key and so on), which
+dynamo.values.canonical_item validates later. Their JSON types are checked here only if the fast path fails, because a
+wrong JSON type anywhere must be reported before any other violation.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from dynamo.requests.model import Service, Shape, input_shape, load_service_mode
 from dynamo.requests.reading import INTEGER_BOUNDS, read
 
 _Accepts = Callable[[Any], Any]
-# The Python type a member must have, and a test of its value (None: the type is enough).
+# The Python type that a member must have, and a test of its value (None if the type is sufficient).
 _Rule = tuple[type, _Accepts | None]
 
 _CACHED_VALUES_MAX: Final = 256
@@ -49,7 +48,7 @@ _TYPE_BY_KIND: Final[dict[str, type]] = {
 
 
 class RequestValidator:
-    """The compiled model of one operation's request."""
+    """Validates the requests of one operation."""
 
     def __init__(self, operation: str) -> None:
         self.operation = operation
@@ -59,11 +58,11 @@ class RequestValidator:
         self._table_name = next((member for member in self._shape.members if member.name == "TableName"), None)
 
     def validate(self, body: object) -> dict[str, Any]:
-        """The request in `body` (parsed JSON) without null and unknown members; it may be `body` itself.
+        """Validate a parsed JSON body, and return it without null and unknown members. May return `body` itself.
 
-        Raises SerializationException for a wrong JSON type, else ValidationException with every violated constraint.
+        Raises SerializationException for a wrong JSON type, or else ValidationException with the violated constraints.
         """
-        # A request that is plainly valid is settled here, one table look-up a member; every doubt goes the long way.
+        # Fast path for clearly valid requests, with one lookup per member. Anything doubtful gets the full validation.
         if type(body) is dict:
             rules = self._rules
             for name, value in body.items():
@@ -82,10 +81,10 @@ class RequestValidator:
         return self._validate_in_full(body)
 
     def check_types(self, body: object) -> None:
-        """The JSON types of a body, attribute values and all. Raises SerializationException for the first wrong one.
+        """Check all JSON types in a body, including those inside attribute values. Raises SerializationException.
 
-        `validate` leaves the insides of attribute values to later steps: whoever refuses a request before those asks
-        here whether that refusal is due.
+        `validate` may skip attribute values. Call this before reporting a ValidationException, because a type error
+        takes precedence.
         """
         read(self._shape, body)
 
@@ -95,7 +94,7 @@ class RequestValidator:
         request: dict[str, Any] = read(self._shape, body)
         self._check_table_name(request)
         if "GlobalTableSourceArn" in request:
-            # Such a request has no key schema, which must not be reported as its fault.
+            # Such a request has no key schema. Report the unsupported feature rather than the missing schema.
             refuse_unsupported(request)
         found = violations(self._shape, request)
         if found:
@@ -103,21 +102,21 @@ class RequestValidator:
         return request
 
     def _without_value(self, violation: str) -> str:
-        """The only violation of a request, in the words that the service has for it."""
+        """Reword a request's only violation if DynamoDB reports it without the value (see REPORTED_WITHOUT_VALUE)."""
         pattern = REPORTED_WITHOUT_VALUE.get(self.operation)
         matched = pattern.fullmatch(violation) if pattern is not None else None
         if matched is None:
             return violation
         place, rule = matched.groups()
         first, *between = place.split(".")
-        # The name of a table stands between member names, and keeps its case.
+        # Capitalise the member names, but not the table name between them.
         names = [first[0].upper() + first[1:], *between]
         if len(names) > 1:
             names[-1] = names[-1].capitalize()
         return f"Value at '{'.'.join(names)}' {rule}"
 
     def _check_table_name(self, request: dict[str, Any]) -> None:
-        """Faults of a table name or ARN that are reported alone, before everything else."""
+        """Raise the errors in TableName or ResourceArn that DynamoDB reports on their own, before any others."""
         if self.operation in RESOURCE_ARN_FIRST_OPERATIONS and request.get("ResourceArn") is None:
             raise validation("Invalid TableArn")
         if self._table_name is None or not self._table_name.required:
@@ -130,7 +129,7 @@ class RequestValidator:
         if name == "" or self.operation in NAMING_OPERATIONS:
             shape = self._table_name.shape
             if self.operation not in NAMING_OPERATIONS and shape.is_table_reference:
-                # The model's own minimum, which is checked before that of names.
+                # DynamoDB checks the model's minimum length of 1 before the minimum for table names.
                 shape = replace(shape, minimum=1)
             found = violations(shape, name, self._table_name.path_name)
             if found:
@@ -139,13 +138,13 @@ class RequestValidator:
 
 @cache
 def operation_names(service: Service = "dynamodb") -> frozenset[str]:
-    """Every operation of the service model, built here or not."""
+    """Return the names of all operations in the service model, including those that Trizone does not implement."""
     return frozenset(load_service_model(service)["operations"])
 
 
 @cache
 def validator_for(operation: str) -> RequestValidator:
-    """The validator of `operation`, compiled once. Raises KeyError for a name not in `operation_names`."""
+    """Return the cached validator for `operation`. Raises KeyError if the operation is not in the models."""
     return RequestValidator(operation)
 
 
@@ -154,7 +153,7 @@ def _rule(shape: Shape) -> _Rule:
 
 
 def _value_test(shape: Shape) -> _Accepts | None:
-    """A test that accepts only values of the right type that need no conversion and violate nothing."""
+    """Return a test that accepts a correctly typed value if it is valid and needs no conversion, or None if all are."""
     if shape.kind in ("AttributeValue", "AttributeMap", "Boolean"):
         return None
     if shape.kind == "Structure":
@@ -167,7 +166,7 @@ def _value_test(shape: Shape) -> _Accepts | None:
 
 
 def _scalar_test(shape: Shape) -> _Accepts | None:
-    """Enumeration, pattern, length or range of one value."""
+    """Return a test of a value's enumeration, pattern, length or range, or None if it has no such constraint."""
     if shape.enum:
         return frozenset(shape.enum).__contains__
     least = shape.minimum if shape.minimum is not None else 0
@@ -195,7 +194,7 @@ def _scalar_test(shape: Shape) -> _Accepts | None:
 
 
 def _with_cache(accepts: _Accepts) -> _Accepts:
-    """`accepts` for values of which few come again and again."""
+    """Wrap `accepts` with a cache of accepted values, for inputs that repeat often, such as table names."""
     accepted: set[str] = set()
 
     def test(value: str) -> bool:
@@ -212,7 +211,7 @@ def _with_cache(accepts: _Accepts) -> _Accepts:
 
 
 def _elements_test(shape: Shape) -> _Accepts | None:
-    """What a list or a map holds."""
+    """Return a test of the keys and elements of a list or map, or None for any other shape."""
     if shape.element is None:
         return None
     expected, accepts = _rule(shape.element)

@@ -1,1 +1,1 @@
-"""DynamoDB Streams as clients see them: names, iterators and records."""
+"""The client-visible formats of DynamoDB Streams: names, iterators and records."""

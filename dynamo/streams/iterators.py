@@ -1,8 +1,9 @@
-"""Shard iterators. Each is its own state, so that any router takes it, also after a restart.
+"""Shard iterators. An iterator contains all of its state, so any router accepts it, even after a restart.
 
-The SDK reads the position out of version 1 (client/trizone/positions.py): the API names none for LATEST. Older SDKs
-take that position as the end of all descendants of the shard, which is wrong once these lie in several partitions. Such
-an iterator is marked as version 2, which those SDKs refuse instead of replaying or skipping records.
+The SDK reads the position from version 1 iterators (client/trizone/positions.py), because the API returns none for
+LATEST. Older SDKs treat that position as the end of all the shard's descendants, which is wrong once those are in
+several partitions. Such an iterator is marked as version 2, which these SDKs reject instead of replaying or skipping
+records.
 """
 
 from __future__ import annotations
@@ -22,26 +23,30 @@ _CHECKSUM_BYTES: Final = 4
 
 
 class ShardIterator(NamedTuple):
-    """Where a reader stands: in front of the change at `position` and `place`, or of the next one that there is."""
+    """A reader's place in a shard. It reads next the first change at or after (`position`, `place`).
+
+    `position` is a hybrid timestamp, and `place` is the index among the changes with that timestamp.
+    """
 
     stream_arn: str
     partition: int
     shard_ms: int
     position: int
     place: int
-    # It asks for the oldest record that is left, and has been given none yet.
+    # Whether trimmed records are skipped rather than an error. True for TRIM_HORIZON and AT_TIMESTAMP until a record is
+    # read.
     skips_trimmed: bool
 
 
 def encode_iterator(iterator: ShardIterator, now_ms: int, *, has_branches: bool = False) -> str:
-    """The text of an iterator that is issued now. `has_branches`: it is LATEST of a shard from before a split."""
+    """Encode an iterator issued at `now_ms`. Set `has_branches` for LATEST on a shard from before a split."""
     fields = _FIELDS.pack(*iterator[1:], now_ms)
     state = base64.b64encode(fields + _checksum(iterator.stream_arn, fields))
     return f"{iterator.stream_arn}|{_VERSION_WITH_BRANCHES if has_branches else _VERSION}|{state.decode()}"
 
 
 def decode_iterator(text: str, now_ms: int) -> ShardIterator:
-    """Raises ValidationException, ExpiredIteratorException."""
+    """Decode an iterator. Raises ValidationException if it is invalid, or ExpiredIteratorException if it is too old."""
     try:
         arn, version, encoded = text.split("|")
         state = base64.b64decode(encoded, validate=True)

@@ -1,7 +1,8 @@
-"""Labels, ARNs, view types, shard ids and sequence numbers.
+"""Stream labels, ARNs, view types, shard ids and sequence numbers.
 
-A position is a hybrid time: milliseconds << 16 | counter. Invariant: sequence numbers ascend with position and place,
-and so from every shard to its children, also at a split.
+A position is a hybrid timestamp (milliseconds << 16 | counter), and a place is the index of a change within its
+position. Invariant: sequence numbers increase with position and place, and therefore also from a shard to its children,
+including across a split.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Final
 
 from dynamo.arns import table_arn
 
-# Whether it has the new image, and the old one.
+# For each view type, whether its records include (the new image, the old image).
 IMAGES: Final = {
     "KEYS_ONLY": (False, False),
     "NEW_IMAGE": (True, False),
@@ -24,12 +25,11 @@ _SHARD_ID: Final = re.compile(r"shardId-([0-9]{20})-([0-9a-f]{8})")
 
 
 def view_type(*, new_image: bool, old_image: bool) -> str:
-    """The StreamViewType with these images."""
     return next(name for name, images in IMAGES.items() if images == (new_image, old_image))
 
 
 def stream_label(created_at_ms: int) -> str:
-    """`2015-05-11T21:21:33.291`."""
+    """Format a stream's creation time as its label, for example `2015-05-11T21:21:33.291`."""
     return f"{datetime.fromtimestamp(created_at_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}.{created_at_ms % 1000:03}"
 
 
@@ -38,16 +38,16 @@ def stream_arn(region: str, table_name: str, label: str) -> str:
 
 
 def shard_id(start: int, partition: int) -> str:
-    """Of the shard that starts at this position. The Kinesis adapter reads the first number as milliseconds."""
+    """Return the id of the shard that begins at `start`. The Kinesis adapter reads its first number as milliseconds."""
     return f"shardId-{start >> 16:020}-{partition:08x}"
 
 
 def partition_of(shard: str) -> int | None:
-    """The partition that a shard id names; None: it is no shard id."""
+    """Return the partition in a shard id, or None if `shard` is not a valid shard id."""
     parts = _SHARD_ID.fullmatch(shard)
     return int(parts[2], 16) if parts else None
 
 
 def sequence_number(position: int, place: int = 0) -> int:
-    """Of the change at `place` among those at `position`."""
+    """Return the sequence number of the change with index `place` among the changes at `position`."""
     return position * PLACES + place

@@ -1,6 +1,6 @@
-"""The JSON of stream records. Images are spliced in as they are stored.
+"""Builds the JSON of stream records. Item images are copied from storage without being decoded.
 
-Invariant: a record is the same whenever and from whichever replica it is read.
+Invariant: a record is identical whenever it is read, and from whichever replica.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from dynamo.keys import KeySchema
 from dynamo.records import RECORD_HEAD_BYTES, record_size
 from dynamo.streams.names import sequence_number
 
-# How a record begins.
+# The opening bytes of a record, for each type of event.
 INSERT: Final = b'{"eventName":"INSERT"'
 MODIFY: Final = b'{"eventName":"MODIFY"'
 REMOVE: Final = b'{"eventName":"REMOVE"'
@@ -23,10 +23,10 @@ EXPIRE: Final = REMOVE + b',"userIdentity":{"PrincipalId":"dynamodb.amazonaws.co
 
 
 class RecordWriter:
-    """Writes records of one stream in one partition, and adds up their sizes."""
+    """Encodes the records of one stream in one partition, and accumulates their sizes in `size_bytes`."""
 
     def __init__(self, source: str, region: str, view_type: str, key_schema: KeySchema, *, has_ms: bool) -> None:
-        """`source` names stream and partition. `has_ms`: times are not rounded down to seconds."""
+        """`source` identifies the stream and partition in event ids. With `has_ms`, times keep their milliseconds."""
         self._source = source.encode()
         self._key_schema = key_schema
         self._has_ms = has_ms
@@ -37,7 +37,7 @@ class RecordWriter:
         self.size_bytes = 0
 
     def record(self, event: bytes, position: int, place: int, item_key: bytes, new: bytes, old: bytes) -> bytes:
-        """`new` and `old` are stored records (dynamo.records), empty where there is none to show."""
+        """Return one stream record as JSON. `new` and `old` are stored items (dynamo.records), or empty if omitted."""
         keys, size = measured_item(self._key_schema.key_of_item_key(item_key))
         images = b""
         if new:
