@@ -1,1 +1,1 @@
-"""router.http: see OVERVIEW.md."""
+"""The router's HTTP/1.1 endpoint. See OVERVIEW.md."""

@@ -1,7 +1,7 @@
-"""Answer bytes: status line, headers, body, error bodies.
+"""Encodes HTTP responses: the status line, headers, body and error bodies. Pure.
 
-Called by router.http.protocol. Pure. Invariant: every answer has its length, its checksum, the date and a request id of
-its own, and the two headers a DynamoDB SDK checks (`x-amzn-RequestId`, `x-amz-crc32`) describe the body behind them.
+Invariant: every response has a Content-Length, a Date, a unique `x-amzn-RequestId`, and an `x-amz-crc32` checksum of
+its body. DynamoDB SDKs check the last two.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ REST_TYPE: Final = b"application/json"
 TEXT_TYPE: Final = b"text/plain"
 XML_TYPE: Final = b"text/xml"
 
-# Up to what differs between two answers of one status.
+# The constant start of a response, keyed by (status, content type, keep-alive).
 _BEGINNINGS: Final = {
     (status, content_type, keep_alive): b"HTTP/1.1 %d %b\r\nServer: trizone\r\nContent-Type: %b\r\nConnection: %b\r\n"
     % (status, reason, content_type, b"keep-alive" if keep_alive else b"close")
@@ -52,7 +52,7 @@ _ALPHABET: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 _REQUEST_ID_LENGTH: Final = 52
 _COUNTER_DIGITS: Final = 13
 _NUMBERS: Final = b"%d\r\nx-amz-crc32: %d\r\nContent-Length: %d\r\n"
-# Errors whose text stands in `Message`, as recorded of the service; all others have `message`.
+# Errors whose text is in `Message`, as observed in DynamoDB. All others use `message`.
 _CAPITAL_MESSAGE: Final = frozenset(
     (
         "AccessDeniedException",
@@ -65,10 +65,11 @@ _CAPITAL_MESSAGE: Final = frozenset(
 
 
 class AnswerWriter:
-    """Heads for the answers of one process.
+    """Encodes the responses of one process.
 
-    A request id has 52 characters A-Z0-9, as DynamoDB's: a random part for the process and a counter, so never twice.
-    SDKs correct their clocks by the date; `set_time` gives it once a second: to format it costs more than an answer.
+    A request id has 52 characters A-Z0-9, as in DynamoDB: a random prefix for the process, followed by a counter. SDKs
+    correct their clocks by the Date header. `set_time` updates it once a second, because formatting a date costs more
+    than encoding a response.
     """
 
     __slots__ = ("_count", "_dated", "_ok", "_request_id")
@@ -82,46 +83,46 @@ class AnswerWriter:
             number, digit = divmod(number, len(_ALPHABET))
             characters.append(_ALPHABET[digit])
         self._request_id = "".join(characters).encode()
-        # Always of the same length, without the cost of padding.
+        # Start at a power of ten, so that the counter has a fixed width without padding.
         self._count = count(10 ** (_COUNTER_DIGITS - 1))
         self.set_time(wall_ms)
 
     def set_time(self, wall_ms: int) -> None:
-        """What answers say from now on."""
+        """Set the Date header of the following responses."""
         date = formatdate(wall_ms / 1000, usegmt=True).encode()
         self._dated = b"Date: %b\r\nx-amzn-RequestId: %b" % (date, self._request_id)
         self._ok = _BEGINNINGS[200, JSON_TYPE, True] + self._dated
 
     def new_request_id(self) -> str:
-        """An unused request id, for a protocol that has one in the response body."""
+        """Return a new request id, for a protocol that puts one in the response body."""
         return f"{self._request_id.decode()}{next(self._count)}"
 
     def _numbers(self, body: bytes) -> bytes:
-        """The end of the request id, checksum and length."""
+        """Return the counter that ends the request id, and the checksum and length headers."""
         return _NUMBERS % (next(self._count), crc32(body), len(body))
 
     def ok(self, body: bytes) -> bytes:
-        """200 with a JSON body on a kept connection. Hot path; while it goes through a large body, threads run."""
+        """Encode a 200 keep-alive response with a JSON body. Hot path. Releases the GIL for a large body."""
         return b"".join((self._ok, self._numbers(body), b"\r\n", body))
 
     def any(
         self, status: int, body: bytes, *, keep_alive: bool, content_type: bytes = JSON_TYPE, headers: bytes = b""
     ) -> bytes:
-        """Any answer. `status` must be one this server sends; `headers`: further lines, each with its end."""
+        """Encode any response. `status` must be in _REASONS. `headers` are extra lines, each ending in CRLF."""
         beginning = _BEGINNINGS[status, content_type, keep_alive]
         return b"".join((beginning, self._dated, self._numbers(body), headers, b"\r\n", body))
 
 
 def without_body(whole: bytes) -> bytes:
-    """The head of an answer alone, for HEAD requests: lengths as if the body followed."""
+    """Strip the body from an encoded response, for a HEAD request. Content-Length is unchanged."""
     return whole[: whole.index(b"\r\n\r\n") + 4]
 
 
 def error_body(error: DynamoError) -> bytes:
-    """`{"__type": ..., "message": ..., further members}`; an empty message is left out, as the service does."""
+    """Encode an error as `{"__type": ..., "message": ..., ...}`. An empty message is omitted, as in DynamoDB."""
     parts = [b'{"__type":', orjson.dumps(error.type_name)]
     if error.message:
-        # A message may quote what the client sent; lone surrogates cannot come out of orjson but may out of slicing.
+        # A message may quote client input. orjson never produces lone surrogates, but slicing may.
         text = error.message.encode("utf-8", "replace").decode()
         parts += [b',"Message":' if error.code in _CAPITAL_MESSAGE else b',"message":', orjson.dumps(text)]
     for name, encoded in error.members.items():
@@ -131,7 +132,7 @@ def error_body(error: DynamoError) -> bytes:
 
 
 def error_status(error: DynamoError) -> int:
-    """The HTTP status of an error; one this server has no status line for becomes 400 or 500 by class."""
+    """Return the error's HTTP status, or 400 or 500 if this server has no status line for it."""
     if error.status in _REASONS:
         return error.status
     return 500 if error.status >= 500 else 400

@@ -1,6 +1,6 @@
 """Checks the signatures of one connection's requests, on a router that has an access file.
 
-Invariant: a request leaves `authenticate` with a verified caller or with an error response. Only health checks and CORS
+Invariant: `authenticate` gives every request either a verified caller or an error response. Only health checks and CORS
 preflight requests need no signature.
 """
 
@@ -37,7 +37,7 @@ def is_public(method: bytes, path: bytes) -> bool:
 
 
 def service_of(path: bytes, target: bytes, headers: RawHeaders) -> str:
-    """The service that a request must be signed for."""
+    """Return the name of the service that a request must be signed for."""
     if _is_lambda_path(path):
         return "lambda"
     if cloudwatch.operation_of(path, target) is not None:
@@ -64,14 +64,14 @@ class Authenticator:
         self._version: AccessVersion = gate.version
 
     def fast_request(self, data: bytes) -> FastRequest | None:
-        """The request that `data` is, if `signer` has signed it. Hot path."""
+        """Parse `data` if it is exactly one request with a valid signature by `signer`, or return None. Hot path."""
         signer, gate = self.signer, self._gate
         if signer is None or self._version is not gate.version:
             return None
         return signer.request(data, self._server.body_bytes_max, gate.clock.wall_ms())
 
     def refusal_of_head(self, target: bytes, method: bytes, path: bytes, headers: RawHeaders) -> DynamoError | None:
-        """Why the body of a request is not worth reading, if its head already shows that."""
+        """Return the authentication error that the headers alone reveal, if any, so that the body need not be read."""
         try:
             self._gate.check_key(self._gate.read(method, path, headers, service_of(path, target, headers)))
         except DynamoError as error:
@@ -109,7 +109,7 @@ class Authenticator:
             self._hash_in_thread(exchange, hashed)
 
     def _hash_in_thread(self, exchange: Exchange, hashed: Callable[[str | Exception], None]) -> None:
-        """A stranger's body counts against their limit until it has been hashed."""
+        """Hash a large body. On an unverified connection, it counts against the unverified limit until it is hashed."""
         server = self._server
         unverified_bytes = 0 if exchange.connection.is_verified else len(exchange.body)
 
@@ -136,13 +136,13 @@ class Authenticator:
     def _refuse(self, exchange: Exchange, service: str, head_only: bool, error: DynamoError) -> None:
         self._server.counts.count_authentication_failure(error.code)
         if service == "sts":
-            # Forms must be signed for STS. Saying so would not help an old CloudWatch client.
+            # Forms must be signed for STS, but an old CloudWatch client needs to be told to upgrade instead.
             error = cloudwatch.query_refusal(exchange.body) or error
         respond_with_error(exchange, service, error, head_only=head_only)
 
 
 def respond_with_error(exchange: Exchange, service: str, error: DynamoError, *, head_only: bool = False) -> None:
-    """Respond in the protocol of `service`."""
+    """Send an error in the protocol of `service`."""
     if service == "sts":
         status, body = sts.error_response(error, exchange.connection.server.answers.new_request_id())
         exchange.respond(status, body, content_type=answers.XML_TYPE, head_only=head_only)

@@ -1,7 +1,7 @@
-"""Region and access key out of the SigV4 Authorization header.
+"""Extracts the region and the access key from a SigV4 Authorization header. Pure.
 
-Called by router.http.protocol for every request. Pure. Invariant: never raises; a header that cannot be read gives the
-default scope. A router that checks signatures takes the region from the verified signature instead.
+Invariant: nothing here raises, and a malformed header gives the default scope. A router that checks signatures takes
+the region from the verified signature instead.
 """
 
 from __future__ import annotations
@@ -11,17 +11,17 @@ from functools import lru_cache
 from typing import Final
 
 DEFAULT_REGION: Final = "us-east-1"
-# Region becomes part of ARNs and catalog keys; what no AWS region could be is not taken from a client.
+# The region becomes part of ARNs and catalog keys, so only accept names that an AWS region could have.
 _REGION_CHARACTERS: Final = frozenset("abcdefghijklmnopqrstuvwxyz0123456789-")
 _REGION_LENGTH_MAX: Final = 32
-# Longer ones are not kept.
+# Longer credentials are ignored.
 CREDENTIAL_BYTES_MAX: Final = 512
 _MARK: Final = b"Credential="
 
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """Who calls, and which region the call is addressed to."""
+    """The caller's access key, and the region that the request is addressed to."""
 
     access_key: str
     region: str
@@ -32,8 +32,8 @@ DEFAULT_SCOPE: Final = Scope("", DEFAULT_REGION)
 
 @lru_cache(maxsize=1024)
 def scope_of(credential: bytes) -> Scope:
-    """The scope that a credential of at most CREDENTIAL_BYTES_MAX names; the default one when it is odd."""
-    # AKID/20240101/us-east-1/dynamodb/aws4_request. The access key itself may hold slashes.
+    """Parse a credential of at most CREDENTIAL_BYTES_MAX. Malformed parts get their default values."""
+    # AKID/20240101/us-east-1/dynamodb/aws4_request. The access key itself may contain slashes.
     parts = credential.decode("latin-1").rsplit("/", 4)
     if len(parts) != 5:
         return DEFAULT_SCOPE
@@ -44,12 +44,12 @@ def scope_of(credential: bytes) -> Scope:
 
 
 def parse_scope(authorization: bytes) -> Scope:
-    """The credential scope of an Authorization header (API reference: Signature Version 4); empty or odd: default."""
+    """Return the credential scope of a SigV4 Authorization header, or the default if it is missing or malformed."""
     start = authorization.find(_MARK)
     if start < 0:
         return DEFAULT_SCOPE
     start += len(_MARK)
-    # The signature differs with every request, the credential only with the day: cut before caching.
+    # Cache by the credential alone, which changes daily. The signature changes with every request.
     end = authorization.find(b",", start)
     credential = authorization[start:] if end < 0 else authorization[start:end]
     if len(credential) > CREDENTIAL_BYTES_MAX:

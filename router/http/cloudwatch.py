@@ -1,6 +1,6 @@
-"""CloudWatch's wire protocols: JSON 1.0, Smithy RPC v2 CBOR, and the refusal of the older Query protocol.
+"""CloudWatch's wire protocols: JSON 1.0 and Smithy RPC v2 CBOR. The older Query protocol is rejected.
 
-Used by services.cloudwatch, and for errors of authentication. Invariant: a response has the protocol of its request.
+Used by services.cloudwatch, and for authentication errors. Invariant: a response uses the protocol of its request.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _QUERY_REFUSAL: Final = (
     "Trizone serves CloudWatch only in the JSON and CBOR protocols, and this client uses the older Query protocol. "
     "Upgrade the AWS SDK or CLI."
 )
-# SDKs report errors by their names in the Query protocol, which they take from a header. Other errors have one name.
+# Each error's code and status in the Query protocol. SDKs report that code, which they read from a header.
 _QUERY_ERRORS: Final = {
     "AccessDeniedException": ("AccessDenied", 403),
     "ExpiredTokenException": ("ExpiredToken", 403),
@@ -48,7 +48,7 @@ _QUERY_ERRORS: Final = {
 
 
 def operation_of(path: bytes, target: bytes) -> bytes | None:
-    """The operation of a JSON or CBOR request; None if the request is not for CloudWatch."""
+    """Return the operation name of a JSON or CBOR request, or None if the request is not for CloudWatch."""
     if target:
         return target.removeprefix(TARGET_PREFIX) if path == b"/" and target.startswith(TARGET_PREFIX) else None
     return path.removeprefix(CBOR_PATH_PREFIX) if path.startswith(CBOR_PATH_PREFIX) else None
@@ -60,7 +60,7 @@ def is_cbor(exchange: Exchange) -> bool:
 
 
 def query_refusal(form: bytes) -> DynamoError | None:
-    """The error for a form-encoded request, if it is for CloudWatch."""
+    """Return an UnsupportedProtocol error if a form-encoded request is for CloudWatch."""
     return DynamoError("UnsupportedProtocol", _QUERY_REFUSAL) if _QUERY_VERSION in form else None
 
 
@@ -69,7 +69,7 @@ def _refuse_tag(_content: object, _is_immutable: bool) -> None:
 
 
 def json_of_cbor(body: bytes) -> bytes:
-    """The same request in the JSON protocol. Raises SerializationException."""
+    """Convert a CBOR request body to JSON. Raises SerializationException."""
     # With other tags, a few bytes could expand to a huge number or, through shared references, to a huge document.
     tags: Any = defaultdict(lambda: _refuse_tag, {_TIMESTAMP_TAG: lambda seconds, _is_immutable: seconds})
     try:
@@ -84,7 +84,7 @@ def json_of_cbor(body: bytes) -> bytes:
 
 
 def encode(document: Mapping[str, Any], *, as_cbor: bool) -> bytes:
-    """The body of a response. Timestamps must be datetimes, and doubles must be floats."""
+    """Encode the body of a response. Timestamps must be datetimes, and doubles must be floats."""
     if as_cbor:
         return cbor2.dumps(document, datetime_as_timestamp=True)
     return orjson.dumps(document, default=datetime.timestamp, option=orjson.OPT_PASSTHROUGH_DATETIME)
@@ -99,10 +99,10 @@ def respond(exchange: Exchange, status: int, body: bytes, headers: bytes = b"", 
 
 
 def fail(exchange: Exchange, error: DynamoError, *, head_only: bool = False) -> None:
-    """Respond with an error."""
+    """Respond with an error in CloudWatch's format."""
     code = "InternalServiceFault" if error.status >= 500 else error.code
     query_code, status = _QUERY_ERRORS.get(code, (code, 400))
-    # The model spells the member in two ways.
+    # CloudWatch's service model capitalizes this member only for server errors.
     member = "Message" if status == 500 else "message"
     document = {"__type": f"com.amazonaws.cloudwatch#{code}", member: error.message.encode(errors="replace").decode()}
     header = f"x-amzn-query-error: {query_code};{'Receiver' if status == 500 else 'Sender'}\r\n"

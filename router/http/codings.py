@@ -1,7 +1,6 @@
-"""Content codings (RFC 9110, 8.4 and 12.5.3): compressed request bodies and responses.
+"""Content codings (RFC 9110, 8.4 and 12.5.3): compressed request bodies and responses. Pure.
 
-Called by router.http.server and special. Pure. A decompressed body has the same size limit as a plain one, and no more
-than that is ever decompressed.
+A decompressed body has the same size limit as a plain one, and decompression stops at that limit.
 """
 
 from __future__ import annotations
@@ -13,26 +12,26 @@ from functools import lru_cache
 from dynamo.errors import DynamoError, serialization
 from runtime.compression import GZIP_FORMAT, ZLIB_FORMAT, Corrupt, gunzip, inflate
 
-# How many times one body may have been compressed.
+# The maximum number of codings applied to one body.
 CODINGS_MAX = 2
-# In the order of our preference.
+# In order of preference.
 _RESPONSE_FORMATS = {b"gzip": GZIP_FORMAT, b"deflate": ZLIB_FORMAT}
 _DECODERS = {b"gzip": gunzip, b"x-gzip": gunzip, b"deflate": inflate}
-# Responses are repetitive JSON: the fastest level leaves a tenth, and higher levels take longer than they save.
+# Responses are repetitive JSON. The fastest level shrinks them to a tenth, and higher levels cost more than they save.
 _LEVEL = 1
 _NUMBER = re.compile(rb"-?(?:\d+\.?\d*|\.\d+)")
 
 
 def compress(body: bytes, coding: bytes) -> bytes:
-    """`body` in a coding that `response_coding` returned."""
+    """Compress `body` with a coding that `response_coding` returned."""
     return zlib.compress(body, _LEVEL, _RESPONSE_FORMATS[coding])
 
 
 @lru_cache(maxsize=64)
 def response_coding(accept_encoding: bytes) -> bytes:
-    """The coding of large responses for this Accept-Encoding header; empty for none.
+    """Choose the coding of large responses from an Accept-Encoding header. Returns b"" for no compression.
 
-    As in DynamoDB, the highest weight wins, then the first name, then `*`; `identity` is ignored.
+    As in DynamoDB, the highest weight wins, and a tie goes to the first name, with `*` last. `identity` is ignored.
     """
     entries = [part.partition(b";") for part in accept_encoding.lower().split(b",")]
     weighted = [(name.strip(), _weight(parameters)) for name, _, parameters in entries]
@@ -44,13 +43,13 @@ def response_coding(accept_encoding: bytes) -> bytes:
 
 
 def _weight(parameters: bytes) -> float:
-    """The first `q`, at most 1. One that is missing or not a number counts as 1."""
+    """Return the first `q` parameter, capped at 1. A missing or non-numeric value counts as 1."""
     text = parameters.partition(b"q=")[2].partition(b";")[0].strip()
     return min(float(text), 1.0) if _NUMBER.fullmatch(text) else 1.0
 
 
 def request_codings(content_encoding: bytes) -> list[bytes]:
-    """The codings to undo, in that order. Raises DynamoError for a header that is not supported."""
+    """Return the codings of a Content-Encoding header in decoding order. Raises DynamoError if it is unsupported."""
     names = [name.strip() for name in reversed(content_encoding.lower().split(b","))]
     codings = [name for name in names if name not in (b"", b"identity")]
     if any(coding not in _DECODERS for coding in codings):
@@ -61,7 +60,7 @@ def request_codings(content_encoding: bytes) -> list[bytes]:
 
 
 def decompress(body: bytes, codings: list[bytes], bytes_max: int) -> bytes:
-    """The plain body. Raises DynamoError and runtime.compression.TooLarge."""
+    """Return the decoded body. Raises DynamoError or runtime.compression.TooLarge."""
     for coding in codings:
         try:
             body = _DECODERS[coding](body, bytes_max)

@@ -1,8 +1,7 @@
-"""One request and its answer.
+"""One HTTP request and its response. Operations receive it as their `Call`.
 
-Made by router.http.protocol and its reader of requests, handed to the operations as their `Call`. Invariant: answered
-exactly once; a second answer is dropped (an operation that failed after it had answered must not shift the answers of a
-pipelined connection).
+Invariant: each request gets exactly one response. A second one is dropped, so that an operation that fails after
+responding cannot shift the responses on a pipelined connection.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Exchange:
-    """A request from its first byte to its answer. The operations see it through router.operations.call.Call."""
+    """A request from its first byte until its response is sent. Implements router.operations.call.Call."""
 
     __slots__ = (
         "body",
@@ -46,41 +45,41 @@ class Exchange:
     )
 
     def __init__(self, connection: HttpConnection) -> None:
-        # Over HTTP a client's retry is a new request.
+        # Always None, because a client's retry over HTTP is a new request.
         self.client_write: ClientWrite | None = None
         self.connection = connection
         # Set by the connection, after it has checked the signature if the router requires one.
         self.caller: Caller = NOBODY
         self.target = b""
-        # The header lines, each after a line break. Set only if the server keeps heads.
+        # The raw header lines, each preceded by a line break. Set only if the server has `keeps_heads`.
         self.head = b""
-        # Of the credential scope.
+        # The region of the credential scope.
         self.region = DEFAULT_REGION
         self.body = b""
-        # Body pieces while it is being received; None for the usual body that came in one piece.
+        # The pieces of the body while it is being received. None in the usual case that it arrives in one piece.
         self.parts: list[bytes] | None = None
         self.parts_bytes = 0
         self.expects_continue = False
         self.keep_alive = True
-        # The finished answer, waiting for those before it on the same connection.
+        # The encoded response, which waits for earlier responses on the same connection.
         self.encoded: bytes | None = None
-        # `encoded` comes later than the answer when that has to be packed or is large.
+        # Marks a response that is still being compressed or encoded in a thread, while `encoded` is None.
         self.is_answered = False
-        # For metrics: the index of the operation, the error answered ("" is success) and when the request was whole.
+        # For metrics: the operation's index, the error code ("" on success), and when the request was complete.
         self.metric = 0
         self.error_code = ""
         self.received_at = 0.0
         self.subject = Subject()
-        # Set once a strong catalog read that began after this request has ended (router.operations.tables).
+        # Set once a strong catalog read that started after this request has completed (router.operations.tables).
         self.catalog_confirmed = False
 
     @property
     def host(self) -> str:
-        """The endpoint that the client came to: the Host header of its connection's latest request."""
+        """The Host header of the connection's latest request."""
         return self.connection.host.decode("latin-1")
 
     def succeed(self, body: bytes) -> None:
-        """Answer 200 with this JSON."""
+        """Respond with status 200 and a JSON body."""
         if self.encoded is not None or self.is_answered:
             return
         server = self.connection.server
@@ -94,7 +93,6 @@ class Exchange:
         server.answered(self)
 
     def fail(self, error: DynamoError) -> None:
-        """Answer an error."""
         self.error_code, self.subject.region = error.code, self.region
         self.respond(answers.error_status(error), answers.error_body(error))
 
@@ -113,7 +111,7 @@ class Exchange:
         head_only: bool = False,
         headers: bytes = b"",
     ) -> None:
-        """Answer with any status and body. `headers` are further lines, each with its CRLF."""
+        """Respond with any status and body. `headers` are extra lines, each ending in CRLF."""
         if self.encoded is not None or self.is_answered:
             return
         server = self.connection.server

@@ -1,8 +1,8 @@
-"""One whole request as AWS SDKs and load generators send it, taken apart in one step.
+"""Parses a complete, typical request from an AWS SDK or load generator with one regular expression. Pure.
 
-Called by router.http.protocol for what one read brought, before its parser sees it: a parser that calls back for every
-header costs more than all else that HTTP does. Pure. Invariant: what is taken here means the same to the parser, and
-whatever could mean anything else (another method, an unknown header, a piece of a request, two of them) is left to it.
+Each socket read is tried here first, because httptools' callback for every header costs more than all other HTTP
+handling. Invariant: a request that is accepted here means the same to httptools. Anything else (another method, an
+unknown header, a partial request, several requests) is left to httptools.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from __future__ import annotations
 import re
 from typing import Final
 
-# Longer heads are left to the parser and its limits.
+# Requests with longer headers are left to httptools and its limits.
 HEAD_BYTES_MAX: Final = 4 * 1024
 
-# Headers are named as clients write them, in both usual ways of capitals. Groups: what an answer depends on. Nothing is
-# tried twice (every repetition is possessive), so the work is one pass over the head.
+# Matches header names in both usual capitalizations, and captures the values that a response depends on. Every
+# repetition is possessive, so matching takes one pass without backtracking.
 _HEAD: Final = re.compile(
     rb"""
     POST\ /\ HTTP/1\.1\r\n
@@ -36,13 +36,12 @@ _HEAD: Final = re.compile(
 ).match
 
 
-# Target and credential (b"" when they are not there), the Host header, Accept-Encoding (b"" likewise),
-# the body.
+# (X-Amz-Target, credential, Host, Accept-Encoding, body), with b"" for a missing value.
 FastRequest = tuple[bytes, bytes, bytes, bytes, bytes]
 
 
 def fast_request(data: bytes, body_bytes_max: int) -> FastRequest | None:
-    """The request that `data` is, when it is one whole usual request and nothing else."""
+    """Parse `data` if it is exactly one complete, typical request. Otherwise return None."""
     head = _HEAD(data, 0, HEAD_BYTES_MAX)
     if head is None:
         return None

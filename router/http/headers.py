@@ -1,7 +1,6 @@
-"""The request headers this server reads, and a head written again without its offer to upgrade.
+"""The request headers that this server reads. Pure.
 
-Used by router.http.request_reader and router.http.protocol. Pure. Invariant: a header that is not named here has no
-influence on an answer, except through a signature.
+Invariant: a header that is not listed here cannot influence a response, except through a signature.
 """
 
 from __future__ import annotations
@@ -13,14 +12,14 @@ CONTENT_LENGTH = 4
 UPGRADE = 5
 TRANSFER_ENCODING = 6
 HOST = 7
-# From here on: what few requests have, see router.http.special.
+# The remaining kinds are rare, and most are handled by router.http.special.
 CONTENT_ENCODING = 8
 ACCEPT_ENCODING = 9
 ORIGIN = 10
 CORS_METHOD = 11
 CORS_HEADERS = 12
 TRACE = 13
-# By name in lower case.
+# Keyed by the header name in lower case.
 KINDS = {
     b"x-amz-target": TARGET,
     b"authorization": AUTHORIZATION,
@@ -39,14 +38,14 @@ KINDS = {
 LISTS = frozenset((CONTENT_ENCODING, ACCEPT_ENCODING))
 _NAMES = {kind: name for name, kind in KINDS.items()}
 
-# What was read of a head: values by kind.
+# The values of a request's known headers, keyed by kind.
 Head = dict[int, bytes]
 # Every header as it was sent. Kept only where signatures are checked or requests are logged.
 RawHeaders = list[tuple[bytes, bytes]]
 
 
 def head_without_offer(method: bytes, path: bytes, head: Head) -> bytes:
-    """The whole head with its blank line, but for the offer to upgrade."""
+    """Rebuild the request line and the known headers without Upgrade, including the final blank line."""
     lines = [method + b" " + path + b" HTTP/1.1"]
     lines += (b"%b: %b" % (_NAMES[kind], value) for kind, value in head.items() if kind != UPGRADE)
     return b"\r\n".join(lines) + b"\r\n\r\n"

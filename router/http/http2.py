@@ -1,7 +1,7 @@
-"""The response to a client that starts with HTTP/2: this port serves HTTP/1.1, and the SDK has another one.
+"""Rejects a client that starts with HTTP/2. This port serves only HTTP/1.1, and the SDK has its own port.
 
-router.http.protocol puts this in the place of an HttpConnection. Such a client is usually the SDK with the wrong port.
-It gets a gRPC status, because it would otherwise retry until its deadline. Other clients get status 505.
+Such a client is usually the SDK with the wrong port. It gets a gRPC status, because it would otherwise retry until its
+deadline. Other clients get status 505.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ _FAILED_PRECONDITION = "9"
 
 
 class Refusal(asyncio.Protocol):
-    """The rest of such a connection: one response, then GOAWAY."""
+    """Replaces the HttpConnection after an HTTP/2 preface, and sends one response followed by GOAWAY."""
 
     def __init__(self, replaced: asyncio.Protocol, transport: asyncio.Transport, sdk_address: str) -> None:
-        """`replaced` still counts the connection, and is told of its end."""
+        """The server still tracks the connection as `replaced`, which is therefore notified when it closes."""
         self._replaced = replaced
         self._transport = transport
         where = f"the SDK connects to {sdk_address}" if sdk_address else "this router has no SDK port"
@@ -36,9 +36,8 @@ class Refusal(asyncio.Protocol):
         self._h2.receive_data(PREFACE)
 
     def data_received(self, data: bytes) -> None:
-        """Bytes after the preface."""
-        # After the response the client closes, or the server's sweeper does. Closing here, with the request body still
-        # arriving, would reset the connection before the client has read the response.
+        # After the response, leave closing to the client or the server's sweep. Closing while the request body is still
+        # arriving would reset the connection before the client has read the response.
         if self._is_answered:
             return
         self._received_bytes += len(data)
@@ -55,7 +54,6 @@ class Refusal(asyncio.Protocol):
             self._transport.close()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The peer is gone."""
         self._replaced.connection_lost(exc)
 
     def _answer(self, request: RequestReceived) -> None:

@@ -1,4 +1,4 @@
-"""The listening sockets of the HTTP door. Owned by server.client_ports."""
+"""The listening sockets of the HTTP endpoint."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ log = get_logger()
 
 
 class HttpListener:
-    """Accepts connections for a server. Must be made on the running loop."""
+    """Accepts connections for an HttpServer. Must be created on the running event loop."""
 
     def __init__(self, server: HttpServer, tls: ServerTls | None = None) -> None:
-        # Here and not in `start`, which a router that takes over repeats until the port is free.
+        # Not in `start`, which a router that takes over from another calls repeatedly until the port is free.
         server.attach(asyncio.get_running_loop())
         self.server = server
         self._sockets = ListeningSockets(partial(HttpConnection, server), tls)
 
     async def start(self, host: str, port: int) -> int:
-        """Listen; returns the port (of interest with port 0). Raises OSError when the port is taken."""
+        """Start listening and return the bound port, which matters for port 0. Raises OSError if the port is in use."""
         return await self._sockets.open(host, port)
 
     async def stop(self, drain_ms: int) -> None:
-        """Stop accepting, let answers that are due leave for at most `drain_ms`, close everything."""
+        """Stop accepting, wait up to `drain_ms` for outstanding responses, and close all connections."""
         self._sockets.close()
         try:
             async with asyncio.timeout(drain_ms / 1000):

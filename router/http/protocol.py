@@ -1,8 +1,7 @@
-"""One HTTP/1.1 connection: bytes in, requests out, answers in request order.
+"""One HTTP/1.1 connection: parses requests, and writes their responses in request order.
 
-Made by router.http.server for every connection, on the event loop. Invariant: whatever a peer sends, it gets an answer
-or its connection is closed; nothing it sends raises out of here, and what it can make us hold is bounded by
-router.limits.
+Invariants: any input leads to a response or to a closed connection, never to an exception. The memory that a client can
+make the router hold is bounded by router.limits.
 """
 
 from __future__ import annotations
@@ -29,8 +28,6 @@ log = get_logger()
 
 
 class HttpConnection(asyncio.Protocol):
-    """The protocol of one connection."""
-
     __slots__ = (
         "_caller",
         "_credential",
@@ -57,35 +54,34 @@ class HttpConnection(asyncio.Protocol):
         self.server = server
         self._transport: asyncio.Transport | None = None
         self._reader = RequestReader(self)
-        # Requests received whole and not yet answered, or answered and waiting for one before them.
+        # Complete requests whose responses have not been written yet, in request order.
         self._queue: list[Exchange] = []
         self._reading_paused = False
         self._writing_paused = False
         self._held: list[bytes] = []
-        # Answers after which the connection ends: no further request is read.
+        # No further request is read, and the connection closes after the queued responses.
         self.is_ending = False
-        # A refusal in the middle of a request: see _close.
+        # Set when a request is rejected before it was fully read. See _close.
         self._linger = False
         self._linger_until_s = 0.0
-        # Server.now_s (coarse) of the last byte received or answer sent.
+        # The coarse time (`HttpServer.now_s`) of the last byte received or response sent.
         self.active_at_s = server.now_s
         self.stalled_at_s = 0.0
-        # As the latest request names this endpoint.
+        # The Host header of the latest request.
         self.host = b""
-        # That of the latest request, which the next one nearly always has too, and the region that it names.
+        # The latest request's credential, region and caller. The next request almost always has the same.
         self._credential = b""
         self._region = DEFAULT_REGION
         self._caller: Caller = server.first_caller("")
         # None on a router that checks no signatures.
         self.authenticator: Authenticator | None = None
-        # Whether a request has had a correct signature.
+        # Whether any request on this connection has had a correct signature.
         self.is_verified = False
         self.opened_at_s = server.now_s
 
     # --- asyncio ------------------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """A peer has connected."""
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(high=limits.WRITE_BUFFER_BYTES_HIGH)
         if (gate := self.server.gate) is not None:
@@ -98,7 +94,7 @@ class HttpConnection(asyncio.Protocol):
             self.is_ending = True
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
-        """The peer is gone. Operations that are under way end by themselves; their answers go nowhere."""
+        """Release the connection's state. Operations in flight still finish, and their responses are discarded."""
         self._reader.close()
         self._writing_paused = False
         self._queue.clear()
@@ -112,7 +108,7 @@ class HttpConnection(asyncio.Protocol):
             self.server.trust(self)
 
     def pause_writing(self) -> None:
-        """The peer does not read its answers: stop taking requests from it."""
+        """Stop reading requests, because the client is not reading its responses."""
         self._writing_paused = True
         if self._transport is not None:
             self.server.writing_stalls(self, self._transport.get_write_buffer_size())
@@ -120,13 +116,12 @@ class HttpConnection(asyncio.Protocol):
         self._pause_reading()
 
     def resume_writing(self) -> None:
-        """The peer reads again."""
         self._writing_paused = False
         self.server.writing_goes_on(self)
         self._resume_reading()
 
     def eof_received(self) -> bool:
-        """The peer will send nothing more; answers that are due still go out."""
+        """Handle the client's half-close. Returns True to stay open for the outstanding responses."""
         # TLS has no half-closed connections.
         if not self._queue or self._transport is None or not self._transport.can_write_eof():
             return False
@@ -134,12 +129,12 @@ class HttpConnection(asyncio.Protocol):
         return True
 
     def data_received(self, data: bytes) -> None:
-        """Bytes from the peer."""
+        """Handle received bytes on a fast path if possible, and otherwise feed them to the parser."""
         self.active_at_s = self.server.now_s
         if self.is_ending:
             return
         if self._reading_paused:
-            # One read may already have been under way when reading was paused.
+            # A read may already have been in flight when reading was paused.
             self._held.append(data)
             return
         reader = self._reader
@@ -154,8 +149,8 @@ class HttpConnection(asyncio.Protocol):
             self._held.append(rest)
 
     def _exchange_of(self, request: FastRequest, data: bytes) -> Exchange:
-        """Queue a request that needed no parser."""
-        # Nearly all clients say `identity`, or nothing.
+        """Create and queue the exchange for a request from a fast path."""
+        # Nearly all clients send `Accept-Encoding: identity`, or no such header.
         if (accepted := request[3]) and accepted != b"identity":
             exchange = exchange_for(self, {headers.ACCEPT_ENCODING: accepted})
         else:
@@ -176,7 +171,7 @@ class HttpConnection(asyncio.Protocol):
         self.server.handle_operation(exchange)
 
     def _begin_signed(self, data: bytes) -> bool:
-        """Begin the request that `data` is, if it is signed like the previous one."""
+        """Start the request in `data` if it is signed like the previous one. Returns whether it was handled."""
         authenticator = self.authenticator
         if authenticator is None or (signer := authenticator.signer) is None:
             return False
@@ -189,7 +184,7 @@ class HttpConnection(asyncio.Protocol):
         return True
 
     def fail(self, error: BaseException) -> None:
-        """A defect of ours, not of the peer's bytes: this connection is lost, the process goes on."""
+        """Handle a bug in a parser callback: respond with 500 and close this connection. The process continues."""
         log.error("http_callback_failed", exc_info=error)
         self.refuse(500, refusals.FAILED)
 
@@ -199,11 +194,11 @@ class HttpConnection(asyncio.Protocol):
             self._pause_reading()
 
     def _take_in(self, data: bytes) -> bytes:
-        """Feed the parser; returns what is left because reading was paused on the way.
+        """Feed `data` to the parser, and return the part that is left over if reading gets paused.
 
-        In slices, or one large read of tiny requests would begin thousands of operations at once, whatever
-        limits.PIPELINED_REQUESTS_MAX says. What belongs to one body goes at once: in thousands of pieces it would hold
-        everybody up when it is put together.
+        The data is fed in slices, or one large read of tiny requests would start thousands of operations despite
+        limits.PIPELINED_REQUESTS_MAX. A body is fed in one slice, because joining thousands of pieces would stall the
+        event loop.
         """
         reader = self._reader
         begin = 0
@@ -216,7 +211,7 @@ class HttpConnection(asyncio.Protocol):
         return b""
 
     def malformed(self, data: bytes) -> None:
-        """Answer what is no HTTP/1.1."""
+        """Reject input that is not valid HTTP/1.1. An HTTP/2 preface gets an HTTP/2 response."""
         if self._queue or self._transport is None or not data.startswith(http2.PREFACE):
             self.refuse(400, refusals.MALFORMED)
             return
@@ -226,8 +221,7 @@ class HttpConnection(asyncio.Protocol):
         refusal.data_received(data[len(http2.PREFACE) :])
 
     def write_continue(self, current: Exchange) -> None:
-        """Ask for the body of a request that waits for that."""
-        # Only when every earlier answer has left: an interim answer belongs to the request in front of it.
+        """Send `100 Continue`. All earlier responses must have been written, or the client would misattribute it."""
         current.expects_continue = False
         if self._transport is not None:
             self._transport.write(answers.CONTINUE)
@@ -235,7 +229,7 @@ class HttpConnection(asyncio.Protocol):
     # --- requests -----------------------------------------------------------------------------------------------
 
     def request_received(self, exchange: Exchange, method: bytes) -> None:
-        """A request has arrived whole, through the parser."""
+        """Authenticate, decompress and route a complete request from the parser."""
         if not exchange.keep_alive:
             self.is_ending = True
         self._enqueue(exchange)
@@ -278,7 +272,7 @@ class HttpConnection(asyncio.Protocol):
             exchange.respond(405, refusals.METHOD_NOT_ALLOWED)
 
     def flush(self) -> None:
-        """Write every answer whose turn has come, in one write."""
+        """Write all responses that are ready at the front of the queue, in a single write."""
         transport = self._transport
         queue = self._queue
         if transport is None or not queue:
@@ -306,10 +300,10 @@ class HttpConnection(asyncio.Protocol):
             if self._reading_paused and not self._writing_paused:
                 self._resume_reading()
 
-    # --- refusing, pausing, closing -----------------------------------------------------------------------------
+    # --- rejecting, pausing, closing -------------------------------------------------------------------------------
 
     def refuse(self, status: int, body: bytes) -> None:
-        """Answer after all answers that are due, then close: what follows cannot be understood or is unwanted."""
+        """Queue an error response behind the outstanding ones, ignore further input, and then close."""
         if self.is_ending:
             return
         self._reader.forget_current()
@@ -323,20 +317,20 @@ class HttpConnection(asyncio.Protocol):
         exchange.respond(status, body)
 
     def finish_after_answers(self) -> None:
-        """Read no further request, and close when all answers have left."""
+        """Read no further requests, and close once all responses have been written."""
         self.is_ending = True
         if not self._queue:
             self._close()
 
     def _close(self) -> None:
-        """Every answer is written: end the connection."""
+        """Close the connection after its last response has been written."""
         transport = self._transport
         if transport is None:
             return
         if self._linger and not self._linger_until_s:
             self._linger_until_s = self.server.now_s + limits.LINGER_MS_MAX / 1000
-            # Refused in the middle of a request: keep reading (and dropping) until the peer has seen the answer; the
-            # sweeper closes for good.
+            # The request was rejected before it was fully read. Keep reading and discarding until the client has seen
+            # the response. `sweep` then closes the connection.
             if transport.can_write_eof():
                 transport.write_eof()
         else:
@@ -353,7 +347,7 @@ class HttpConnection(asyncio.Protocol):
     def _pause_reading(self) -> None:
         if not self._reading_paused and self._transport is not None:
             self._reading_paused = True
-            # Not while what was held is fed: the transport has not been resumed yet.
+            # The transport is still paused while `_resume_reading` feeds the held data.
             if self._transport.is_reading():
                 self._transport.pause_reading()
 
@@ -374,7 +368,7 @@ class HttpConnection(asyncio.Protocol):
     # --- called by the server -----------------------------------------------------------------------------------
 
     def sweep(self, now_s: float) -> None:
-        """Close what has waited too long; called once for each sweep interval."""
+        """Enforce the connection's timeouts. Called once per sweep interval."""
         transport = self._transport
         if transport is None:
             return
@@ -388,7 +382,7 @@ class HttpConnection(asyncio.Protocol):
             if (now_s - self.stalled_at_s) * 1000 > limits.WRITE_STALL_MS_MAX:
                 transport.abort()
         elif self._queue:
-            return  # the operation's own time-out answers it
+            return  # the operation's own deadline applies
         elif self._reader.reading_head or self._reader.current is not None:
             reading_ms = (now_s - self._reader.began_s) * 1000
             if self._reader.reading_head:
@@ -401,14 +395,14 @@ class HttpConnection(asyncio.Protocol):
             transport.close()
 
     def _is_overdue(self, now_s: float) -> bool:
-        """Whether it has had its time to send a correct signature."""
+        """Whether the connection has failed to send a correct signature in time."""
         is_unverified = self.authenticator is not None and not self.is_verified
         return is_unverified and (now_s - self.opened_at_s) * 1000 > limits.UNVERIFIED_MS_MAX
 
     def drain(self) -> None:
-        """The router is stopping: finish what has been received, then close."""
+        """Finish the requests received so far and then close, because the router is stopping."""
         if self._queue:
-            # The last answer says so, or the client would send its next request into a closing connection.
+            # Send `Connection: close`, or the client would send its next request into a closing connection.
             self._queue[-1].keep_alive = False
         self.finish_after_answers()
 
@@ -424,5 +418,5 @@ class HttpConnection(asyncio.Protocol):
 
     @property
     def busy(self) -> bool:
-        """Whether an answer is still due."""
+        """Whether a response is outstanding."""
         return bool(self._queue)

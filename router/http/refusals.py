@@ -1,6 +1,6 @@
-"""Bodies of the answers that HTTP itself gives, before any operation sees the request.
+"""Error bodies for requests that the HTTP layer rejects before they reach an operation.
 
-Used by router.http.protocol. Invariant: a client that reads only `__type` and `message` learns what was wrong.
+Invariant: `__type` and `message` alone tell a client what was wrong.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ HEADERS_TOO_LARGE = (
     b'{"__type":"com.amazon.coral.service#RequestHeaderFieldsTooLargeException",'
     b'"message":"The request header fields exceed the maximum allowed size"}'
 )
-# Recorded clients of the service see a bare 413; the body names the reason for people who look at the wire.
+# DynamoDB was observed to send a 413 without a body. This body gives the reason to anyone who inspects the traffic.
 BODY_TOO_LARGE = (
     b'{"__type":"com.amazon.coral.service#RequestEntityTooLargeException",'
     b'"message":"The request body exceeds the maximum allowed size"}'
@@ -35,7 +35,7 @@ METHOD_NOT_ALLOWED = (
 
 
 def wrong_port(endpoint: str) -> bytes:
-    """The whole answer to a client of DynamoDB at the SDK's port: an error that it does not retry."""
+    """Return the complete response, a non-retryable error, for a DynamoDB client that connects to the SDK port."""
     text = f"This is the gRPC port of the Trizone SDK. DynamoDB clients must use the endpoint {endpoint}"
     body = error_body(DynamoError("ValidationException", text))
     head = b"HTTP/1.1 400 Bad Request\r\nContent-Type: %b\r\nConnection: close\r\nContent-Length: %d\r\n\r\n"

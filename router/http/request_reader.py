@@ -1,7 +1,7 @@
-"""From the bytes of one connection to its requests, through httptools, within the limits of router.limits.
+"""Parses a connection's bytes into requests with httptools, for the input that the fast paths do not accept.
 
-Fed by router.http.protocol with what the fast path does not take. Invariant: what a peer sends can make us hold only
-what is bounded here; whatever breaks a limit is refused before more of it is read.
+Invariant: the memory that a client can make the router hold is bounded by router.limits. A request that exceeds a limit
+is rejected before more of it is read.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 
 
 class _Refused(Exception):
-    """Stops the parser in the middle of a request that has been refused."""
+    """Raised in a callback to stop the parser after a request was rejected."""
 
 
 class RequestReader:
-    """The callback object of a connection's httptools parser."""
+    """Receives the callbacks of one connection's httptools parser."""
 
     __slots__ = (
         "_connection",
@@ -56,34 +56,33 @@ class RequestReader:
         self.path = b""
         self.head: headers.Head = {}
         self.raw_headers: headers.RawHeaders = []
-        # The head comes again without its offer to upgrade, and `raw_headers` stay those that the client has signed.
+        # Set while the head is reparsed without Upgrade. `raw_headers` then keeps the headers that the client signed.
         self._is_repeating_head = False
         # Whether the body being received counts against limits.UNVERIFIED_BYTES_BUFFERED_MAX.
         self._counts_unverified = False
         self._head_bytes = self._header_count = self._content_length = 0
         self.reading_head = False
-        # Whether the current slice has begun a request, ended a head or brought a piece of a body.
+        # Whether the current slice has started a request, completed its headers or delivered part of a body.
         self._has_advanced = False
-        # Server.now_s (coarse) of the first byte of the latest request.
+        # The coarse time (`HttpServer.now_s`) of the first byte of the latest request.
         self.began_s = 0.0
 
     def close(self) -> None:
-        """The connection is gone."""
         self.forget_current()
-        # The three refer to each other: without this every closed connection waits for the cycle collector.
+        # Break the reference cycles, or every closed connection would wait for the cycle collector.
         self._parser = None
         del self._connection
 
     @property
     def body_bytes_left(self) -> int:
-        """How much of what comes next is of the body that is being received, as far as its head told; else 0."""
+        """The bytes still to come of a partly received body, according to Content-Length. Otherwise 0."""
         current = self.current
         if current is None or current.parts is None:
             return 0
         return max(0, self._content_length - current.parts_bytes)
 
     def feed(self, data: bytes) -> None:
-        """Read on; whole requests go to the connection at once."""
+        """Parse `data`, and pass each complete request to the connection immediately."""
         parser = self._parser
         if parser is None or self._connection.is_ending:
             return
@@ -92,7 +91,7 @@ class RequestReader:
         try:
             parser.feed_data(data)
         except httptools.HttpParserUpgrade as stopped:
-            # Not fed here, where this exception would become the context of the parser's next error.
+            # Feed the rest after this block, or this exception would become the context of the parser's next error.
             after_offer = data[stopped.args[0] :]
         except httptools.HttpParserError as error:
             cause = error.__context__
@@ -103,17 +102,17 @@ class RequestReader:
         if after_offer is not None:
             self._ignore_upgrade(parser, after_offer)
         elif not self._has_advanced and (self.reading_head or self.current is not None):
-            # The parser buffers a partial header or trailer without a limit of its own. The slice in which it began
-            # is bounded by itself (and may hold whole requests before it).
+            # The parser buffers a partial header or trailer without a limit, so count it here. The slice in which it
+            # started is not counted: its size is bounded, and it may contain complete earlier requests.
             self._head_bytes += len(data)
             if self._head_bytes > limits.HEADER_BYTES_MAX:
                 self._connection.refuse(431, refusals.HEADERS_TOO_LARGE)
 
     def _ignore_upgrade(self, parser: httptools.HttpRequestParser, rest: bytes) -> None:
-        """Go on in HTTP/1.1 after an offer to upgrade, as RFC 9110 7.8 lets a server do.
+        """Continue in HTTP/1.1 after an Upgrade header, as RFC 9110 7.8 allows. After CONNECT, close instead.
 
-        The parser has stopped behind the head (Java's HttpClient offers h2c with its first POST, body and all): a new
-        one gets the head again, without the offer. After CONNECT there is nothing to go on with.
+        httptools stops after the headers, but Java's HttpClient offers h2c on its first POST, which has a body. So a
+        new parser is fed the headers again without Upgrade, followed by the rest.
         """
         if headers.UPGRADE not in self.head or self._connection.is_ending or parser.get_method() == b"CONNECT":
             self._connection.finish_after_answers()
@@ -123,7 +122,6 @@ class RequestReader:
         self.feed(headers.head_without_offer(parser.get_method(), self.path, self.head) + rest)
 
     def on_message_begin(self) -> None:
-        """The first byte of a request."""
         if self._connection.is_ending:
             raise _Refused
         self.current = None
@@ -136,15 +134,14 @@ class RequestReader:
         self.began_s = self._server.now_s
 
     def on_url(self, url: bytes) -> None:
-        """A piece of the request target."""
         self.path += url
         if len(self.path) > limits.URL_BYTES_MAX:
             self._stop(431, refusals.HEADERS_TOO_LARGE)
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """One header, or one trailer of a chunked body."""
+        """Handle a header, or a trailer of a chunked body."""
         self._header_count += 1
-        # A head that arrives in one slice is bounded by it; what counts is what one request adds up to.
+        # Check each value, because `feed` counts only the headers that span several slices.
         if self._header_count > limits.HEADERS_MAX or len(value) > limits.HEADER_BYTES_MAX:
             self._stop(431, refusals.HEADERS_TOO_LARGE)
         if not self.reading_head:
@@ -154,11 +151,11 @@ class RequestReader:
         kind = headers.KINDS.get(name.lower())
         if kind is not None:
             head = self.head
-            # A list may come in several lines (RFC 9110 5.2).
+            # A list header may be split across several lines (RFC 9110 5.2).
             head[kind] = head[kind] + b", " + value if kind in headers.LISTS and kind in head else value
 
     def on_headers_complete(self) -> None:
-        """The head has ended: refuse what is too large before its body is read."""
+        """Create the exchange, and reject an oversized or unauthenticated request before its body is read."""
         parser = self._parser
         assert parser is not None, "the parser calls back only while it exists"
         self.reading_head = self._is_repeating_head = False
@@ -182,7 +179,7 @@ class RequestReader:
         length = head.get(headers.CONTENT_LENGTH, b"0")
         self._content_length = int(length) if len(length) < 20 and length.isdigit() else 1 << 62
         if headers.UPGRADE in head and self._upgrade_stops_parser():
-            return  # comes again, see _ignore_upgrade
+            return  # the request is parsed again, see _ignore_upgrade
         if self._content_length > self._server.body_bytes_max:
             self._stop(413, refusals.BODY_TOO_LARGE)
         authenticator = connection.authenticator
@@ -196,7 +193,7 @@ class RequestReader:
             self._connection.write_continue(current)
 
     def on_body(self, data: bytes) -> None:
-        """A piece of the body."""
+        """Buffer a piece of the body, within the limits for one body and for all bodies together."""
         current = self.current
         if current is None:
             return
@@ -224,7 +221,6 @@ class RequestReader:
             current.parts.append(data)
 
     def on_message_complete(self) -> None:
-        """A request has arrived whole."""
         current = self.current
         if current is None or self._connection.is_ending:
             return
@@ -244,12 +240,12 @@ class RequestReader:
         return parser is not None and bool(parser.should_upgrade()) and parser.get_method() != b"CONNECT"
 
     def _stop(self, status: int, body: bytes) -> None:
-        """Refuse from inside a parser callback."""
+        """Reject the request from inside a parser callback."""
         self._connection.refuse(status, body)
         raise _Refused
 
     def forget_current(self) -> None:
-        """What has come of a request is not wanted any more."""
+        """Drop the partly received request, and release its buffered body bytes."""
         current = self.current
         if current is not None and current.parts is not None:
             self._server.body_bytes_buffered -= current.parts_bytes

@@ -1,7 +1,7 @@
-"""What the connections of the HTTP door share.
+"""The state that all connections of the HTTP endpoint share.
 
-Owned by server.client_ports. Invariant: connections, buffered body bytes and waiting times are bounded; one timer
-sweeps all connections, and one call a loop turn flushes all answers.
+Invariant: connections, buffered body bytes and waiting times are bounded. One timer sweeps all connections, and one
+callback per event loop turn flushes all responses.
 """
 
 from __future__ import annotations
@@ -39,17 +39,17 @@ from wire.router_health import HEALTH_PATH, NO_CATALOG, STOPPING, RouterHealth
 
 log = get_logger()
 
-# Operations that one node answers.
+# The operations that a single node serves.
 _TRACED_METRICS: Final = frozenset(
     CORE_OPERATIONS.metric_names.index(name) for name in ("GetItem", "PutItem", "UpdateItem", "DeleteItem", "Query")
 )
 
 
 class Dispatching(Protocol):
-    """The operations (router.operations.registry), as the server sees them."""
+    """The server's interface to router.operations.registry."""
 
     def dispatch(self, target: bytes, call: Call) -> None:
-        """Begin the operation that `target` names; `call` is answered when it ends."""
+        """Start the operation that `target` names. The operation responds through `call`."""
         ...
 
 
@@ -62,19 +62,17 @@ class Hold(Protocol):
 
 
 class HttpServer:
-    """Accepts connections and hands whole requests to the operations.
+    """Admits connections and dispatches their complete requests to the operations.
 
-    `ready` says whether the router can serve (health check), `reaches_majority` whether it is connected to nodes of
-    most AZs, `write_check` calls back with why writes fail, or with an empty text. `identity`: the router's id and its
-    cluster's.
-    `body_bytes_max` is the limit of one body.
-    `sdk_address`: the door for the SDK, named to clients that take this one for it.
-    `answering` says whose verdict is being handled now (`n1;az-a`), for answers that are traced.
-    `rest` is offered requests to other paths than `/` and those with another service's target, with method and path,
-    and says whether it will answer.
-    `gate` checks signatures; without one, every request is accepted. `rate_limit` is that of a private link.
-    `shared_region` and `rejects_ping` come from the settings' section `dynamodb_local`.
-    `keeps_heads`: whether exchanges keep their header lines, for the request log.
+    - `ready`, `reaches_majority` and `write_check` back the health checks. `write_check` calls back with the reason why
+      writes fail, or with "".
+    - `identity` is (router id, cluster id).
+    - `sdk_address` is reported to SDK clients that connect to this port by mistake.
+    - `responding_node` returns the node whose result is being handled, such as `n1;az-a`, for traced responses.
+    - `rest` is offered requests for other paths or services, with method and path. It returns whether it will respond.
+    - `gate` checks signatures. Without one, every request is accepted. `rate_limit` is set for a private link.
+    - `shared_region` and `rejects_ping` come from the `dynamodb_local` section of the settings.
+    - `keeps_heads` makes exchanges keep their header lines for the request log.
     """
 
     def __init__(
@@ -115,7 +113,7 @@ class HttpServer:
         self.answers = answers
         self.body_bytes_max = body_bytes_max
         self.body_bytes_buffered = 0
-        # Coarse clock of the sweeper: connections stamp their activity with it instead of asking the time.
+        # A coarse clock, updated by the sweep. Connections timestamp their activity with it to avoid clock calls.
         self.now_s = clock.monotonic()
         self.sdk_address = sdk_address
         self._clock = clock
@@ -128,36 +126,36 @@ class HttpServer:
         self._connections_max = connections_max
         self._memory = MemoryBudget(2 * limits.BODY_BYTES_BUFFERED_MAX) if memory is None else memory
         self.body_bytes_buffered_max = min(limits.BODY_BYTES_BUFFERED_MAX, self._memory.bytes_max // 2)
-        # Strangers may take only a part of that.
+        # Unauthenticated peers may use only a part of the body buffer.
         self.unverified_bytes_buffered = 0
         self.unverified_bytes_buffered_max = min(
             limits.UNVERIFIED_BYTES_BUFFERED_MAX, max(body_bytes_max, self.body_bytes_buffered_max // 2)
         )
         # Connections that have not sent a correct signature yet, oldest first.
         self._unverified: dict[HttpConnection, None] = {}
-        # Answers that their clients do not take, in bytes.
+        # The response bytes buffered for each client that is not reading them.
         self._unread: dict[HttpConnection, int] = {}
         self._connections: set[HttpConnection] = set()
-        # What this loop turn has brought, and what it has answered.
+        # The requests that arrived in this event loop turn, and those that got their responses in it.
         self._arrived: list[Exchange] = []
         self._answered: list[Exchange] = []
-        # What earlier turns have brought and not begun.
+        # Requests from earlier turns that have not been started yet.
         self._waiting: deque[Exchange] = deque()
         self._sweep_timer: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._drained: asyncio.Event | None = None
         self._draining = False
 
-    # --- life ---------------------------------------------------------------------------------------------------
+    # --- lifecycle -------------------------------------------------------------------------------------------------
 
     def attach(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Use `loop` for flushes and the sweeper."""
+        """Bind the server to `loop`, and start the sweep timer."""
         self._loop = loop
         self._sweep_timer = loop.call_later(limits.SWEEP_INTERVAL_MS / 1000, self._sweep)
         self.offload = Offload(loop, "codings", waiting_max=limits.CODINGS_WAITING_MAX)
 
     def drain(self) -> asyncio.Event:
-        """Take no more connections and end those there are behind their answers; the event says that all have ended."""
+        """Refuse new connections, and close each open one after its responses. The event is set when none is left."""
         self._draining = True
         self._drained = drained = asyncio.Event()
         for connection in list(self._connections):
@@ -167,7 +165,7 @@ class HttpServer:
         return drained
 
     def close(self) -> None:
-        """End everything at once."""
+        """Abort all connections, and stop the sweep timer and the compression thread."""
         for connection in list(self._connections):
             connection.abort()
         if self._sweep_timer is not None:
@@ -177,7 +175,10 @@ class HttpServer:
     # --- called by connections ----------------------------------------------------------------------------------
 
     def admit(self, connection: HttpConnection) -> bool:
-        """Whether there is room for one more connection. Strangers who fill the server do not keep clients out."""
+        """Register a connection, or return False if the server is full or draining.
+
+        A full server evicts its oldest unauthenticated connection, so that such peers cannot lock clients out.
+        """
         if len(self._connections) >= self._connections_max and self._unverified:
             oldest = next(iter(self._unverified))
             self.forget(oldest)
@@ -192,22 +193,21 @@ class HttpServer:
         return True
 
     def closing_tls(self, stop_waiting: Callable[[], None]) -> None:
-        """A TLS connection waits for its peer to confirm the close, which an idle client never does."""
+        """While draining, limit the wait for a TLS peer to confirm the close, which an idle client never does."""
         if self._draining and self._loop is not None:
             self._loop.call_later(limits.TLS_CLOSE_MS_MAX / 1000, stop_waiting)
 
     def trust(self, connection: HttpConnection) -> None:
-        """The connection has sent a correct signature."""
         self._unverified.pop(connection, None)
 
     def first_caller(self, access_key: str) -> Caller:
-        """The caller of a request with this key, before any signature has been checked."""
+        """Return the caller of a request with this access key, before any signature has been checked."""
         if self.checks_signatures:
             return NOBODY
         return UNRESTRICTED if self._recordings is None else self._recordings.unchecked_caller(access_key)
 
     def is_within_rate(self, exchange: Exchange, service: str) -> bool:
-        """Count an authenticated request against the rate limit, and respond to it if it exceeds the limit."""
+        """Count an authenticated request against the rate limit. If it exceeds it, send an error and return False."""
         if self._rate_limit is None or self._rate_limit.take():
             return True
         self.counts.rate_limited += 1
@@ -215,7 +215,6 @@ class HttpServer:
         return False
 
     def forget(self, connection: HttpConnection) -> None:
-        """The connection has ended."""
         self.writing_goes_on(connection)
         self._connections.discard(connection)
         self._unverified.pop(connection, None)
@@ -224,16 +223,16 @@ class HttpServer:
             self._drained.set()
 
     def writing_stalls(self, connection: HttpConnection, unread_bytes: int) -> None:
-        """A client does not take its answer as fast as it comes: what is left of it is held here."""
+        """Charge the buffered responses of a slow client to the memory budget."""
         self._unread[connection] = unread_bytes
         self._memory.take(unread_bytes)
 
     def writing_goes_on(self, connection: HttpConnection) -> None:
-        """It has taken most of it, or is gone."""
+        """Release that connection's charge to the memory budget, after its buffer has drained or it has closed."""
         self._memory.take(-self._unread.pop(connection, 0))
 
     def answered(self, exchange: Exchange) -> None:
-        """`exchange` has its answer; it leaves when the current batch of results has been handled."""
+        """Schedule the exchange's encoded response to be written after the current batch of results."""
         if self.hold is not None and self.hold.holds_response(exchange):
             return
         answered = self._answered
@@ -243,7 +242,9 @@ class HttpServer:
             self._loop.call_soon(self._flush)
 
     def encode(self, exchange: Exchange, body: bytes) -> bool:
-        """Make a large answer ready in the thread; false: it has too much to do."""
+        """Encode and send a large response from the compression thread. Returns False if that thread's queue is
+        full.
+        """
 
         def encoded(result: bytes | Exception) -> None:
             if isinstance(result, Exception):
@@ -263,12 +264,12 @@ class HttpServer:
             if exchange.received_at:
                 counts.in_flight -= 1
                 counts.observe(exchange.metric, exchange.error_code, now_s - exchange.received_at, exchange.subject)
-        # After all that: a write runs through the kernel's network code, and what follows it finds cold caches.
+        # Write in a separate loop: a write runs the kernel's network code, which leaves the CPU caches cold.
         for exchange in answered:
             exchange.connection.flush()
 
     def decompress(self, exchange: Exchange, content_encoding: bytes, proceed: Callable[[], None]) -> None:
-        """Replace the request's body by its plain form and call `proceed`, or respond with an error."""
+        """Decompress the request's body and call `proceed`, or respond with an error."""
         try:
             codings = request_codings(content_encoding)
             plain = self._decompress_small(exchange.body, codings)
@@ -282,7 +283,7 @@ class HttpServer:
             exchange.respond(503, refusals.BUSY)
 
     def _decompress_small(self, body: bytes, codings: list[bytes]) -> bytes | None:
-        """The plain body, or None if it is too large to be decompressed on the event loop."""
+        """Return the decompressed body, or None if it is too large to decompress on the event loop."""
         bytes_max = min(limits.CODED_ON_LOOP_BYTES_MAX, self.body_bytes_max)
         if codings and len(body) > bytes_max:
             return None
@@ -305,7 +306,7 @@ class HttpServer:
             exchange.fail(internal_server_error())
 
     def answer_query(self, exchange: Exchange, form: bytes) -> bool:
-        """Answer a request in the AWS query protocol, which STS uses; False if `form` names no action."""
+        """Serve a request in the AWS query protocol, which STS uses. Returns False if `form` names no action."""
         if refusal := query_refusal(form):
             respond_with_error(exchange, "sts", refusal)
             return True
@@ -324,14 +325,14 @@ class HttpServer:
         return self.rest is not None and self.rest(exchange, b"POST", b"/")
 
     def handle_operation(self, exchange: Exchange) -> None:
-        """A POST / has arrived."""
+        """Route a `POST /` to a DynamoDB operation, or to another service if its target is not DynamoDB's."""
         if not exchange.target.startswith(b"DynamoDB") and self._answer_other_service(exchange):
             return
         if self.hold is None or not self.hold.holds_request(exchange):
             self.enqueue(exchange)
 
     def enqueue(self, exchange: Exchange) -> None:
-        """Begin an operation once everything that has arrived by now has been read."""
+        """Queue an operation, to be started after this event loop turn has read all its input."""
         arrived = self._arrived
         arrived.append(exchange)
         if len(arrived) == 1 and not self._waiting:
@@ -339,7 +340,7 @@ class HttpServer:
             self._loop.call_soon(self._begin)
 
     def _begin(self) -> None:
-        """Begin some of what has arrived, one after the other: between reads from sockets each finds cold caches."""
+        """Start a batch of requests back to back. Starting each right after its socket read would hit cold caches."""
         arrived, self._arrived = self._arrived, []
         now_s = self._clock.monotonic()
         self.counts.in_flight += len(arrived)
@@ -352,24 +353,24 @@ class HttpServer:
             try:
                 self._operations.dispatch(exchange.target, exchange)
             except Exception as error:
-                # A defect of ours. Without an answer the client would wait, and all that it asks behind this.
+                # A bug. Without a response, the client and all its pipelined requests would wait forever.
                 log.error("operation_failed", exc_info=error)
                 exchange.fail(internal_server_error())
         if waiting:
             assert self._loop is not None, "attach comes before connections"
-            # Behind the frame that these have asked for.
+            # Continue after the frame for the operations just started has been sent.
             self._loop.call_soon(self._begin)
 
     def served_by(self, exchange: Exchange) -> str:
-        """`node;az` while that node's verdict answers this request; "" for requests that several nodes may answer."""
+        """Return `node;az` while that node's result is being handled, or "" if several nodes may serve the request."""
         return self._answering() if exchange.metric in _TRACED_METRICS else ""
 
     def tell_health(self, exchange: Exchange, path: bytes, *, head_only: bool) -> bool:
-        """Answer a GET that asks how the router is; False: nothing is asked at this path.
+        """Serve a health check. Returns False if `path` is not a health check's.
 
-        `/` is the service's ping: can anything be served? `/majority` is for balancers: a router that is cut off with
-        its AZ could only read eventually; by its connections, so that an election takes no router from them.
-        HEALTH_PATH is for people and health checks: would every write succeed?
+        `/` is DynamoDB's ping, and checks whether anything can be served. `/majority` is for load balancers, because a
+        router that is cut off with its AZ can serve only eventually consistent reads. It checks only connections, so
+        that an election does not take routers out of rotation. HEALTH_PATH checks whether every write would succeed.
         """
         # A private link reveals nothing about the cluster.
         if path == HEALTH_PATH.encode() and not (self.gate is not None and self.gate.link):
@@ -386,7 +387,7 @@ class HttpServer:
         return True
 
     def _health(self, exchange: Exchange, *, needs_majority: bool) -> tuple[int, bytes]:
-        """200 with `healthy: host ` when the router can serve, else 503."""
+        """Return the status and body of the ping: 200 if the router can serve requests, otherwise 503."""
         if not self._ready() or self._draining:
             return 503, b"unavailable: no catalog or no reachable node yet\n"
         if needs_majority and not self._reaches_majority():

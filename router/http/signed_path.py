@@ -1,7 +1,7 @@
-"""The fast path for signed requests: the next request of a client whose previous one has been verified. Pure.
+"""The fast path for signed requests on a connection whose previous request was verified. Pure.
 
-Invariant: this only accepts, and only what access.signatures would accept. Everything else goes through the HTTP parser
-to that verifier, which also words the errors.
+Invariant: this module never rejects a request, and accepts only what access.signatures would accept. Everything else
+goes through the HTTP parser to that verifier, which also produces the errors.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from access.signatures import CLOCK_SKEW_MS_MAX, Signature, time_ms
 from access.signing import ALGORITHM, signing_key
 from router.http.fast_path import HEAD_BYTES_MAX, FastRequest
 
-# In the order of their groups, after the two groups of Authorization.
+# Header names in the order of their regex groups, which follow the two groups of Authorization.
 _NAMES: Final = (
     *("x-amz-target", "host", "content-length", "accept-encoding", "x-amz-date", "x-amz-security-token"),
     *("content-type", "user-agent", "amz-sdk-invocation-id", "amz-sdk-request", "x-amz-user-agent"),
@@ -31,7 +31,7 @@ _SIGNATURE: Final = r"[0-9a-f]{64}"
 
 
 def _line(name: str) -> str:
-    """The pattern of a header, in both usual capitalizations. It does not match a second time."""
+    """Return the pattern for a header in both usual capitalizations. A duplicate of the header does not match."""
     spelling = "-".join(f"[{word[0].upper()}{word[0]}]{word[1:]}" for word in name.split("-"))
     return f"{spelling}: (?({_POSITIONS[name] + 1})(?!))({_VALUES.get(name, _VALUE)})"
 
@@ -46,14 +46,14 @@ _HEAD: Final = re.compile(
     ).encode()
 ).match
 
-# By position, from the signature on.
+# The validators of the values at positions 1 (the signature) and up.
 _IS_VALUE: Final[list[Callable[[bytes], object]]] = [
     re.compile(pattern.encode()).fullmatch for pattern in [_SIGNATURE, *[_VALUES.get(name, _VALUE) for name in _NAMES]]
 ]
 
 
 class _Head:
-    """The latest head of a connection. The next one usually differs in two or three values, so only those are read."""
+    """The headers of a connection's latest request. Only the lines that change, usually two or three, are reparsed."""
 
     def __init__(self, signed_positions: list[int]) -> None:
         # The groups of _HEAD.
@@ -61,12 +61,12 @@ class _Head:
         self.has_new_signed_value = True
         self._is_signed = [position in signed_positions for position in range(len(_NAMES) + 2)]
         self._lines: list[bytes] = []
-        # For each line: the position of its value, and what precedes the value. Position 0: the line must not change.
+        # For each line, the position of its value and the text before it. A line with position 0 must not change.
         self._positions: list[int] = []
         self._prefixes: list[bytes] = []
 
     def read(self, data: bytes) -> int:
-        """Take the values from the head of `data`. Returns where the body begins, or 0 if _HEAD does not match."""
+        """Update `values` from the headers in `data`. Returns the offset of the body, or 0 if _HEAD does not match."""
         end = data.find(b"\r\n\r\n", 0, HEAD_BYTES_MAX)
         if end < 0:
             return 0
@@ -104,7 +104,7 @@ class _Head:
 
 
 class KnownSigner:
-    """Checks further requests that have the credential, token, user agent and signed headers of a verified one."""
+    """Verifies requests that have the same credential, token, user agent and signed headers as a verified one."""
 
     def __init__(self, signature: Signature, secret: str, caller: Caller, expires_ms: int, region: str) -> None:
         self.caller = caller
@@ -121,7 +121,7 @@ class KnownSigner:
         self._head = _Head(self._signed_positions)
         # The hash of the canonical request up to its last line.
         self._canonical = sha256()
-        # HMAC by its definition: copying two prepared hashes takes half the time of the hmac module.
+        # Compute the HMAC by hand: copying two prepared hashes takes half the time of the hmac module.
         key = signing_key(secret, signature.scope).ljust(64, b"\0")
         self._inner_pad = bytes([byte ^ 0x36 for byte in key])
         self._outer = sha256(bytes([byte ^ 0x5C for byte in key]))
@@ -130,11 +130,11 @@ class KnownSigner:
         self._date_ms = 0
 
     def is_for(self, signature: Signature, caller: Caller) -> bool:
-        """Whether a new signer for these would be the same."""
+        """Whether this signer already covers the signature's credential and the caller."""
         return caller is self.caller and _credential_of(signature) == self._credential
 
     def request(self, data: bytes, body_bytes_max: int, now_ms: int) -> FastRequest | None:
-        """The request that `data` is, if it is one whole request with a correct signature. Hot path."""
+        """Parse `data` if it is exactly one request with a correct signature, or return None. Hot path."""
         head = self._head
         if not (body_start := head.read(data)):
             return None
@@ -142,7 +142,7 @@ class KnownSigner:
         target, host, length, date = values[2], values[3], values[4], values[6]
         if values[0] != self._credential or values[7] != self._token or not target or not host or not date:
             return None
-        # The user agent is a condition key of the caller.
+        # The user agent must match, because it is one of the cached caller's condition keys.
         if values[9] != self._user_agent or not length or len(body) != int(length) or len(body) > body_bytes_max:
             return None
         if date != self._date and not self._set_date(date):

@@ -1,7 +1,7 @@
-"""Requests that ask something of their answer: compression, to be read by web pages, or who served them.
+"""Requests whose responses need extra work: compression, CORS headers, or the name of the serving node.
 
-Made by router.http.protocol instead of an Exchange, so that all others pay nothing for it. Invariant: every answer has
-what was asked for, an error too.
+They use a subclass of Exchange, so that ordinary requests pay nothing for these features. Invariant: the features apply
+to every response, including errors.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ if TYPE_CHECKING:
 
 log = get_logger()
 
-# Any page may read the answers, as with the service: who may call is a matter of signatures, not of origins.
+# Any web page may read the responses, as with DynamoDB. Access is controlled by signatures, not by origins.
 _ORIGIN_LINES: Final = b"Access-Control-Allow-Origin: *\r\nAccess-Control-Expose-Headers: x-amzn-RequestId, Date\r\n"
 _PREFLIGHT_LINES: Final = (
     b"Access-Control-Allow-Methods: %b\r\nAccess-Control-Allow-Headers: %b\r\nAccess-Control-Max-Age: 172800\r\n"
 )
-# Names with commas: what is sent back must not be able to end its line.
+# These values are echoed in the response, so they must not contain a line break.
 _is_list = re.compile(rb"[!-~ \t]*").fullmatch
 
 
 def exchange_for(connection: HttpConnection, head: headers.Head) -> Exchange:
-    """The exchange of a request with this head."""
+    """Return a SpecialExchange if these request headers call for one, otherwise a plain Exchange."""
     if max(head, default=0) < headers.CONTENT_ENCODING:
         return Exchange(connection)
     is_traced = head.get(headers.TRACE) == b"1"
@@ -51,7 +51,7 @@ def _lines(head: headers.Head) -> bytes:
 
 
 class SpecialExchange(Exchange):
-    """One such request and its answer. `lines`: headers that every answer to it has."""
+    """An exchange with compression, CORS or tracing. `lines` are header lines to add to any response."""
 
     __slots__ = ("_coding", "_is_traced", "_lines")
 
@@ -62,7 +62,6 @@ class SpecialExchange(Exchange):
         self._coding = coding
 
     def succeed(self, body: bytes) -> None:
-        """Answer 200 with this JSON."""
         self.respond(200, body)
 
     def respond(
@@ -74,13 +73,13 @@ class SpecialExchange(Exchange):
         head_only: bool = False,
         headers: bytes = b"",
     ) -> None:
-        """Answer with any status and body. `headers` are further lines, each with its CRLF."""
+        """Respond with any status and body, compressed if it is large and the client accepts that."""
         if self.is_answered:
             return
         self.is_answered = True
         server = self.connection.server
         lines = self._lines + headers
-        # Now, while the verdict is handled: later nobody knows whose it was.
+        # Look the node up now, because it is known only while its result is being handled.
         if self._is_traced and (served_by := server.served_by(self)):
             lines += b"x-trizone-served-by: %b\r\n" % served_by.encode("latin-1")
         write = partial(server.answers.any, status, keep_alive=self.keep_alive, content_type=content_type)
@@ -92,7 +91,7 @@ class SpecialExchange(Exchange):
                 return
             if server.offload.run(lambda: write(compress(body, coding), headers=packed_lines), self._packed):
                 return
-            # Too many wait to be packed: the answer leaves as it is.
+            # The compression thread's queue is full, so send the response uncompressed.
         whole = write(body, headers=lines)
         self._leave(answers.without_body(whole) if head_only else whole)
 

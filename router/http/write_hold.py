@@ -1,7 +1,7 @@
 """Holds back a write and its response, so that the control API can cause a failover between the two.
 
-Invariants: it changes only when a request begins and when its response leaves, never what either contains. Without
-further commands, everything is released after PATIENCE_S.
+Invariants: a hold only delays requests and responses, and never changes their content. Without further commands,
+everything is released after RELEASE_AFTER_S.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _WRITES: Final = (b"PutItem", b"UpdateItem", b"DeleteItem", b"BatchWriteItem", b
 _PARTIQL: Final = (b"ExecuteStatement", b"BatchExecuteStatement", b"ExecuteTransaction")
 _WRITING_STATEMENT: Final = re.compile(rb'"Statement"\s*:\s*"(?:\s|\\[nrt])*(?:INSERT|UPDATE|DELETE)', re.IGNORECASE)
 
-# `held`: a write waits for the command `run`. `lost` and `answered`: its response waits, and is or is not a 5xx.
+# `held`: a write waits for the command `run`. `lost`: its 5xx response is held. `answered`: any other response is held.
 State = Literal["off", "armed", "held", "running", "lost", "answered"]
 
 
@@ -35,7 +35,7 @@ class WriteHold:
 
     def __init__(self, servers: Sequence[HttpServer]) -> None:
         self._servers = servers
-        # Bounded by the limits on connections and on the requests of each.
+        # Bounded by the limits on connections and on pipelined requests.
         self._waiting: deque[Exchange] = deque()
         self._running: Exchange | None = None
         self._response: Exchange | None = None
@@ -50,7 +50,7 @@ class WriteHold:
         return "held" if self._waiting else "off" if self._timer is None else "armed"
 
     def arm(self) -> None:
-        """Hold writes from now on."""
+        """Hold all writes from now on, and restart the release timer."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(PATIENCE_S, self.release)
@@ -58,19 +58,19 @@ class WriteHold:
             server.hold = self
 
     def run(self) -> None:
-        """Begin the first write that is held, and hold its response."""
+        """Start the first held write, and hold its response."""
         if self.state == "held":
             self._running = self._waiting.popleft()
             self._running.connection.server.enqueue(self._running)
 
     def respond(self) -> None:
-        """Let that response leave."""
+        """Send the held response."""
         response, self._running, self._response = self._response, None, None
         if response is not None:
             response.connection.server.answered(response)
 
     def release(self) -> None:
-        """Let everything proceed, and hold nothing more."""
+        """Release all held requests and responses, and stop holding."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = None
