@@ -13,8 +13,7 @@ distinguishes entries with equal index keys, and gives each item at most one ent
 
 A global index of an encrypted table has a `hash_key`, and both partition keys are replaced by hashes:
 
-    global   hash of the index partition key | sort attributes, delimited | hash of the table partition key | table sort
-    key
+    global   index partition key hash | sort attributes, delimited | table partition key hash | table sort key
 """
 
 from __future__ import annotations

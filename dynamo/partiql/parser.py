@@ -72,7 +72,7 @@ class StatementParser(ExpressionParser):
             raise malformed(_LEFTOVER)
         if self.deferred_error is not None:
             raise self.deferred_error
-        assert tree is not None, "what is no statement has noted a fault"
+        assert tree is not None, "an invalid statement defers an error"
         return tree
 
     def _statement(self) -> StatementTree | None:

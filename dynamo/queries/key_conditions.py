@@ -95,8 +95,8 @@ def key_conditions_of_expression(text: str, bindings: Bindings) -> KeyConditions
         conditions[name] = AttributeCondition(
             clause.operator, tuple([bindings.values[placeholder] for placeholder in clause.placeholders])
         )
-    if template.fault:
-        raise validation(template.fault)
+    if template.error:
+        raise validation(template.error)
     return conditions
 
 
@@ -224,10 +224,10 @@ class _Clause:
 
 
 class _Template(NamedTuple):
-    """The clauses of an expression up to its first error. `fault` is the error message, or "" if there is none."""
+    """The clauses of an expression up to its first error. `error` is the error message, or "" if there is none."""
 
     clauses: tuple[_Clause, ...]
-    fault: str
+    error: str
 
 
 class _KeyConditionError(Exception):
@@ -239,8 +239,8 @@ def _template(text: str) -> _Template:
     clauses: list[_Clause] = []
     try:
         _collect(parse_condition(text, KEY_CONDITION), clauses)
-    except _KeyConditionError as fault:
-        return _Template(tuple(clauses), str(fault))
+    except _KeyConditionError as error:
+        return _Template(tuple(clauses), str(error))
     return _Template(tuple(clauses), "")
 
 
