@@ -16,7 +16,7 @@ from router.access.gate import Gate
 from router.access.rate_limit import RateLimit
 from router.access.recordings import Recordings
 from router.counts import Counts
-from router.http.answers import AnswerWriter
+from router.http.answers import ResponseWriter
 from router.http.listener import HttpListener
 from router.http.refusals import wrong_port
 from router.http.server import HttpServer
@@ -101,7 +101,7 @@ class PortBuilder:
             operations=operations,
             counts=counts,
             clock=clock,
-            answers=AnswerWriter(secrets.token_bytes(32), clock.wall_ms()),
+            answers=ResponseWriter(secrets.token_bytes(32), clock.wall_ms()),
             ready=lambda: dispatcher.ready,
             reaches_majority=lambda: dispatcher.reaches_majority,
             write_check=core.write_check.run,

@@ -41,7 +41,7 @@ TEXT_TYPE: Final = b"text/plain"
 XML_TYPE: Final = b"text/xml"
 
 # The constant start of a response, keyed by (status, content type, keep-alive).
-_BEGINNINGS: Final = {
+_HEAD_PREFIXES: Final = {
     (status, content_type, keep_alive): b"HTTP/1.1 %d %b\r\nServer: trizone\r\nContent-Type: %b\r\nConnection: %b\r\n"
     % (status, reason, content_type, b"keep-alive" if keep_alive else b"close")
     for status, reason in _REASONS.items()
@@ -64,7 +64,7 @@ _CAPITAL_MESSAGE: Final = frozenset(
 )
 
 
-class AnswerWriter:
+class ResponseWriter:
     """Encodes the responses of one process.
 
     A request id has 52 characters A-Z0-9, as in DynamoDB: a random prefix for the process, followed by a counter. SDKs
@@ -91,7 +91,7 @@ class AnswerWriter:
         """Set the Date header of the following responses."""
         date = formatdate(wall_ms / 1000, usegmt=True).encode()
         self._dated = b"Date: %b\r\nx-amzn-RequestId: %b" % (date, self._request_id)
-        self._ok = _BEGINNINGS[200, JSON_TYPE, True] + self._dated
+        self._ok = _HEAD_PREFIXES[200, JSON_TYPE, True] + self._dated
 
     def new_request_id(self) -> str:
         """Return a new request id, for a protocol that puts one in the response body."""
@@ -109,13 +109,13 @@ class AnswerWriter:
         self, status: int, body: bytes, *, keep_alive: bool, content_type: bytes = JSON_TYPE, headers: bytes = b""
     ) -> bytes:
         """Encode any response. `status` must be in _REASONS. `headers` are extra lines, each ending in CRLF."""
-        beginning = _BEGINNINGS[status, content_type, keep_alive]
-        return b"".join((beginning, self._dated, self._numbers(body), headers, b"\r\n", body))
+        prefix = _HEAD_PREFIXES[status, content_type, keep_alive]
+        return b"".join((prefix, self._dated, self._numbers(body), headers, b"\r\n", body))
 
 
-def without_body(whole: bytes) -> bytes:
+def without_body(response: bytes) -> bytes:
     """Strip the body from an encoded response, for a HEAD request. Content-Length is unchanged."""
-    return whole[: whole.index(b"\r\n\r\n") + 4]
+    return response[: response.index(b"\r\n\r\n") + 4]
 
 
 def error_body(error: DynamoError) -> bytes:

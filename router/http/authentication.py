@@ -70,7 +70,7 @@ class Authenticator:
             return None
         return signer.request(data, self._server.body_bytes_max, gate.clock.wall_ms())
 
-    def refusal_of_head(self, target: bytes, method: bytes, path: bytes, headers: RawHeaders) -> DynamoError | None:
+    def check_head(self, target: bytes, method: bytes, path: bytes, headers: RawHeaders) -> DynamoError | None:
         """Return the authentication error that the headers alone reveal, if any, so that the body need not be read."""
         try:
             self._gate.check_key(self._gate.read(method, path, headers, service_of(path, target, headers)))

@@ -20,18 +20,18 @@ _MARK: Final = b"Credential="
 
 
 @dataclass(frozen=True, slots=True)
-class Scope:
+class CredentialScope:
     """The caller's access key, and the region that the request is addressed to."""
 
     access_key: str
     region: str
 
 
-DEFAULT_SCOPE: Final = Scope("", DEFAULT_REGION)
+DEFAULT_SCOPE: Final = CredentialScope("", DEFAULT_REGION)
 
 
 @lru_cache(maxsize=1024)
-def scope_of(credential: bytes) -> Scope:
+def scope_of(credential: bytes) -> CredentialScope:
     """Parse a credential of at most CREDENTIAL_BYTES_MAX. Malformed parts get their default values."""
     # AKID/20240101/us-east-1/dynamodb/aws4_request. The access key itself may contain slashes.
     parts = credential.decode("latin-1").rsplit("/", 4)
@@ -39,11 +39,11 @@ def scope_of(credential: bytes) -> Scope:
         return DEFAULT_SCOPE
     access_key, _date, region, _service, _terminator = parts
     if not region or len(region) > _REGION_LENGTH_MAX or not _REGION_CHARACTERS.issuperset(region):
-        return Scope(access_key, DEFAULT_REGION)
-    return Scope(access_key, region)
+        return CredentialScope(access_key, DEFAULT_REGION)
+    return CredentialScope(access_key, region)
 
 
-def parse_scope(authorization: bytes) -> Scope:
+def parse_scope(authorization: bytes) -> CredentialScope:
     """Return the credential scope of a SigV4 Authorization header, or the default if it is missing or malformed."""
     start = authorization.find(_MARK)
     if start < 0:

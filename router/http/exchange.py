@@ -32,8 +32,8 @@ class Exchange:
         "encoded",
         "error_code",
         "expects_continue",
+        "has_response",
         "head",
-        "is_answered",
         "keep_alive",
         "metric",
         "parts",
@@ -64,7 +64,7 @@ class Exchange:
         # The encoded response, which waits for earlier responses on the same connection.
         self.encoded: bytes | None = None
         # Marks a response that is still being compressed or encoded in a thread, while `encoded` is None.
-        self.is_answered = False
+        self.has_response = False
         # For metrics: the operation's index, the error code ("" on success), and when the request was complete.
         self.metric = 0
         self.error_code = ""
@@ -80,12 +80,12 @@ class Exchange:
 
     def succeed(self, body: bytes) -> None:
         """Respond with status 200 and a JSON body."""
-        if self.encoded is not None or self.is_answered:
+        if self.encoded is not None or self.has_response:
             return
         server = self.connection.server
         if self.keep_alive:
             if len(body) > limits.ENCODED_ON_LOOP_BYTES_MAX and server.encode(self, body):
-                self.is_answered = True
+                self.has_response = True
                 return
             self.encoded = server.answers.ok(body)
         else:
@@ -98,7 +98,7 @@ class Exchange:
 
     def drop(self) -> None:
         """Close the connection instead of responding."""
-        if self.encoded is None and not self.is_answered:
+        if self.encoded is None and not self.has_response:
             self.connection.abort()
             self.fail(internal_server_error())
 
@@ -112,7 +112,7 @@ class Exchange:
         headers: bytes = b"",
     ) -> None:
         """Respond with any status and body. `headers` are extra lines, each ending in CRLF."""
-        if self.encoded is not None or self.is_answered:
+        if self.encoded is not None or self.has_response:
             return
         server = self.connection.server
         encoded = server.answers.any(

@@ -44,7 +44,7 @@ Head = dict[int, bytes]
 RawHeaders = list[tuple[bytes, bytes]]
 
 
-def head_without_offer(method: bytes, path: bytes, head: Head) -> bytes:
+def head_without_upgrade(method: bytes, path: bytes, head: Head) -> bytes:
     """Rebuild the request line and the known headers without Upgrade, including the final blank line."""
     lines = [method + b" " + path + b" HTTP/1.1"]
     lines += (b"%b: %b" % (_NAMES[kind], value) for kind, value in head.items() if kind != UPGRADE)

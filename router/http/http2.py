@@ -30,7 +30,7 @@ class Refusal(asyncio.Protocol):
         where = f"the SDK connects to {sdk_address}" if sdk_address else "this router has no SDK port"
         self._message = f"this port is for HTTP/1.1 (boto3, aws-cli); {where}"
         self._received_bytes = 0
-        self._is_answered = False
+        self._has_responded = False
         self._h2 = H2Connection(H2Configuration(client_side=False, header_encoding="latin-1"))
         self._h2.initiate_connection()
         self._h2.receive_data(PREFACE)
@@ -38,25 +38,25 @@ class Refusal(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         # After the response, leave closing to the client or the server's sweep. Closing while the request body is still
         # arriving would reset the connection before the client has read the response.
-        if self._is_answered:
+        if self._has_responded:
             return
         self._received_bytes += len(data)
         try:
             for event in self._h2.receive_data(data[:RECEIVED_BYTES_MAX]):
                 if isinstance(event, RequestReceived):
-                    self._answer(event)
+                    self._respond(event)
                     break
         except ProtocolError:
             self._transport.close()
             return
         self._transport.write(self._h2.data_to_send())
-        if not self._is_answered and self._received_bytes > RECEIVED_BYTES_MAX:
+        if not self._has_responded and self._received_bytes > RECEIVED_BYTES_MAX:
             self._transport.close()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._replaced.connection_lost(exc)
 
-    def _answer(self, request: RequestReceived) -> None:
+    def _respond(self, request: RequestReceived) -> None:
         headers = {str(name): str(value) for name, value in request.headers}
         if headers.get("content-type", "").startswith("application/grpc"):
             status = [("grpc-status", _FAILED_PRECONDITION), ("grpc-message", self._message)]
@@ -67,4 +67,4 @@ class Refusal(asyncio.Protocol):
             self._h2.send_headers(request.stream_id, [(":status", "505"), ("content-type", "text/plain")])
             self._h2.send_data(request.stream_id, body, end_stream=True)
         self._h2.close_connection(additional_data=self._message.encode(), last_stream_id=request.stream_id)
-        self._is_answered = True
+        self._has_responded = True

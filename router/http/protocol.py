@@ -72,7 +72,7 @@ class HttpConnection(asyncio.Protocol):
         # The latest request's credential, region and caller. The next request almost always has the same.
         self._credential = b""
         self._region = DEFAULT_REGION
-        self._caller: Caller = server.first_caller("")
+        self._caller: Caller = server.initial_caller("")
         # None on a router that checks no signatures.
         self.authenticator: Authenticator | None = None
         # Whether any request on this connection has had a correct signature.
@@ -100,24 +100,24 @@ class HttpConnection(asyncio.Protocol):
         self._queue.clear()
         self._held.clear()
         self._transport = self.authenticator = None
-        self.server.forget(self)
+        self.server.remove(self)
 
     def _verified(self) -> None:
         if not self.is_verified:
             self.is_verified = True
-            self.server.trust(self)
+            self.server.mark_verified(self)
 
     def pause_writing(self) -> None:
         """Stop reading requests, because the client is not reading its responses."""
         self._writing_paused = True
         if self._transport is not None:
-            self.server.writing_stalls(self, self._transport.get_write_buffer_size())
+            self.server.writing_paused(self, self._transport.get_write_buffer_size())
         self.stalled_at_s = self.server.now_s
         self._pause_reading()
 
     def resume_writing(self) -> None:
         self._writing_paused = False
-        self.server.writing_goes_on(self)
+        self.server.writing_resumed(self)
         self._resume_reading()
 
     def eof_received(self) -> bool:
@@ -145,7 +145,7 @@ class HttpConnection(asyncio.Protocol):
                     return
             elif self._begin_signed(data):
                 return
-        if rest := self._take_in(data):
+        if rest := self._feed(data):
             self._held.append(rest)
 
     def _exchange_of(self, request: FastRequest, data: bytes) -> Exchange:
@@ -166,7 +166,7 @@ class HttpConnection(asyncio.Protocol):
         if credential != self._credential:
             scope = scope_of(credential)
             self._credential, self._region = credential, self.server.shared_region or scope.region
-            self._caller = self.server.first_caller(scope.access_key)
+            self._caller = self.server.initial_caller(scope.access_key)
         exchange.region, exchange.caller = self._region, self._caller
         self.server.handle_operation(exchange)
 
@@ -193,7 +193,7 @@ class HttpConnection(asyncio.Protocol):
         if len(self._queue) >= limits.PIPELINED_REQUESTS_MAX:
             self._pause_reading()
 
-    def _take_in(self, data: bytes) -> bytes:
+    def _feed(self, data: bytes) -> bytes:
         """Feed `data` to the parser, and return the part that is left over if reading gets paused.
 
         The data is fed in slices, or one large read of tiny requests would start thousands of operations despite
@@ -237,7 +237,7 @@ class HttpConnection(asyncio.Protocol):
         if not self.server.checks_signatures:
             self._decode(exchange, method, path, head)
         elif is_public(method, path):
-            self._answer_public(exchange, method, path, head)
+            self._serve_public(exchange, method, path, head)
         elif self.authenticator is not None:
             proceed = partial(self._decode, exchange, method, path, head)
             self.authenticator.authenticate(exchange, method, path, self._reader.raw_headers, proceed)
@@ -252,19 +252,19 @@ class HttpConnection(asyncio.Protocol):
         server = self.server
         if path != b"/" and server.rest is not None and server.rest(exchange, method, path):
             return
-        if path.startswith(b"/?") and method in (b"GET", b"POST") and server.answer_query(exchange, path[2:]):
+        if path.startswith(b"/?") and method in (b"GET", b"POST") and server.serve_query(exchange, path[2:]):
             return
         if method != b"POST":
-            self._answer_public(exchange, method, path, head)
+            self._serve_public(exchange, method, path, head)
         elif path == b"/" or (path.startswith(b"/?") and b"X-Amz-Signature=" in path):
             server.handle_operation(exchange)
         else:
             exchange.respond(404, refusals.METHOD_NOT_ALLOWED)
 
-    def _answer_public(self, exchange: Exchange, method: bytes, path: bytes, head: headers.Head) -> None:
+    def _serve_public(self, exchange: Exchange, method: bytes, path: bytes, head: headers.Head) -> None:
         if method in (b"GET", b"HEAD"):
             head_only = method == b"HEAD"
-            if not self.server.tell_health(exchange, path, head_only=head_only):
+            if not self.server.serve_health(exchange, path, head_only=head_only):
                 exchange.respond(404, refusals.METHOD_NOT_ALLOWED, head_only=head_only)
         elif method == b"OPTIONS" and headers.ORIGIN in head:
             exchange.respond(200, b"")
@@ -306,7 +306,7 @@ class HttpConnection(asyncio.Protocol):
         """Queue an error response behind the outstanding ones, ignore further input, and then close."""
         if self.is_ending:
             return
-        self._reader.forget_current()
+        self._reader.discard_current()
         self._reader.reading_head = False
         self.is_ending = True
         self._linger = True
@@ -316,7 +316,7 @@ class HttpConnection(asyncio.Protocol):
         self._queue.append(exchange)
         exchange.respond(status, body)
 
-    def finish_after_answers(self) -> None:
+    def close_after_responses(self) -> None:
         """Read no further requests, and close once all responses have been written."""
         self.is_ending = True
         if not self._queue:
@@ -359,7 +359,7 @@ class HttpConnection(asyncio.Protocol):
         for position, data in enumerate(held):
             if self.is_ending:
                 break
-            if rest := data if self._reading_paused else self._take_in(data):
+            if rest := data if self._reading_paused else self._feed(data):
                 self._held = [rest, *held[position + 1 :]]
                 return
         if not self._reading_paused and self._transport is not None and not self._transport.is_closing():
@@ -404,7 +404,7 @@ class HttpConnection(asyncio.Protocol):
         if self._queue:
             # Send `Connection: close`, or the client would send its next request into a closing connection.
             self._queue[-1].keep_alive = False
-        self.finish_after_answers()
+        self.close_after_responses()
 
     def abort(self) -> None:
         self._queue.clear()

@@ -68,7 +68,7 @@ class RequestReader:
         self.began_s = 0.0
 
     def close(self) -> None:
-        self.forget_current()
+        self.discard_current()
         # Break the reference cycles, or every closed connection would wait for the cycle collector.
         self._parser = None
         del self._connection
@@ -87,20 +87,20 @@ class RequestReader:
         if parser is None or self._connection.is_ending:
             return
         self._has_advanced = False
-        after_offer = None
+        after_upgrade = None
         try:
             parser.feed_data(data)
         except httptools.HttpParserUpgrade as stopped:
             # Feed the rest after this block, or this exception would become the context of the parser's next error.
-            after_offer = data[stopped.args[0] :]
+            after_upgrade = data[stopped.args[0] :]
         except httptools.HttpParserError as error:
             cause = error.__context__
             if cause is None:
                 self._connection.malformed(data)
             elif not isinstance(cause, _Refused):
                 self._connection.fail(cause)
-        if after_offer is not None:
-            self._ignore_upgrade(parser, after_offer)
+        if after_upgrade is not None:
+            self._ignore_upgrade(parser, after_upgrade)
         elif not self._has_advanced and (self.reading_head or self.current is not None):
             # The parser buffers a partial header or trailer without a limit, so count it here. The slice in which it
             # started is not counted: its size is bounded, and it may contain complete earlier requests.
@@ -115,11 +115,11 @@ class RequestReader:
         new parser is fed the headers again without Upgrade, followed by the rest.
         """
         if headers.UPGRADE not in self.head or self._connection.is_ending or parser.get_method() == b"CONNECT":
-            self._connection.finish_after_answers()
+            self._connection.close_after_responses()
             return
         self._parser = httptools.HttpRequestParser(self)
         self._is_repeating_head = True
-        self.feed(headers.head_without_offer(parser.get_method(), self.path, self.head) + rest)
+        self.feed(headers.head_without_upgrade(parser.get_method(), self.path, self.head) + rest)
 
     def on_message_begin(self) -> None:
         if self._connection.is_ending:
@@ -171,7 +171,7 @@ class RequestReader:
             current.head = b"".join([b"\n%b: %b" % header for header in self.raw_headers])
         scope = parse_scope(head.get(headers.AUTHORIZATION, b""))
         current.region = self._server.shared_region or scope.region
-        current.caller = self._server.first_caller(scope.access_key)
+        current.caller = self._server.initial_caller(scope.access_key)
         current.keep_alive = parser.should_keep_alive()
         current.expects_continue = head.get(headers.EXPECT, b"").lower() == b"100-continue"
         connection = self._connection
@@ -186,7 +186,7 @@ class RequestReader:
         self._counts_unverified = authenticator is not None and not connection.is_verified
         is_large = self._content_length > limits.UNSIGNED_BODY_BYTES_MAX or headers.TRANSFER_ENCODING in head
         if authenticator is not None and is_large:
-            error = authenticator.refusal_of_head(current.target, parser.get_method(), self.path, self.raw_headers)
+            error = authenticator.check_head(current.target, parser.get_method(), self.path, self.raw_headers)
             if error is not None:
                 self._stop(error.status, error_body(error))
         if current.expects_continue and not self._connection.busy:
@@ -229,7 +229,7 @@ class RequestReader:
             return
         if current.parts is not None:
             current.body = b"".join(current.parts)
-            self.forget_current()
+            self.discard_current()
         self.current = None
         parser = self._parser
         assert parser is not None, "the parser calls back only while it exists"
@@ -244,7 +244,7 @@ class RequestReader:
         self._connection.refuse(status, body)
         raise _Refused
 
-    def forget_current(self) -> None:
+    def discard_current(self) -> None:
         """Drop the partly received request, and release its buffered body bytes."""
         current = self.current
         if current is not None and current.parts is not None:

@@ -21,7 +21,7 @@ from router.access.recordings import Recordings
 from router.access.sts import Sts, action_of
 from router.counts import Counts
 from router.http import refusals
-from router.http.answers import TEXT_TYPE, XML_TYPE, AnswerWriter
+from router.http.answers import TEXT_TYPE, XML_TYPE, ResponseWriter
 from router.http.authentication import respond_with_error
 from router.http.cloudwatch import query_refusal
 from router.http.codings import decompress, request_codings
@@ -81,7 +81,7 @@ class HttpServer:
         operations: Dispatching,
         counts: Counts,
         clock: Clock,
-        answers: AnswerWriter,
+        answers: ResponseWriter,
         ready: Callable[[], bool],
         reaches_majority: Callable[[], bool],
         write_check: Callable[[Callable[[str], None]], None],
@@ -181,7 +181,7 @@ class HttpServer:
         """
         if len(self._connections) >= self._connections_max and self._unverified:
             oldest = next(iter(self._unverified))
-            self.forget(oldest)
+            self.remove(oldest)
             oldest.abort()
             self.counts.connections_refused += 1
         if self._draining or len(self._connections) >= self._connections_max:
@@ -197,10 +197,10 @@ class HttpServer:
         if self._draining and self._loop is not None:
             self._loop.call_later(limits.TLS_CLOSE_MS_MAX / 1000, stop_waiting)
 
-    def trust(self, connection: HttpConnection) -> None:
+    def mark_verified(self, connection: HttpConnection) -> None:
         self._unverified.pop(connection, None)
 
-    def first_caller(self, access_key: str) -> Caller:
+    def initial_caller(self, access_key: str) -> Caller:
         """Return the caller of a request with this access key, before any signature has been checked."""
         if self.checks_signatures:
             return NOBODY
@@ -214,20 +214,20 @@ class HttpServer:
         respond_with_error(exchange, service, rate_exceeded())
         return False
 
-    def forget(self, connection: HttpConnection) -> None:
-        self.writing_goes_on(connection)
+    def remove(self, connection: HttpConnection) -> None:
+        self.writing_resumed(connection)
         self._connections.discard(connection)
         self._unverified.pop(connection, None)
         self.counts.connections = len(self._connections)
         if self._drained is not None and not self._connections:
             self._drained.set()
 
-    def writing_stalls(self, connection: HttpConnection, unread_bytes: int) -> None:
+    def writing_paused(self, connection: HttpConnection, unread_bytes: int) -> None:
         """Charge the buffered responses of a slow client to the memory budget."""
         self._unread[connection] = unread_bytes
         self._memory.take(unread_bytes)
 
-    def writing_goes_on(self, connection: HttpConnection) -> None:
+    def writing_resumed(self, connection: HttpConnection) -> None:
         """Release that connection's charge to the memory budget, after its buffer has drained or it has closed."""
         self._memory.take(-self._unread.pop(connection, 0))
 
@@ -305,7 +305,7 @@ class HttpServer:
             log.error("body_not_unpacked", exc_info=body)
             exchange.fail(internal_server_error())
 
-    def answer_query(self, exchange: Exchange, form: bytes) -> bool:
+    def serve_query(self, exchange: Exchange, form: bytes) -> bool:
         """Serve a request in the AWS query protocol, which STS uses. Returns False if `form` names no action."""
         if refusal := query_refusal(form):
             respond_with_error(exchange, "sts", refusal)
@@ -317,16 +317,16 @@ class HttpServer:
             exchange.respond(status, body, content_type=XML_TYPE)
         return bool(action)
 
-    def _answer_other_service(self, exchange: Exchange) -> bool:
+    def _serve_other_service(self, exchange: Exchange) -> bool:
         if not exchange.target:
-            return self.answer_query(exchange, exchange.body)
+            return self.serve_query(exchange, exchange.body)
         if self._recordings is not None and self._recordings.take(exchange):
             return True
         return self.rest is not None and self.rest(exchange, b"POST", b"/")
 
     def handle_operation(self, exchange: Exchange) -> None:
         """Route a `POST /` to a DynamoDB operation, or to another service if its target is not DynamoDB's."""
-        if not exchange.target.startswith(b"DynamoDB") and self._answer_other_service(exchange):
+        if not exchange.target.startswith(b"DynamoDB") and self._serve_other_service(exchange):
             return
         if self.hold is None or not self.hold.holds_request(exchange):
             self.enqueue(exchange)
@@ -365,7 +365,7 @@ class HttpServer:
         """Return `node;az` while that node's result is being handled, or "" if several nodes may serve the request."""
         return self._answering() if exchange.metric in _TRACED_METRICS else ""
 
-    def tell_health(self, exchange: Exchange, path: bytes, *, head_only: bool) -> bool:
+    def serve_health(self, exchange: Exchange, path: bytes, *, head_only: bool) -> bool:
         """Serve a health check. Returns False if `path` is not a health check's.
 
         `/` is DynamoDB's ping, and checks whether anything can be served. `/majority` is for load balancers, because a
@@ -374,7 +374,7 @@ class HttpServer:
         """
         # A private link reveals nothing about the cluster.
         if path == HEALTH_PATH.encode() and not (self.gate is not None and self.gate.link):
-            self._tell_writes(exchange, head_only=head_only)
+            self._serve_write_check(exchange, head_only=head_only)
         elif path in (b"/", b"/majority"):
             status, body = self._health(exchange, needs_majority=path != b"/")
             if status == 200 and path == b"/" and self._rejects_ping:
@@ -394,18 +394,18 @@ class HttpServer:
             return 503, b"unavailable: most availability zones cannot be reached\n"
         return 200, f"healthy: dynamodb.{exchange.region}.amazonaws.com ".encode()
 
-    def _tell_writes(self, exchange: Exchange, *, head_only: bool) -> None:
-        def told(reason: str) -> None:
+    def _serve_write_check(self, exchange: Exchange, *, head_only: bool) -> None:
+        def report(reason: str) -> None:
             health = RouterHealth(self._ready(), reason, *self._identity, compiled=compiled.form() == compiled.COMPILED)
             status = 200 if health.takes_writes else 503
             exchange.respond(status, health.to_json(), content_type=TEXT_TYPE, head_only=head_only)
 
         if self._draining:
-            told(STOPPING)
+            report(STOPPING)
         elif not self._ready():
-            told(NO_CATALOG)
+            report(NO_CATALOG)
         else:
-            self._write_check(told)
+            self._write_check(report)
 
     def _sweep(self) -> None:
         assert self._loop is not None, "the sweeper runs on the attached loop"

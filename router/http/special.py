@@ -74,9 +74,9 @@ class SpecialExchange(Exchange):
         headers: bytes = b"",
     ) -> None:
         """Respond with any status and body, compressed if it is large and the client accepts that."""
-        if self.is_answered:
+        if self.has_response:
             return
-        self.is_answered = True
+        self.has_response = True
         server = self.connection.server
         lines = self._lines + headers
         # Look the node up now, because it is known only while its result is being handled.
@@ -85,23 +85,23 @@ class SpecialExchange(Exchange):
         write = partial(server.answers.any, status, keep_alive=self.keep_alive, content_type=content_type)
         coding = self._coding
         if coding and len(body) > limits.UNCOMPRESSED_RESPONSE_BYTES_MAX and not head_only:
-            packed_lines = lines + b"Content-Encoding: %b\r\n" % coding
+            coded_lines = lines + b"Content-Encoding: %b\r\n" % coding
             if len(body) <= limits.CODED_ON_LOOP_BYTES_MAX:
-                self._leave(write(compress(body, coding), headers=packed_lines))
+                self._send(write(compress(body, coding), headers=coded_lines))
                 return
-            if server.offload.run(lambda: write(compress(body, coding), headers=packed_lines), self._packed):
+            if server.offload.run(lambda: write(compress(body, coding), headers=coded_lines), self._compressed):
                 return
             # The compression thread's queue is full, so send the response uncompressed.
-        whole = write(body, headers=lines)
-        self._leave(answers.without_body(whole) if head_only else whole)
+        response = write(body, headers=lines)
+        self._send(answers.without_body(response) if head_only else response)
 
-    def _packed(self, result: bytes | Exception) -> None:
+    def _compressed(self, result: bytes | Exception) -> None:
         if isinstance(result, Exception):
             log.error("answer_not_packed", exc_info=result)
             self.connection.abort()
             return
-        self._leave(result)
+        self._send(result)
 
-    def _leave(self, whole: bytes) -> None:
-        self.encoded = whole
+    def _send(self, response: bytes) -> None:
+        self.encoded = response
         self.connection.server.answered(self)

@@ -15,7 +15,7 @@ from typing import Final, Literal
 from router.http.exchange import Exchange
 from router.http.server import HttpServer
 
-PATIENCE_S: Final = 120.0
+RELEASE_AFTER_S: Final = 120.0
 _WRITES: Final = (b"PutItem", b"UpdateItem", b"DeleteItem", b"BatchWriteItem", b"TransactWriteItems")
 _PARTIQL: Final = (b"ExecuteStatement", b"BatchExecuteStatement", b"ExecuteTransaction")
 _WRITING_STATEMENT: Final = re.compile(rb'"Statement"\s*:\s*"(?:\s|\\[nrt])*(?:INSERT|UPDATE|DELETE)', re.IGNORECASE)
@@ -53,7 +53,7 @@ class WriteHold:
         """Hold all writes from now on, and restart the release timer."""
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_later(PATIENCE_S, self.release)
+        self._timer = asyncio.get_running_loop().call_later(RELEASE_AFTER_S, self.release)
         for server in self._servers:
             server.hold = self
 

@@ -7,7 +7,7 @@ import queue
 
 from dynamo.errors import validation
 from router.counts import Counts
-from router.http.answers import AnswerWriter
+from router.http.answers import ResponseWriter
 from router.http.protocol import HttpConnection
 from router.http.server import HttpServer
 from runtime.clock import ManualClock
@@ -133,7 +133,7 @@ class Peer:
             operations=self.handler,
             counts=Counts(("unknown",)),
             clock=self.clock,
-            answers=AnswerWriter(bytes(range(1, 33)), self.clock.wall_ms()),
+            answers=ResponseWriter(bytes(range(1, 33)), self.clock.wall_ms()),
             ready=lambda: self.is_ready,
             reaches_majority=lambda: self.reaches_majority,
             write_check=lambda told: told(self.trouble),

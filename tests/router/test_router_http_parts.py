@@ -15,8 +15,8 @@ from prometheus_client import CollectorRegistry, generate_latest
 from dynamo.errors import DynamoError, conditional_check_failed, serialization, validation
 from router import limits
 from router.counts import Counts, Histogram
-from router.http.answers import AnswerWriter, error_body, error_status, without_body
-from router.http.authorization import DEFAULT_SCOPE, Scope, parse_scope
+from router.http.answers import ResponseWriter, error_body, error_status, without_body
+from router.http.authorization import DEFAULT_SCOPE, CredentialScope, parse_scope
 from router.metrics import Gauges, RouterCollector
 from router.operations.call import WriteIds
 from router.operations.tables import split_table_name
@@ -38,10 +38,16 @@ pytestmark = pytest.mark.unit
     [
         (
             b"AWS4-HMAC-SHA256 Credential=AKID/20240101/eu-west-1/dynamodb/aws4_request, SignedHeaders=a, Signature=b",
-            Scope("AKID", "eu-west-1"),
+            CredentialScope("AKID", "eu-west-1"),
         ),
-        (b"AWS4-HMAC-SHA256 Credential=AK/ID/20240101/us-east-1/dynamodb/aws4_request", Scope("AK/ID", "us-east-1")),
-        (b"AWS4-HMAC-SHA256 Credential=AKID/20240101/local host/dynamodb/aws4_request", Scope("AKID", "us-east-1")),
+        (
+            b"AWS4-HMAC-SHA256 Credential=AK/ID/20240101/us-east-1/dynamodb/aws4_request",
+            CredentialScope("AK/ID", "us-east-1"),
+        ),
+        (
+            b"AWS4-HMAC-SHA256 Credential=AKID/20240101/local host/dynamodb/aws4_request",
+            CredentialScope("AKID", "us-east-1"),
+        ),
         (b"AWS4-HMAC-SHA256 Credential=AKID", DEFAULT_SCOPE),
         (b"Basic abc", DEFAULT_SCOPE),
         (b"", DEFAULT_SCOPE),
@@ -49,7 +55,7 @@ pytestmark = pytest.mark.unit
     ],
     ids=["usual", "slash in the key", "impossible region", "no scope", "other scheme", "none", "huge"],
 )
-def test_credential_scope(header: bytes, scope: Scope) -> None:
+def test_credential_scope(header: bytes, scope: CredentialScope) -> None:
     assert parse_scope(header) == scope
 
 
@@ -59,7 +65,7 @@ def test_any_authorization_gives_a_scope(header: bytes) -> None:
 
 
 def test_request_ids_differ_between_processes_and_calls() -> None:
-    writers = AnswerWriter(b"\x01" * 32, 0), AnswerWriter(b"\x02" * 32, 0)
+    writers = ResponseWriter(b"\x01" * 32, 0), ResponseWriter(b"\x02" * 32, 0)
     heads = [
         whole for one in writers for _ in range(100) for whole in (one.ok(b""), one.any(200, b"", keep_alive=True))
     ]
@@ -69,7 +75,7 @@ def test_request_ids_differ_between_processes_and_calls() -> None:
 
 
 def test_the_usual_answer_is_like_any_other() -> None:
-    writers = AnswerWriter(b"\x01" * 32, 1_700_000_000_000), AnswerWriter(b"\x01" * 32, 0)
+    writers = ResponseWriter(b"\x01" * 32, 1_700_000_000_000), ResponseWriter(b"\x01" * 32, 0)
     writers[1].set_time(1_700_000_000_000)
     usual, other = writers[0].ok(b"{}"), writers[1].any(200, b"{}", keep_alive=True)
     assert usual == other
@@ -120,7 +126,7 @@ def test_error_status_is_one_that_is_sent(given_status: int, sent: int) -> None:
 
 
 def test_the_answer_to_head_describes_the_body_it_leaves_out() -> None:
-    whole = AnswerWriter(b"\x01" * 32, 0).any(200, b"text", keep_alive=True)
+    whole = ResponseWriter(b"\x01" * 32, 0).any(200, b"text", keep_alive=True)
     assert b"Content-Length: 4\r\n" in without_body(whole)
     assert b"x-amz-crc32: %d\r\n" % crc32(b"text") in whole
     assert whole == without_body(whole) + b"text"

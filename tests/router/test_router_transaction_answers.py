@@ -15,7 +15,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from router.counts import Counts
-from router.http.answers import AnswerWriter
+from router.http.answers import ResponseWriter
 from router.http.listener import HttpListener
 from router.http.server import HttpServer
 from router.operations.registry import CORE_OPERATIONS
@@ -189,7 +189,7 @@ def served(together: Together) -> Iterator[str]:
         operations=together.bench.operations,
         counts=Counts(CORE_OPERATIONS.metric_names),
         clock=clock,
-        answers=AnswerWriter(bytes(range(1, 33)), clock.wall_ms()),
+        answers=ResponseWriter(bytes(range(1, 33)), clock.wall_ms()),
         ready=lambda: True,
         reaches_majority=lambda: True,
         write_check=lambda told: told(""),
