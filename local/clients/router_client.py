@@ -13,7 +13,7 @@ import orjson
 from access.signing import Credentials
 from local.security.credentials import DEFAULT_REGION, client_tls, credentials_of, signed_headers
 from runtime.json_type import Json
-from topology.settings import ClusterSettings, RouterSettings
+from topology.settings.cluster import ClusterSettings, RouterSettings
 from wire.callers import CALLER_HEADER, OWN_CALLER
 from wire.http_client import HttpClient, Response, http_url
 from wire.tls_roles import ROUTER
