@@ -16,9 +16,9 @@ from router.access.gate import Gate
 from router.access.rate_limit import RateLimit
 from router.access.recordings import Recordings
 from router.counts import Counts
-from router.http.answers import ResponseWriter
 from router.http.listener import HttpListener
 from router.http.refusals import wrong_port
+from router.http.responses import ResponseWriter
 from router.http.server import HttpServer
 from router.regions.region_check import reject_remote_regions
 from router.rpc.region_streams import RegionStreams

@@ -17,7 +17,8 @@ from dynamo.errors import DynamoError, internal_server_error
 from router import limits
 from router.access import sts
 from router.access.gate import AccessVersion, Gate
-from router.http import answers, cloudwatch, refusals
+from router.http import cloudwatch, refusals
+from router.http import responses as answers
 from router.http.exchange import Exchange
 from router.http.fast_path import FastRequest
 from router.http.headers import RawHeaders

@@ -14,8 +14,8 @@ import cbor2
 import orjson
 
 from dynamo.errors import DynamoError, serialization
-from router.http.answers import CBOR_TYPE, JSON_TYPE
 from router.http.exchange import Exchange
+from router.http.responses import CBOR_TYPE, JSON_TYPE
 from runtime.cbor import decode
 
 SIGNING_NAME: Final = "monitoring"

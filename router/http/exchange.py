@@ -12,7 +12,7 @@ from access.callers import NOBODY, Caller
 from dynamo.errors import DynamoError, internal_server_error
 from router import limits
 from router.counts import Subject
-from router.http import answers
+from router.http import responses as answers
 from router.http.authorization import DEFAULT_REGION
 from router.operations.call import ClientWrite
 

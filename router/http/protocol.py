@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, cast
 
 from access.callers import Caller
 from router import limits
-from router.http import answers, headers, http2, refusals
+from router.http import headers, http2, refusals
+from router.http import responses as answers
 from router.http.authentication import Authenticator, is_public
 from router.http.authorization import DEFAULT_REGION, scope_of
 from router.http.exchange import Exchange

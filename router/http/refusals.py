@@ -6,7 +6,7 @@ Invariant: `__type` and `message` alone tell a client what was wrong.
 from __future__ import annotations
 
 from dynamo.errors import DynamoError
-from router.http.answers import JSON_TYPE, error_body
+from router.http.responses import JSON_TYPE, error_body
 
 MALFORMED = (
     b'{"__type":"com.amazon.coral.service#MalformedHttpRequestException","message":"The HTTP request is malformed"}'

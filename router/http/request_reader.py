@@ -13,9 +13,9 @@ import httptools
 from access.signing import normalized_path
 from router import limits
 from router.http import headers, refusals
-from router.http.answers import error_body
 from router.http.authorization import parse_scope
 from router.http.exchange import Exchange
+from router.http.responses import error_body
 from router.http.special import exchange_for
 
 if TYPE_CHECKING:

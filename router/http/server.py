@@ -21,12 +21,12 @@ from router.access.recordings import Recordings
 from router.access.sts import Sts, action_of
 from router.counts import Counts
 from router.http import refusals
-from router.http.answers import TEXT_TYPE, XML_TYPE, ResponseWriter
 from router.http.authentication import respond_with_error
 from router.http.cloudwatch import query_refusal
 from router.http.codings import decompress, request_codings
 from router.http.exchange import Exchange
 from router.http.protocol import HttpConnection
+from router.http.responses import TEXT_TYPE, XML_TYPE, ResponseWriter
 from router.operations.call import Call
 from router.operations.registry import CORE_OPERATIONS
 from runtime import compiled

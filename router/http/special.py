@@ -11,7 +11,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from router import limits
-from router.http import answers, headers
+from router.http import headers
+from router.http import responses as answers
 from router.http.codings import compress, response_coding
 from router.http.exchange import Exchange
 from runtime.logs import get_logger

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from access.callers import Caller
 from dynamo.errors import DynamoError, internal_server_error
 from router.counts import Subject
-from router.http.answers import error_body, error_status
+from router.http.responses import error_body, error_status
 from router.http.server import Dispatching
 from router.operations.registry import target_of
 

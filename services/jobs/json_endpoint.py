@@ -20,8 +20,8 @@ from dynamo.errors import DynamoError, serialization, validation
 from dynamo.requests.constraints import violation_error, violations
 from dynamo.requests.model import Service, Shape, service_input_shape
 from dynamo.requests.reading import read
-from router.http.answers import JSON_1_1_TYPE
 from router.http.exchange import Exchange
+from router.http.responses import JSON_1_1_TYPE
 from runtime.json_type import Json
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner

@@ -17,8 +17,8 @@ import orjson
 from dynamo.errors import DynamoError, serialization
 from dynamo.requests.model import service_input_shape
 from dynamo.requests.reading import read
-from router.http.answers import REST_TYPE, error_status
 from router.http.exchange import Exchange
+from router.http.responses import REST_TYPE, error_status
 from runtime.json_type import Json
 from runtime.tasks import TaskOwner
 from services.jobs.cluster import Cluster

@@ -7,8 +7,8 @@ import queue
 
 from dynamo.errors import validation
 from router.counts import Counts
-from router.http.answers import ResponseWriter
 from router.http.protocol import HttpConnection
+from router.http.responses import ResponseWriter
 from router.http.server import HttpServer
 from runtime.clock import ManualClock
 

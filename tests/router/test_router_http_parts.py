@@ -15,8 +15,8 @@ from prometheus_client import CollectorRegistry, generate_latest
 from dynamo.errors import DynamoError, conditional_check_failed, serialization, validation
 from router import limits
 from router.counts import Counts, Histogram
-from router.http.answers import ResponseWriter, error_body, error_status, without_body
 from router.http.authorization import DEFAULT_SCOPE, CredentialScope, parse_scope
+from router.http.responses import ResponseWriter, error_body, error_status, without_body
 from router.metrics import Gauges, RouterCollector
 from router.operations.call import WriteIds
 from router.operations.tables import split_table_name

@@ -15,8 +15,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from router.counts import Counts
-from router.http.answers import ResponseWriter
 from router.http.listener import HttpListener
+from router.http.responses import ResponseWriter
 from router.http.server import HttpServer
 from router.operations.registry import CORE_OPERATIONS
 from router.routing.pending import Failure, Pending
