@@ -108,7 +108,7 @@ def _access_files(settings: ClusterSettings, router_id: str) -> AccessFiles | No
 
 
 def _answering(core: RouterCore) -> str:
-    node, partition_map = core.dispatcher.answering, core.copy.partition_map
+    node, partition_map = core.dispatcher.responding_node, core.copy.partition_map
     return f"{node};{partition_map.azs.get(node, '')}" if node and partition_map is not None else ""
 
 

@@ -17,8 +17,7 @@ from dynamo.errors import DynamoError, internal_server_error
 from router import limits
 from router.access import sts
 from router.access.gate import AccessVersion, Gate
-from router.http import cloudwatch, refusals
-from router.http import responses as answers
+from router.http import cloudwatch, refusals, responses
 from router.http.exchange import Exchange
 from router.http.fast_path import FastRequest
 from router.http.headers import RawHeaders
@@ -145,12 +144,12 @@ class Authenticator:
 def respond_with_error(exchange: Exchange, service: str, error: DynamoError, *, head_only: bool = False) -> None:
     """Send an error in the protocol of `service`."""
     if service == "sts":
-        status, body = sts.error_response(error, exchange.connection.server.answers.new_request_id())
-        exchange.respond(status, body, content_type=answers.XML_TYPE, head_only=head_only)
+        status, body = sts.error_response(error, exchange.connection.server.responses.new_request_id())
+        exchange.respond(status, body, content_type=responses.XML_TYPE, head_only=head_only)
     elif service == cloudwatch.SIGNING_NAME:
         cloudwatch.fail(exchange, error, head_only=head_only)
     elif service == "lambda":
         status = 429 if error.code == "ThrottlingException" else 403
-        exchange.respond(status, answers.error_body(error), content_type=answers.REST_TYPE, head_only=head_only)
+        exchange.respond(status, responses.error_body(error), content_type=responses.REST_TYPE, head_only=head_only)
     else:
-        exchange.respond(answers.error_status(error), answers.error_body(error), head_only=head_only)
+        exchange.respond(responses.error_status(error), responses.error_body(error), head_only=head_only)

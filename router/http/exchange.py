@@ -12,7 +12,7 @@ from access.callers import NOBODY, Caller
 from dynamo.errors import DynamoError, internal_server_error
 from router import limits
 from router.counts import Subject
-from router.http import responses as answers
+from router.http import responses
 from router.http.authorization import DEFAULT_REGION
 from router.operations.call import ClientWrite
 
@@ -87,14 +87,14 @@ class Exchange:
             if len(body) > limits.ENCODED_ON_LOOP_BYTES_MAX and server.encode(self, body):
                 self.has_response = True
                 return
-            self.encoded = server.answers.ok(body)
+            self.encoded = server.responses.ok(body)
         else:
-            self.encoded = server.answers.any(200, body, keep_alive=False)
-        server.answered(self)
+            self.encoded = server.responses.any(200, body, keep_alive=False)
+        server.send(self)
 
     def fail(self, error: DynamoError) -> None:
         self.error_code, self.subject.region = error.code, self.region
-        self.respond(answers.error_status(error), answers.error_body(error))
+        self.respond(responses.error_status(error), responses.error_body(error))
 
     def drop(self) -> None:
         """Close the connection instead of responding."""
@@ -107,7 +107,7 @@ class Exchange:
         status: int,
         body: bytes,
         *,
-        content_type: bytes = answers.JSON_TYPE,
+        content_type: bytes = responses.JSON_TYPE,
         head_only: bool = False,
         headers: bytes = b"",
     ) -> None:
@@ -115,8 +115,8 @@ class Exchange:
         if self.encoded is not None or self.has_response:
             return
         server = self.connection.server
-        encoded = server.answers.any(
+        encoded = server.responses.any(
             status, body, keep_alive=self.keep_alive, content_type=content_type, headers=headers
         )
-        self.encoded = answers.without_body(encoded) if head_only else encoded
-        server.answered(self)
+        self.encoded = responses.without_body(encoded) if head_only else encoded
+        server.send(self)

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, cast
 
 from access.callers import Caller
 from router import limits
-from router.http import headers, http2, refusals
-from router.http import responses as answers
+from router.http import headers, http2, refusals, responses
 from router.http.authentication import Authenticator, is_public
 from router.http.authorization import DEFAULT_REGION, scope_of
 from router.http.exchange import Exchange
@@ -90,7 +89,7 @@ class HttpConnection(asyncio.Protocol):
             self.authenticator = Authenticator(self.server, gate, peer[0] if peer else "", self._verified)
         if not self.server.admit(self):
             self.server.counts.connections_refused += 1
-            self._transport.write(self.server.answers.any(503, refusals.BUSY, keep_alive=False))
+            self._transport.write(self.server.responses.any(503, refusals.BUSY, keep_alive=False))
             self._transport.close()
             self.is_ending = True
 
@@ -225,7 +224,7 @@ class HttpConnection(asyncio.Protocol):
         """Send `100 Continue`. All earlier responses must have been written, or the client would misattribute it."""
         current.expects_continue = False
         if self._transport is not None:
-            self._transport.write(answers.CONTINUE)
+            self._transport.write(responses.CONTINUE)
 
     # --- requests -----------------------------------------------------------------------------------------------
 

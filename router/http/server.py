@@ -81,7 +81,7 @@ class HttpServer:
         operations: Dispatching,
         counts: Counts,
         clock: Clock,
-        answers: ResponseWriter,
+        responses: ResponseWriter,
         ready: Callable[[], bool],
         reaches_majority: Callable[[], bool],
         write_check: Callable[[Callable[[str], None]], None],
@@ -90,7 +90,7 @@ class HttpServer:
         connections_max: int,
         memory: MemoryBudget | None = None,
         sdk_address: str = "",
-        answering: Callable[[], str] = lambda: "",
+        responding_node: Callable[[], str] = lambda: "",
         rest: Callable[[Exchange, bytes, bytes], bool] | None = None,
         gate: Gate | None = None,
         recordings: Recordings | None = None,
@@ -110,7 +110,7 @@ class HttpServer:
         self._rate_limit = rate_limit
         self._sts = Sts(gate, clock.wall_ms)
         self.counts = counts
-        self.answers = answers
+        self.responses = responses
         self.body_bytes_max = body_bytes_max
         self.body_bytes_buffered = 0
         # A coarse clock, updated by the sweep. Connections timestamp their activity with it to avoid clock calls.
@@ -122,7 +122,7 @@ class HttpServer:
         self._reaches_majority = reaches_majority
         self._write_check = write_check
         self._identity = identity
-        self._answering = answering
+        self._responding_node = responding_node
         self._connections_max = connections_max
         self._memory = MemoryBudget(2 * limits.BODY_BYTES_BUFFERED_MAX) if memory is None else memory
         self.body_bytes_buffered_max = min(limits.BODY_BYTES_BUFFERED_MAX, self._memory.bytes_max // 2)
@@ -138,7 +138,7 @@ class HttpServer:
         self._connections: set[HttpConnection] = set()
         # The requests that arrived in this event loop turn, and those that got their responses in it.
         self._arrived: list[Exchange] = []
-        self._answered: list[Exchange] = []
+        self._completed: list[Exchange] = []
         # Requests from earlier turns that have not been started yet.
         self._waiting: deque[Exchange] = deque()
         self._sweep_timer: asyncio.TimerHandle | None = None
@@ -231,13 +231,13 @@ class HttpServer:
         """Release that connection's charge to the memory budget, after its buffer has drained or it has closed."""
         self._memory.take(-self._unread.pop(connection, 0))
 
-    def answered(self, exchange: Exchange) -> None:
+    def send(self, exchange: Exchange) -> None:
         """Schedule the exchange's encoded response to be written after the current batch of results."""
         if self.hold is not None and self.hold.holds_response(exchange):
             return
-        answered = self._answered
-        answered.append(exchange)
-        if len(answered) == 1:
+        completed = self._completed
+        completed.append(exchange)
+        if len(completed) == 1:
             assert self._loop is not None, "attach comes before connections"
             self._loop.call_soon(self._flush)
 
@@ -252,20 +252,20 @@ class HttpServer:
                 exchange.connection.abort()
                 return
             exchange.encoded = result
-            self.answered(exchange)
+            self.send(exchange)
 
-        return self.offload.run(partial(self.answers.ok, body), encoded)
+        return self.offload.run(partial(self.responses.ok, body), encoded)
 
     def _flush(self) -> None:
-        answered, self._answered = self._answered, []
+        completed, self._completed = self._completed, []
         now_s = self._clock.monotonic()
         counts = self.counts
-        for exchange in answered:
+        for exchange in completed:
             if exchange.received_at:
                 counts.in_flight -= 1
                 counts.observe(exchange.metric, exchange.error_code, now_s - exchange.received_at, exchange.subject)
         # Write in a separate loop: a write runs the kernel's network code, which leaves the CPU caches cold.
-        for exchange in answered:
+        for exchange in completed:
             exchange.connection.flush()
 
     def decompress(self, exchange: Exchange, content_encoding: bytes, proceed: Callable[[], None]) -> None:
@@ -312,7 +312,7 @@ class HttpServer:
             return True
         action = action_of(form)
         if action:
-            request_id = self.answers.new_request_id()
+            request_id = self.responses.new_request_id()
             status, body = self._sts.response(action, form, exchange.caller, exchange.region, request_id)
             exchange.respond(status, body, content_type=XML_TYPE)
         return bool(action)
@@ -363,7 +363,7 @@ class HttpServer:
 
     def served_by(self, exchange: Exchange) -> str:
         """Return `node;az` while that node's result is being handled, or "" if several nodes may serve the request."""
-        return self._answering() if exchange.metric in _TRACED_METRICS else ""
+        return self._responding_node() if exchange.metric in _TRACED_METRICS else ""
 
     def serve_health(self, exchange: Exchange, path: bytes, *, head_only: bool) -> bool:
         """Serve a health check. Returns False if `path` is not a health check's.
@@ -410,7 +410,7 @@ class HttpServer:
     def _sweep(self) -> None:
         assert self._loop is not None, "the sweeper runs on the attached loop"
         self.now_s = now_s = self._clock.monotonic()
-        self.answers.set_time(self._clock.wall_ms())
+        self.responses.set_time(self._clock.wall_ms())
         for connection in list(self._connections):
             connection.sweep(now_s)
         self._sweep_timer = self._loop.call_later(limits.SWEEP_INTERVAL_MS / 1000, self._sweep)

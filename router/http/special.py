@@ -11,8 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from router import limits
-from router.http import headers
-from router.http import responses as answers
+from router.http import headers, responses
 from router.http.codings import compress, response_coding
 from router.http.exchange import Exchange
 from runtime.logs import get_logger
@@ -70,7 +69,7 @@ class SpecialExchange(Exchange):
         status: int,
         body: bytes,
         *,
-        content_type: bytes = answers.JSON_TYPE,
+        content_type: bytes = responses.JSON_TYPE,
         head_only: bool = False,
         headers: bytes = b"",
     ) -> None:
@@ -83,7 +82,7 @@ class SpecialExchange(Exchange):
         # Look the node up now, because it is known only while its result is being handled.
         if self._is_traced and (served_by := server.served_by(self)):
             lines += b"x-trizone-served-by: %b\r\n" % served_by.encode("latin-1")
-        write = partial(server.answers.any, status, keep_alive=self.keep_alive, content_type=content_type)
+        write = partial(server.responses.any, status, keep_alive=self.keep_alive, content_type=content_type)
         coding = self._coding
         if coding and len(body) > limits.UNCOMPRESSED_RESPONSE_BYTES_MAX and not head_only:
             coded_lines = lines + b"Content-Encoding: %b\r\n" % coding
@@ -94,7 +93,7 @@ class SpecialExchange(Exchange):
                 return
             # The compression thread's queue is full, so send the response uncompressed.
         response = write(body, headers=lines)
-        self._send(answers.without_body(response) if head_only else response)
+        self._send(responses.without_body(response) if head_only else response)
 
     def _compressed(self, result: bytes | Exception) -> None:
         if isinstance(result, Exception):
@@ -105,4 +104,4 @@ class SpecialExchange(Exchange):
 
     def _send(self, response: bytes) -> None:
         self.encoded = response
-        self.connection.server.answered(self)
+        self.connection.server.send(self)

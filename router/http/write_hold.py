@@ -67,7 +67,7 @@ class WriteHold:
         """Send the held response."""
         response, self._running, self._response = self._response, None, None
         if response is not None:
-            response.connection.server.answered(response)
+            response.connection.server.send(response)
 
     def release(self) -> None:
         """Release all held requests and responses, and stop holding."""

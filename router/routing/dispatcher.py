@@ -85,7 +85,7 @@ class Dispatcher:
         self._timer: asyncio.TimerHandle | None = None
         self._is_idle = False
         # The node whose results are being handled, or "" between frames. Traced responses report it.
-        self.answering = ""
+        self.responding_node = ""
         # False in a worker process. A worker shares its router's id, so that injected faults isolate both, and must not
         # acknowledge catalog versions on the router's behalf.
         self.acknowledges_catalog = True
@@ -267,12 +267,12 @@ class Dispatcher:
         for hint in frame.leaders[:]:
             self.state.leader_hint(node_id, hint.partition, hint.leader, hint.term, now_s)
         state = self.state
-        self.answering = node_id
+        self.responding_node = node_id
         try:
             for result in frame.results[:]:
                 state.result(node_id, result, now_s)
         finally:
-            self.answering = ""
+            self.responding_node = ""
 
     def _learn_split(self, parent: int, moved: data_pb2.Moved) -> None:
         if self._copy.learn_split(parent, moved) and self._copy.partition_map is not None:

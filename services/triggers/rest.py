@@ -119,7 +119,7 @@ def _fail(exchange: Exchange, error: DynamoError) -> None:
 def _respond(exchange: Exchange, status: int, body: bytes, headers: bytes = b"") -> None:
     """Without CORS headers: pages of other sites are not to read what functions print."""
     server = exchange.connection.server
-    exchange.encoded = server.answers.any(
+    exchange.encoded = server.responses.any(
         status, body, keep_alive=exchange.keep_alive, content_type=REST_TYPE, headers=headers
     )
-    server.answered(exchange)
+    server.send(exchange)

@@ -133,7 +133,7 @@ class Peer:
             operations=self.handler,
             counts=Counts(("unknown",)),
             clock=self.clock,
-            answers=ResponseWriter(bytes(range(1, 33)), self.clock.wall_ms()),
+            responses=ResponseWriter(bytes(range(1, 33)), self.clock.wall_ms()),
             ready=lambda: self.is_ready,
             reaches_majority=lambda: self.reaches_majority,
             write_check=lambda told: told(self.trouble),

@@ -189,7 +189,7 @@ def served(together: Together) -> Iterator[str]:
         operations=together.bench.operations,
         counts=Counts(CORE_OPERATIONS.metric_names),
         clock=clock,
-        answers=ResponseWriter(bytes(range(1, 33)), clock.wall_ms()),
+        responses=ResponseWriter(bytes(range(1, 33)), clock.wall_ms()),
         ready=lambda: True,
         reaches_majority=lambda: True,
         write_check=lambda told: told(""),

@@ -21,7 +21,7 @@ def request(server, operation):
 
 def test_one_write_runs_and_everything_leaves_in_order_on_release():
     events = []
-    server = SimpleNamespace(hold=None, enqueue=events.append, answered=events.append)
+    server = SimpleNamespace(hold=None, enqueue=events.append, send=events.append)
 
     async def scenario():
         bridge = WriteHoldBridge(None, 30, [server], "token")
