@@ -242,9 +242,7 @@ class HttpServer:
             self._loop.call_soon(self._flush)
 
     def encode(self, exchange: Exchange, body: bytes) -> bool:
-        """Encode and send a large response from the compression thread. Returns False if that thread's queue is
-        full.
-        """
+        """Encode a large response in the compression thread, then send it. Returns False if its queue is full."""
 
         def encoded(result: bytes | Exception) -> None:
             if isinstance(result, Exception):
