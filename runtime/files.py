@@ -1,4 +1,4 @@
-"""Atomic replacement of small files, and the free space on a disk."""
+"""Atomic replacement of small files, file extensions, and the free space on a disk."""
 
 from __future__ import annotations
 
@@ -8,6 +8,11 @@ from pathlib import Path
 from runtime.system.files import sync_file, sync_folder
 
 UNLIMITED_BYTES = 1 << 62
+
+
+def format_extension(path: Path) -> str:
+    """Return the extension that names the format, ignoring compression: `.csv` for `stock.CSV.gz`."""
+    return (path.with_suffix("") if path.suffix.lower() in (".gz", ".zst") else path).suffix.lower()
 
 
 def write_atomically(path: Path, text: str, mode: int = 0o644) -> None:

@@ -31,13 +31,13 @@ from cli.transfer.options import (
     RegionOption,
     checked_delimiter,
     checked_encoding,
-    ending_of,
     format_of,
 )
 from cli.transfer.writers import COLUMNS_MAX, CsvRows, ion_line, json_line
 from dynamo.values import Item
 from local.base.errors import EXIT_USAGE, CommandError
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
+from runtime.files import format_extension
 from runtime.plurals import counted
 from runtime.system.files import sync_file
 from runtime.texts import printable
@@ -79,7 +79,7 @@ def export_table(
             exit_code=EXIT_USAGE,
         )
     encoding = checked_encoding(encoding) or "utf-8"
-    delimiter = checked_delimiter(delimiter) or ("\t" if ending_of(file) == ".tsv" else ",")
+    delimiter = checked_delimiter(delimiter) or ("\t" if format_extension(file) == ".tsv" else ",")
     with closing(TableClient(ClusterFolder(data), table, region)) as client:
         if (description := client.describe(client.table)) is None:
             raise client.missing("check the table name and --region")

@@ -9,9 +9,9 @@ from typing import Annotated, Final
 import typer
 
 from local.base.errors import EXIT_USAGE, CommandError
+from runtime.files import format_extension
 from runtime.texts import codec_name
 
-_COMPRESSED: Final = (".gz", ".zst")
 _DELIMITERS: Final = {"": "", "tab": "\t", "\\t": "\t", **{one: one for one in ",;:|\t "}}
 
 
@@ -38,14 +38,9 @@ FormatOption = Annotated[
 RegionOption = Annotated[str, typer.Option(help="Region of the table (default: the cluster's region, or us-east-1).")]
 
 
-def ending_of(path: Path) -> str:
-    """The extension that names the format: `.csv` for `stock.CSV.gz`."""
-    return (path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path).suffix.lower()
-
-
 def format_of(path: Path) -> Format | None:
     """The format that a file's name indicates."""
-    return _ENDINGS.get(ending_of(path))
+    return _ENDINGS.get(format_extension(path))
 
 
 def checked_encoding(given: str) -> str:

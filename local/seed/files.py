@@ -14,6 +14,7 @@ from typing import IO, Final, NamedTuple, cast
 
 from local.base.errors import CommandError
 from local.seed.nodes import JsonNodes, Node, Tolerates, refusal, yaml_node
+from runtime.files import format_extension
 from runtime.texts import encoding_of
 from services.imports.entries import Fault
 from services.imports.files import DAMAGE, Metered, unpacked
@@ -32,7 +33,6 @@ FILES_MAX: Final = 1000
 # The limit of CloudFormation.
 YAML_BYTES_MAX: Final = 1 << 20
 _HEAD_BYTES: Final = 1 << 14
-_COMPRESSED: Final = (".gz", ".zst")
 _JSON_ENDINGS: Final = (".json", ".jsonl", ".ndjson")
 _YAML_ENDINGS: Final = (".yaml", ".yml")
 _CSV_ENDINGS: Final = (".csv", ".tsv")
@@ -106,13 +106,9 @@ def _files_in(root: Path) -> Iterator[SeedFile]:
         directories = (*reversed(Path(directory).relative_to(root).parts), root.resolve().name)
         for name in sorted(names):
             path = Path(directory, name)
-            is_known = _ending(path) in _ENDINGS or (path.suffix == ".tf" and path.is_file())
+            is_known = format_extension(path) in _ENDINGS or (path.suffix == ".tf" and path.is_file())
             if is_known and not name.startswith(".") and not _EXPORT_MANIFEST.fullmatch(name):
                 yield SeedFile(path, directories)
-
-
-def _ending(path: Path) -> str:
-    return (path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path).suffix.lower()
 
 
 @contextmanager
@@ -150,7 +146,7 @@ def syntax_of(file: SeedFile) -> Syntax:
     with opened(file) as content:
         head = content.read(_HEAD_BYTES)
     encoding, mark_bytes = encoding_of(head)
-    text, ending = head[mark_bytes:].decode(encoding, "replace"), _ending(file.path)
+    text, ending = head[mark_bytes:].decode(encoding, "replace"), format_extension(file.path)
     if len(head) < _HEAD_BYTES and not text.strip():
         return Syntax.EMPTY
     if ending in SCRIPT_ENDINGS and not (_JSON_START.match(text) or _YAML_START.match(text)):

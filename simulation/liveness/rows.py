@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import orjson
 
-from dynamo.streams.names import sequence_number, stream_arn, stream_label
+from dynamo.streams.names import sequence_number
 from node.background.expiry import expiring_tables, sweep_slice
 from node.background.leaders import RETRY_S, SETTLED_S
 from node.background.lifecycle import REPORT_TIMEOUT_S, unsettled_tables
@@ -31,6 +31,7 @@ from simulation.liveness.view import View
 from simulation.network import HELLO_TIMEOUT_S, NOTICED_LATE_S
 from topology.base import job_kinds as kinds
 from topology.catalog.global_tables import REPLICATION
+from topology.catalog.streams import arn_of
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.placement.balance import MOVES_MAX
 from topology.placement.moves import wanted_replicas
@@ -225,15 +226,11 @@ def _region_outboxes(view: View) -> Samples:
                 yield Sample(subject, records.oldest, view.cluster.progress.are_regions_healthy())
 
 
-def _arn(stream: pb.Stream) -> str:
-    return stream_arn(stream.region, stream.table_name, stream_label(stream.created_at_ms))
-
-
 def _triggers(view: View) -> Samples:
     for job in (job for job in view.jobs if job.kind in _CONSUMERS):
         checkpoints = job.progress.get("checkpoints", {})
         reached = max((int(at) for at in checkpoints.values() if at != ENDED), default=0)
-        newest = (one.newest for *_, stream, one in _records(view) if _arn(stream) == job.spec["EventSourceArn"])
+        newest = (one.newest for *_, stream, one in _records(view) if arn_of(stream) == job.spec["EventSourceArn"])
         if sequence_number(max(newest, default=0)) > reached:
             yield Sample(f"{job.kind} {job.id}", tuple(checkpoints.items()), view.can_run_workers)
 

@@ -43,7 +43,7 @@ def test_the_folder_holds_what_the_processes_read_and_nothing_runs(tmp_path: Pat
     settings = folder.settings()
     assert len(folder.cluster_id()) == 36
     assert [node.address for node in settings.nodes] == ["n1:7101", "n2:7101", "n3:7101"]
-    assert {node.bind_address for node in settings.nodes} == {"0.0.0.0:7101"}
+    assert {(node.bind_host, node.port) for node in settings.nodes} == {("0.0.0.0", 7101)}
     assert settings.node("n2").data == "/var/lib/trizone/nodes/n2"
     assert list(folder.run_path.iterdir()) == []
 

@@ -83,11 +83,6 @@ class NodeSettings(Section):
         return self.listen_host or self.host
 
     @property
-    def bind_address(self) -> str:
-        """`host:port` its gRPC endpoint is bound to."""
-        return join_address(self.bind_host, self.port)
-
-    @property
     def data_folder(self) -> str:
         """The node's data folder: absolute in a resolved file, else relative to the cluster's data folder."""
         return self.data or f"nodes/{self.id}"

@@ -1,13 +1,12 @@
 // Time lines of tables with recovery, jobs, backups and schedules: asked for while they are looked at.
 
-import { backups, dynamodb, failureText } from "./api.js";
+import { backups, dynamodb } from "./api.js";
 import { h, setText } from "./dom.js";
 import { openDialog } from "./editor.js";
 import { bytes, count, moment, tableName } from "./format.js";
-import { Panel, cell, figure } from "./panel.js";
+import { Panel, PolledView, cell, figure } from "./panel.js";
 import { Timeline } from "./timeline.js";
 
-const AGAIN_MS = 1000;
 const BACKUPS_SHOWN_MAX = 200;
 const JOBS_SHOWN_MAX = 200;
 const NUMBERS = ["Items", "Size", "Stored", "Backups kept"];
@@ -46,28 +45,15 @@ const scheduleRow = (one) => h("tr", {},
   head(one.name), [tableName(one.table_arn), `${one.cron} (${one.timezone})`, moment(one.last_ms)].map(cell),
   h("td", { class: "said" }, moment(one.next_ms), waits(one)), figure(count(one.keep)));
 
-export class BackupsView {
+export class BackupsView extends PolledView {
   constructor(root) {
-    this.root = root;
-    this.trouble = h("p", { class: "error", role: "alert" });
+    super(root, backups);
     this.none = h("p", { class: "panel more", hidden: true }, "Point-in-time recovery is not enabled for any table. Enable it with: trizone backup recovery TABLE on");
     root.append(this.trouble, this.none);
     this.timelines = new Map();
     this.jobs = new Panel(root, "Restores, exports and imports", ["Table", "Job", "State", "Started", "Ended", "Items"], NUMBERS);
     this.backups = new Panel(root, "Backups", ["Name", "Table", "State", "As of", "Expires", "Items", "Size", "Stored", "Action"], NUMBERS);
     this.schedules = new Panel(root, "Schedules", ["Name", "Table", "Cron", "Last run", "Next run", "Backups kept"], NUMBERS);
-    this.askAt = 0;
-  }
-
-  async ask() {
-    if (this.root.hidden || document.hidden || performance.now() < this.askAt) return;
-    this.askAt = Infinity;
-    try {
-      this.show(await backups());
-    } catch (error) {
-      setText(this.trouble, failureText(error));
-    }
-    this.askAt = performance.now() + AGAIN_MS;
   }
 
   show(report) {

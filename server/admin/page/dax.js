@@ -3,9 +3,8 @@
 import { dax, failureText, flushDax } from "./api.js";
 import { h, setText } from "./dom.js";
 import { bytes, clock, count } from "./format.js";
-import { Panel, cell, figure } from "./panel.js";
+import { Panel, PolledView, cell, figure } from "./panel.js";
 
-const AGAIN_MS = 1000;
 const FIGURES = ["Hit rate", "Hits", "Misses", "Entries", "Size", "Limit", "Evictions", "TTL"];
 const TIME_UNITS = [[3_600_000, "h"], [60_000, "min"], [1000, "s"], [1, "ms"]];
 const ZERO_TTL = { item_cache: "no expiry", query_cache: "off" };
@@ -34,10 +33,9 @@ const cacheRows = (report, cache) => [...report.nodes, { id: "Total", ...report.
   .filter((one) => one[cache])
   .map((one) => cacheRow(one.id, cache, one[cache]));
 
-export class DaxView {
+export class DaxView extends PolledView {
   constructor(root) {
-    this.root = root;
-    this.trouble = h("p", { class: "error", role: "alert" });
+    super(root, dax);
     this.outcome = h("span", { role: "status" });
     this.button = h("button", { type: "button", onclick: () => this.flush() }, "Flush both caches");
     // It stays hidden in a cluster without DAX, and for a principal that may not see the report.
@@ -46,19 +44,11 @@ export class DaxView {
     this.nodes = new Panel(this.content, "Cache nodes", ["Node", "AZ", "Role", "State", "Endpoint", "Connections"], ["Connections"]);
     this.items = new Panel(this.content, "Item cache", ["Node", ...FIGURES], FIGURES);
     this.queries = new Panel(this.content, "Query cache", ["Node", ...FIGURES], FIGURES);
-    this.askAt = 0;
     this.isFlushing = false;
   }
 
-  async ask() {
-    if (this.root.hidden || document.hidden || performance.now() < this.askAt) return;
-    this.askAt = Infinity;
-    try {
-      this.show(await dax());
-    } catch (error) {
-      setText(this.trouble, this.content.hidden ? error.message : failureText(error));
-    }
-    this.askAt = performance.now() + AGAIN_MS;
+  errorText(error) {
+    return this.content.hidden ? error.message : failureText(error);
   }
 
   show(report) {

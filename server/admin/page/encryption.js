@@ -1,11 +1,10 @@
 // The root key and the encrypted tables: polled while the view is visible.
 
-import { encryption, failureText } from "./api.js";
+import { encryption } from "./api.js";
 import { h, setText } from "./dom.js";
 import { count } from "./format.js";
-import { Panel, cell } from "./panel.js";
+import { Panel, PolledView, cell } from "./panel.js";
 
-const AGAIN_MS = 1000;
 const TABLES_SHOWN_MAX = 200;
 const STATES = { encrypted: "Encrypted", encrypting: "Being encrypted" };
 const hasProblem = (one) => Boolean(one.KeyProblem);
@@ -20,25 +19,12 @@ const keyRow = (report) => h("tr", {},
   h("th", { scope: "row" }, report.RootKeyId), h("td", { class: "said" }, report.RootKeyFile),
   cell(report.EncryptsAll ? "All tables" : "Tables that request it"), cell(report.Kms));
 
-export class EncryptionView {
+export class EncryptionView extends PolledView {
   constructor(root) {
-    this.root = root;
-    this.trouble = h("p", { class: "error", role: "alert" });
+    super(root, encryption);
     root.append(this.trouble);
     this.tables = new Panel(root, "Encrypted tables", ["Table", "Region", "State", "KMS key", "Table status"], []);
     this.key = new Panel(root, "Root key", ["Version", "File", "Encrypts", "KMS"], []);
-    this.askAt = 0;
-  }
-
-  async ask() {
-    if (this.root.hidden || document.hidden || performance.now() < this.askAt) return;
-    this.askAt = Infinity;
-    try {
-      this.show(await encryption());
-    } catch (error) {
-      setText(this.trouble, failureText(error));
-    }
-    this.askAt = performance.now() + AGAIN_MS;
   }
 
   show(report) {

@@ -1,6 +1,9 @@
-// A titled table with a note below it.
+// A titled table with a note below it, and the base class of the views that poll for a report.
 
+import { failureText } from "./api.js";
 import { h, setText, stackingTable } from "./dom.js";
+
+const POLL_PAUSE_MS = 1000;
 
 export const cell = (text) => h("td", {}, text);
 export const figure = (text) => h("td", { class: "number" }, text);
@@ -21,5 +24,27 @@ export class Panel {
     const focused = this.body.contains(document.activeElement) && document.activeElement.id;
     this.body.replaceChildren(made);
     if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
+  }
+}
+
+// Fetches a report while the view is visible, one request at a time, and passes it to the subclass's `show`.
+export class PolledView {
+  constructor(root, fetchReport) {
+    Object.assign(this, { root, fetchReport, askAt: 0, trouble: h("p", { class: "error", role: "alert" }) });
+  }
+
+  async ask() {
+    if (this.root.hidden || document.hidden || performance.now() < this.askAt) return;
+    this.askAt = Infinity;
+    try {
+      this.show(await this.fetchReport());
+    } catch (error) {
+      setText(this.trouble, this.errorText(error));
+    }
+    this.askAt = performance.now() + POLL_PAUSE_MS;
+  }
+
+  errorText(error) {
+    return failureText(error);
   }
 }

@@ -1,13 +1,12 @@
 // Regions, the lag between each two of them, and their global tables: asked for while they are looked at.
 
-import { failureText, regions, setLink } from "./api.js";
+import { regions, setLink } from "./api.js";
 import { h, setText } from "./dom.js";
 import { openDialog } from "./editor.js";
 import { plural } from "./format.js";
-import { Panel, cell, figure } from "./panel.js";
+import { Panel, PolledView, cell, figure } from "./panel.js";
 import { drawRegions, lagText, toneOf } from "./region_map.js";
 
-const AGAIN_MS = 1000;
 const NUMBERS = ["Lag", "Delay"];
 const ROWS_SHOWN_MAX = 200;
 const TEXT_CLASSES = { lost: "bad", late: "warn-text", well: "" };
@@ -31,10 +30,9 @@ function linksOf(report) {
   return [...byEnds.keys()].sort().map((ends) => byEnds.get(ends));
 }
 
-export class RegionsView {
+export class RegionsView extends PolledView {
   constructor(root) {
-    this.root = root;
-    this.trouble = h("p", { class: "error", role: "alert" });
+    super(root, regions);
     this.refusal = h("p", { class: "error", role: "alert" });
     this.map = h("div", { class: "region-map", tabindex: 0, role: "region", "aria-label": "Map of regions" });
     this.note = h("p", { class: "more" });
@@ -42,18 +40,6 @@ export class RegionsView {
     root.append(this.trouble, this.refusal, h("section", { class: "panel" }, h("h2", {}, "Regions"), this.map, this.lost, this.note));
     this.links = new Panel(root, "Links", ["Between", "Delay", "State", "Actions"], NUMBERS);
     this.tables = new Panel(root, "Global tables", ["Table", "Consistency", "From", "To", "Lag", "State"], NUMBERS);
-    this.askAt = 0;
-  }
-
-  async ask() {
-    if (this.root.hidden || document.hidden || performance.now() < this.askAt) return;
-    this.askAt = Infinity;
-    try {
-      this.show(await regions());
-    } catch (error) {
-      setText(this.trouble, failureText(error));
-    }
-    this.askAt = performance.now() + AGAIN_MS;
   }
 
   show(report) {

@@ -1,0 +1,27 @@
+"""How commands parse a router's responses."""
+
+from __future__ import annotations
+
+import pytest
+
+from local.clients.router_client import JsonReply
+
+pytestmark = pytest.mark.unit
+
+
+@pytest.mark.parametrize(
+    ("body", "code", "message"),
+    [
+        (b'{"TableNames": []}', "", ""),
+        (b'{"__type": "com.amazon.coral.validate#ValidationException", "message": "no"}', "ValidationException", "no"),
+        (b'{"__type": "AccessDeniedException", "Message": "no"}', "AccessDeniedException", "no"),
+    ],
+)
+def test_the_code_and_message_are_found_in_every_spelling(body: bytes, code: str, message: str) -> None:
+    assert JsonReply.parse(body)[1:] == (code, message)
+
+
+@pytest.mark.parametrize("body", [b"", b"[]", b"<html>"])
+def test_a_body_must_be_a_json_object(body: bytes) -> None:
+    with pytest.raises(ValueError, match=r"."):
+        JsonReply.parse(body)
