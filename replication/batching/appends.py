@@ -106,7 +106,7 @@ class SharedAppends:
         return advancing
 
 
-def without_group(message: Message, group_id: int) -> Message:
+def drop_group(message: Message, group_id: int) -> Message:
     """An APPENDS_OK that says nothing of one group."""
     said = [one for one in SHARED_ACKNOWLEDGEMENT.iter_unpack(message.chunk) if one[0] != group_id]
     chunk = b"".join([SHARED_ACKNOWLEDGEMENT.pack(*one) for one in said])

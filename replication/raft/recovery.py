@@ -213,7 +213,7 @@ class RevivingReplica(ElectingReplica):
         # The catalog's index is higher by far if an earlier recovery has been forgotten.
         index = max(last_index, self.known_membership.index) + INDEXES_SKIPPED
         # Nothing at all may be left; 0 says that nothing is missing.
-        since_ms = max(1, self.machine.revive())
+        since_ms = max(1, self.machine.recover_from_quorum_loss())
         # With the new index, this membership supersedes any forgotten one that the catalog still has.
         journal.reset(index, self.term, self.membership.at(index))
         self.adopt_membership()

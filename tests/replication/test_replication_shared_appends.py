@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from replication.batching.appends import SharedAppends, without
+from replication.batching.appends import SharedAppends, drop_group
 from replication.batching.heartbeats import ALL_GROUPS
 from replication.messages import SHARED_ACKNOWLEDGEMENT, CorruptMessage, Kind, Message, decode, encode_into
 from replication.raft.leader import SHARED_ENTRY_BYTES_MAX
@@ -177,7 +177,7 @@ def test_an_append_of_its_own_for_whoever_needs_one(leader: Node, obstacle: str)
 
 def test_nothing_is_said_of_a_replica_that_is_gone() -> None:
     chunk = b"".join([SHARED_ACKNOWLEDGEMENT.pack(group_id, 4, 9, False) for group_id in GROUPS])
-    left = without(Message(Kind.APPENDS_OK, 0, sent_at=2.5, chunk=chunk), 2)
+    left = drop_group(Message(Kind.APPENDS_OK, 0, sent_at=2.5, chunk=chunk), 2)
     assert left.sent_at == 2.5
     assert [one[0] for one in SHARED_ACKNOWLEDGEMENT.iter_unpack(left.chunk)] == [1, 3]
 
