@@ -10,9 +10,9 @@ from contextlib import ExitStack, contextmanager
 from types import ModuleType
 
 from node.encryption import store, upkeep
-from node.evaluation import raw_pages as base_pages
+from node.evaluation import raw_pages
 from node.indexing import backfill, feeder
-from node.leader import indexes as leader
+from node.leader import indexes
 from node.machine import requests, transactions
 from node.storage import identity
 from router import limits
@@ -38,7 +38,7 @@ def limited(knobs: Knobs) -> Iterator[None]:
         (transactions, "ROWS_MAX"): knobs.requests_max,
         (backfill, "STEP_ITEMS_MAX"): knobs.index_limits.step_items_max,
         (feeder, "BATCH_RECORDS_MAX"): knobs.index_limits.batch_records_max,
-        (leader, "BACKFILL_OUTBOX_RECORDS_MAX"): knobs.index_limits.backfill_outbox_records_max,
+        (indexes, "BACKFILL_OUTBOX_RECORDS_MAX"): knobs.index_limits.backfill_outbox_records_max,
         (limits, "TICK_MS"): knobs.router_tick_ms,
     }
     if knobs.object_bytes:
@@ -46,7 +46,7 @@ def limited(knobs: Knobs) -> Iterator[None]:
             (runs, "OBJECT_BYTES"): knobs.object_bytes,
             (copying, "OBJECT_BYTES"): knobs.object_bytes,
             (shipping, "RUN_BYTES"): 4 * knobs.object_bytes,
-            (base_pages, "PAGE_ITEMS_MAX"): 3,
+            (raw_pages, "PAGE_ITEMS_MAX"): 3,
             (trimming, "AWAY_BYTES_MAX"): knobs.object_bytes,
             (receipts, "ENTRIES_MAX"): 4,
             (chain, "MERGED_RUNS"): 3,

@@ -22,7 +22,7 @@ from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser
 from local.base.invocation import TRIZONE
 from local.base.signals import StopRequests
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder, default_folder
-from local.scaling import resize as membership
+from local.scaling import resize
 from local.scaling.join_command import join_command
 from local.status.member_discovery import Surveyor
 from local.supervision.supervisor import Supervisor
@@ -110,7 +110,7 @@ def _supervisor(folder: ClusterFolder, stops: StopRequests) -> Supervisor:
 
 def _add(folder: ClusterFolder, stops: StopRequests, az: str, *, is_new_az: bool = False) -> str:
     try:
-        return membership.add_node(folder, _supervisor(folder, stops), az, is_new_az=is_new_az)
+        return resize.add_node(folder, _supervisor(folder, stops), az, is_new_az=is_new_az)
     except InterruptedByUser:
         note(f"interrupted while the node was starting; `{TRIZONE} node list{folder.option}` shows whether it joined")
         raise
@@ -139,7 +139,7 @@ def drain(
     """
     folder = ClusterFolder(data)
     surveyor = Surveyor(folder)
-    (membership.resume_node if cancel else membership.drain_node)(surveyor, name)
+    (resize.resume_node if cancel else resize.drain_node)(surveyor, name)
     if no_wait:
         _say_started(folder, f"node {name} {'accepts replicas again' if cancel else 'is draining'}")
         return
@@ -180,7 +180,7 @@ def remove(
 
 
 def _remove(surveyor: Surveyor, cluster: Supervisor | None, name: str, stops: StopRequests, *, no_wait: bool) -> None:
-    if membership.remove_node(surveyor, name, cluster):
+    if resize.remove_node(surveyor, name, cluster):
         if no_wait:
             _say_started(surveyor.folder, f"node {name} is leaving")
             return
@@ -198,7 +198,7 @@ def replace(name: NodeArgument, no_wait: NoWaitOption = False, data: DataOption 
     """
     folder = ClusterFolder(data)
     surveyor = Surveyor(folder)
-    old = membership.require_node(folder, membership.require_running(surveyor), name)
+    old = resize.require_node(folder, resize.require_running(surveyor), name)
     with StopRequests() as stops:
         new = _add(folder, stops, old.az)
         _remove(surveyor, _supervisor(folder, stops), name, stops, no_wait=no_wait)

@@ -14,7 +14,7 @@ from cli.console import say
 from cli.options import DataOption
 from local.base.signals import StopRequests
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
-from local.scaling import resize as membership
+from local.scaling import resize
 from local.supervision.supervisor import Supervisor
 
 app = typer.Typer(no_args_is_help=True, help="Add and remove the routers of a running cluster.")
@@ -39,7 +39,7 @@ def add(
     """
     folder = ClusterFolder(data)
     with StopRequests() as stops:
-        membership.add_router(folder, Supervisor(folder, folder.settings(), stops, say, die_with_parent=False), az)
+        resize.add_router(folder, Supervisor(folder, folder.settings(), stops, say, die_with_parent=False), az)
 
 
 @app.command()
@@ -55,7 +55,7 @@ def remove(
     """
     folder = ClusterFolder(data)
     with StopRequests() as stops:
-        membership.remove_router(folder, Supervisor(folder, folder.settings(), stops, say, die_with_parent=False), name)
+        resize.remove_router(folder, Supervisor(folder, folder.settings(), stops, say, die_with_parent=False), name)
     settings = folder.settings()
     endpoints = ", ".join(map(settings.endpoint_of, settings.routers))
     say(f"router {name} was removed from the cluster; clients can use {endpoints}")

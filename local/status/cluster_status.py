@@ -17,7 +17,7 @@ from topology.catalog.state_machine import bootstrap_catalog
 from topology.placement import balance
 from topology.placement.partition_tree import Member, family_of
 from topology.settings.cluster import ClusterSettings
-from topology.status import node_progress as progress
+from topology.status import node_progress
 from topology.status.health import Figures, best_informed, leader_of, role_of
 from wire import catalog_pb2
 from wire import data_pb2 as pb
@@ -125,7 +125,7 @@ class ClusterStatus:
     partitions: tuple[PartitionRow, ...]
     # The AZ in which leaders are preferred; empty: they are spread.
     leaders_az: str = ""
-    moves: tuple[progress.Move, ...] = ()
+    moves: tuple[node_progress.Move, ...] = ()
     # The number of moves that have not started yet.
     planned_moves: int = 0
     zones_in_need: tuple[str, ...] = ()
@@ -201,7 +201,7 @@ def collect(
 ) -> ClusterStatus:
     """The status of the cluster from its processes' answers; `pids` are those of live processes by name."""
     statuses = [answer.status for answer in nodes if answer.status is not None]
-    layout = progress.newest_layout(statuses)
+    layout = node_progress.newest_layout(statuses)
     by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {}
     for answer in nodes:
         for replica in answer.status.replicas if answer.status is not None else ():
@@ -239,7 +239,7 @@ def collect(
         ),
         partitions=partitions,
         leaders_az=settings.leaders_az,
-        moves=tuple(progress.moves_in_progress(catalog, statuses)),
+        moves=tuple(node_progress.moves_in_progress(catalog, statuses)),
         planned_moves=len(balance.planned_moves(catalog)),
         zones_in_need=tuple(balance.zones_in_need(catalog)),
         cache_nodes=tuple(_cache_node_row(settings, answer, pids.get(answer.node_id)) for answer in cache_nodes),
@@ -318,7 +318,7 @@ def _node_rows(
     places = {node.id: (node.az, node.address) for node in settings.nodes if node.id not in layout.former_nodes}
     places |= {node.id: (node.az, node.address) for node in layout.nodes if node.id not in local}
     by_node = {answer.node_id: answer for answer in answers}
-    states, retired = progress.node_states(layout), progress.retired_nodes(layout)
+    states, retired = node_progress.node_states(layout), node_progress.retired_nodes(layout)
     rows = []
     for name, (az, address) in places.items():
         answer = by_node.get(name, NodeAnswer(name, None, "not queried"))

@@ -15,7 +15,7 @@ from local.base.text_tables import FittedTable
 from local.status.cluster_status import CacheNodeRow, ClusterStatus, NodeRow, RouterRow
 from runtime.compiled import COMPILED, INTERPRETED
 from topology.placement.partition_tree import CAUSES, branches
-from topology.status import node_progress as progress
+from topology.status import node_progress
 from topology.status.health import named
 from wire.channels import TIMED_OUT
 from wire.router_health import OWN_REASONS
@@ -211,7 +211,7 @@ def advice_lines(status: ClusterStatus, replace_after_ms: int, option: str) -> l
     if status.layout is None:
         return []
     responding = {node.id for node in status.nodes if node.up}
-    return progress.advice(status.layout, responding, replace_after_ms, lambda words: f"{TRIZONE} {words}{option}")
+    return node_progress.advice(status.layout, responding, replace_after_ms, lambda words: f"{TRIZONE} {words}{option}")
 
 
 def fault_lines(status: ClusterStatus) -> list[str]:

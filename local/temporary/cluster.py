@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
-from local.data_dir import temporary as directories
+from local.data_dir import temporary
 from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
 from local.forking.client import ForkServer
 from local.start.options import StartOptions
@@ -30,18 +30,18 @@ def temporary_cluster(
 
     `subcommand` is what hints tell the user to run again. `forks` is passed to `running`.
     """
-    directory = directories.new_path()
+    directory = temporary.new_path()
     settings = read_settings(options.config or SHIPPED_CONFIG)
     template = for_tests(settings, directory, is_users_file=options.config is not None, adds_dax=bool(options.dax))
     root = ClusterFolder(directory / "data")
     plan = plan_for(root, options, template)
     plan = replace(plan, commands=replace(plan.commands, up=f"{TRIZONE} {subcommand}"))
-    directories.remove_abandoned(directory.parent)
+    temporary.remove_abandoned(directory.parent)
     try:
-        with janitor(directory), directories.create(directory), running(root, plan, options, say, forks) as cluster:
+        with janitor(directory), temporary.create(directory), running(root, plan, options, say, forks) as cluster:
             yield cluster
             if options.detach:
-                directories.detach(directory)
+                temporary.detach(directory)
     except CommandError as error:
         # The hint would name a log or a data directory that has just been deleted.
         if directory.name in error.hint:

@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from local.base.signals import STOP_SIGNALS
-from local.data_dir import temporary as directories
+from local.data_dir import temporary
 from local.forking.forks import can_fork, fork, spawn
 from runtime.system.processes import set_title
 
@@ -53,8 +53,8 @@ def wait_and_clean(pipe: int, directory: Path) -> None:
 
 
 def _clean(directory: Path) -> None:
-    if not directories.is_detached(directory):
-        directories.remove(directory)
+    if not temporary.is_detached(directory):
+        temporary.remove(directory)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from server.admin import limits
 from server.admin.cluster_view import UP
 from topology.base.ring import PARTITIONS_MAX
 from topology.placement.partition_tree import CAUSES, REASONS
-from topology.status import node_progress as progress
+from topology.status import node_progress
 from topology.status.health import named
 from topology.status.problems import Problem
 from wire.catalog_pb2 import Catalog
@@ -147,7 +147,7 @@ def _node_changes(before: Observation, now: Observation) -> Iterator[Change]:
 
 
 def _membership_changes(before: Catalog, now: Catalog) -> Iterator[Change]:
-    old, new = progress.node_states(before), progress.node_states(now)
+    old, new = node_progress.node_states(before), node_progress.node_states(now)
     for node in now.nodes:
         state = new[node.id]
         # In the first layout, only a node that is still joining is new.
@@ -165,9 +165,9 @@ def _moves(before: Catalog, now: Catalog) -> Iterator[Change]:
     earlier = {partition.id: partition for partition in before.partitions}
     for partition in now.partitions:
         old = earlier.get(partition.id, partition)
-        moved = list(progress.routes(old.replicas, partition.replicas, zones))
-        was_moving = list(progress.routes(old.replicas, old.target_replicas, zones))
-        moving = list(progress.routes(partition.replicas, partition.target_replicas, zones))
+        moved = list(node_progress.routes(old.replicas, partition.replicas, zones))
+        was_moving = list(node_progress.routes(old.replicas, old.target_replicas, zones))
+        moving = list(node_progress.routes(partition.replicas, partition.target_replicas, zones))
         for verb, found in (
             ("moved", moved),
             ("stopped moving", [route for route in was_moving if route not in (*moved, *moving)]),

@@ -30,7 +30,7 @@ from server.admin.triggers import stream_sizes
 from server.core import RouterCore
 from topology.placement import balance
 from topology.settings.cluster import ClusterSettings
-from topology.status import node_progress as progress
+from topology.status import node_progress
 from topology.status.health import Figures, full_disks
 from topology.status.problems import Problem, by_kind, node_key_problems, space_problems
 from wire import data_pb2 as pb
@@ -123,7 +123,7 @@ class ClusterSnapshots:
         self._states.ask(places.addresses, wait_s)
         snapshots = self._states.read()
         heard = [one.status for one in snapshots.values() if one.status is not None]
-        layout = progress.newest_layout(heard)
+        layout = node_progress.newest_layout(heard)
         if layout is not None and layout.version > self._surroundings.layout.version:
             self._surroundings.layout = layout
         counters = self._counters.read()
@@ -196,9 +196,9 @@ class ClusterSnapshots:
         if self._planned[0] != layout.version:
             self._planned = (layout.version, len(balance.planned_moves(layout)))
         return {
-            "moves": [asdict(move) for move in progress.moves_in_progress(layout, heard)],
+            "moves": [asdict(move) for move in node_progress.moves_in_progress(layout, heard)],
             "planned_moves": self._planned[1],
-            "advice": progress.advice(
+            "advice": node_progress.advice(
                 layout,
                 {status.node_id for status in heard},
                 surroundings.settings.membership.replace_after_ms,
@@ -211,7 +211,7 @@ class ClusterSnapshots:
     ) -> list[dict[str, Any]]:
         leaders = [partition["leader"] for partition in partitions]
         layout = self._surroundings.layout
-        states, retired = progress.node_states(layout), progress.retired_nodes(layout)
+        states, retired = node_progress.node_states(layout), node_progress.retired_nodes(layout)
         drawn = []
         # By length first, so that n10 follows n9.
         for node, az in sorted(places.nodes.items(), key=lambda one: (one[1], len(one[0]), one[0])):

@@ -12,7 +12,7 @@ from functools import cache
 from types import SimpleNamespace as Stub
 from typing import Any, NamedTuple
 
-from node.background import move_steps as moves
+from node.background import move_steps
 from node.background.replica_mover import ReplicaDaemon
 from node.hosting.child_replicas import ChildBirths
 from node.hosting.placement import Placement
@@ -113,7 +113,7 @@ def may_delete(node: str, log: Log, catalog: Catalog, is_dismissed: bool, is_mar
 
 @cache
 def is_settled(log: Log, catalog: Catalog) -> bool:
-    return moves.settled(log.membership, _real_catalog(catalog).partitions[0], is_committed=True) is not None
+    return move_steps.settled(log.membership, _real_catalog(catalog).partitions[0], is_committed=True) is not None
 
 
 @cache
@@ -130,7 +130,7 @@ def _split_record(entry: Log) -> log_pb2.Split:
 @cache
 def next_step(
     node: str, parent: Replica, child: Replica, catalog: Catalog, ready: tuple[str, ...]
-) -> moves.Step | None:
+) -> move_steps.Step | None:
     """What the daemon of the parent's leader does for a move. The followers in `ready` are nearly caught up."""
     assert parent.log is not None
     entry, real = parent.log.split_entry, _real_catalog(catalog)
@@ -144,7 +144,7 @@ def next_step(
     )
     groups = {_CHILD_ID: Stub(commit_index=child.commit.index if child.commit else 0)} if child.log else {}
     replicas = type("Replicas", (dict,), {"groups": groups})({_PARENT_ID: replica})
-    taken: list[moves.Step] = []
+    taken: list[move_steps.Step] = []
     daemon: Any = Stub(
         _host=Stub(replicas=replicas, catalog=real, settings=Stub(node_id=node)),
         _change=lambda _group, change: taken.append(change),

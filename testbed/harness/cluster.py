@@ -26,7 +26,7 @@ from local.base.processes import ProcessRecord, ProcessTable, identify, wait_for
 from local.base.signals import StopRequests
 from local.clients.status_probe import NodeProbe
 from local.data_dir.folder import ClusterFolder, read_settings
-from local.scaling import resize as membership
+from local.scaling import resize
 from local.scaling.splits import layout_to_split, split_progress, start_split
 from local.security.credentials import ca_file_of, client_environment, client_tls, credentials_of
 from local.security.preparation import prepare_files
@@ -233,15 +233,15 @@ class LocalCluster:
 
     def add_node(self, az: str = "") -> str:
         """Start a new node and return its id once it has joined. Replicas move to it afterwards."""
-        return membership.add_node(self._folder, self.supervisor, az, is_new_az=True, taken=self._ports_of_others())
+        return resize.add_node(self._folder, self.supervisor, az, is_new_az=True, taken=self._ports_of_others())
 
     def drain_node(self, node_id: str) -> None:
         """Start moving all replicas off a node. Raises CommandError if the cluster refuses."""
-        membership.drain_node(Surveyor(self._folder), node_id)
+        resize.drain_node(Surveyor(self._folder), node_id)
 
     def remove_node(self, node_id: str) -> None:
         """Start to drain and remove a node, which then exits. Raises CommandError if the cluster refuses."""
-        membership.remove_node(Surveyor(self._folder), node_id, self.supervisor)
+        resize.remove_node(Surveyor(self._folder), node_id, self.supervisor)
 
     def split(self, partition: int, first_hash: bytes = b"") -> int:
         """Split a partition, by default in the middle. Returns the child's id once it is in the catalog and led."""

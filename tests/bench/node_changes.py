@@ -26,7 +26,7 @@ from streams import now_s
 
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
-from local.scaling import resize as membership
+from local.scaling import resize
 from local.status.member_discovery import Surveyor
 from local.status.node_changes import is_settled
 from runtime.json_type import Json
@@ -80,10 +80,10 @@ class Cluster:
             pause(self._stops, LOOK_INTERVAL_S)
 
     def _add(self, az: str = "") -> str:
-        return membership.add_node(self._folder, self._supervisor, az)
+        return resize.add_node(self._folder, self._supervisor, az)
 
     def _remove(self, node: str) -> None:
-        membership.remove_node(self._surveyor, node)
+        resize.remove_node(self._surveyor, node)
         self._wait(f"{node} is removed", lambda layout: node in layout.former_nodes and is_settled(layout))
 
     def _only(self, names: Collection[str]) -> Target:

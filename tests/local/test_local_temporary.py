@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from local.data_dir import temporary as directories
+from local.data_dir import temporary
 from local.data_dir.folder import SHIPPED_CONFIG, ClusterFolder, read_settings
 from local.settings.ports import PortClaims, free_ports
 from local.start.options import StartOptions
@@ -116,29 +116,29 @@ def test_the_cluster_is_not_reached_through_a_proxy(direct, expected):
 
 
 def temporary_directory(parent, name):
-    directory = parent / f"{directories.PREFIX}{name}"
-    with directories.create(directory):
+    directory = parent / f"{temporary.PREFIX}{name}"
+    with temporary.create(directory):
         (directory / "data" / "us-east-1").mkdir(parents=True)
     return directory
 
 
 def test_a_copy_of_a_temporary_cluster_is_not_temporary_and_is_never_removed(tmp_path):
     original = temporary_directory(tmp_path, "a")
-    copy = shutil.copytree(original, tmp_path / f"{directories.PREFIX}copy")
+    copy = shutil.copytree(original, tmp_path / f"{temporary.PREFIX}copy")
     assert ClusterFolder(original / "data").is_temporary
     assert ClusterFolder(original / "data" / "us-east-1").is_temporary
     assert not ClusterFolder(copy / "data").is_temporary
-    directories.remove(copy)
-    directories.remove_abandoned(tmp_path)
+    temporary.remove(copy)
+    temporary.remove_abandoned(tmp_path)
     assert os.listdir(tmp_path) == [copy.name]
     assert (copy / "data").exists()
 
 
 def test_only_directories_without_an_owner_count_as_abandoned(tmp_path):
     _, detached, owned = (temporary_directory(tmp_path, name) for name in ("abandoned", "detached", "owned"))
-    directories.detach(detached)
-    with directories.locked(owned):
-        directories.remove_abandoned(tmp_path)
+    temporary.detach(detached)
+    with temporary.locked(owned):
+        temporary.remove_abandoned(tmp_path)
     assert sorted(tmp_path.iterdir()) == [detached, owned]
 
 

@@ -8,7 +8,7 @@ from indexing_support import backlog, begin, check, feed_all, item, operation, p
 from dynamo.values import Item, item_size
 from node.indexing import backfill, changes
 from node.indexing.changes import collection_bytes
-from node.leader import indexes as leader
+from node.leader import indexes
 from node.storage import keyspace
 from replication.group import ReplicationSettings
 from simulation.quiet import Asker, QuietCluster
@@ -147,7 +147,7 @@ def test_a_collection_at_its_limit_refuses_what_makes_it_larger(
 def test_a_table_whose_feed_does_not_keep_up_is_refused_and_others_are_not(
     cluster: QuietCluster, asker: Asker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(leader, "OUTBOX_RECORDS_MAX", 3)
+    monkeypatch.setattr(indexes, "OUTBOX_RECORDS_MAX", 3)
     cluster.publish(simulated_catalog(version=2, index_delay_ms=60_000))
     asker.ask(*(put(item(f"k{number}", v="v")) for number in range(3)))
     cluster.run(0.05)
@@ -371,7 +371,7 @@ def test_a_backfill_waits_while_the_outbox_is_full(
     cluster: QuietCluster, asker: Asker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 2)
-    monkeypatch.setattr(leader, "BACKFILL_OUTBOX_RECORDS_MAX", 5)
+    monkeypatch.setattr(indexes, "BACKFILL_OUTBOX_RECORDS_MAX", 5)
     asker.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(40)))
     cluster.run(0.2)
     feed_all(cluster)

@@ -8,8 +8,7 @@ from structlog.testing import capture_logs
 
 from dynamo.records import encode_record
 from node.indexing import backfill, pace
-from node.leader import admission
-from node.leader import indexes as leader
+from node.leader import admission, indexes
 from node.leader.leadership import PROPOSAL_BYTES_MAX
 from simulation.quiet import Asker, QuietCluster
 from simulation.table import ADDED, FROM_START, GROUPS, TABLE_ID, TABLE_KEY, simulated_catalog
@@ -117,7 +116,7 @@ def test_a_write_that_waits_too_long_for_room_is_refused_and_has_not_happened(
 def test_an_outbox_is_full_by_its_bytes_too(
     cluster: QuietCluster, asker: Asker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(leader, "OUTBOX_BYTES_MAX", 1000)
+    monkeypatch.setattr(indexes, "OUTBOX_BYTES_MAX", 1000)
     cluster.publish(simulated_catalog(version=2, index_delay_ms=60_000))
     (first,) = asker.ask(put(item("a", v="v" * 1000)))
     cluster.run(0.05)
@@ -168,7 +167,7 @@ def test_a_backfill_waits_while_the_outbox_is_full_by_its_bytes(
     cluster: QuietCluster, asker: Asker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 2)
-    monkeypatch.setattr(leader, "BACKFILL_OUTBOX_BYTES_MAX", 1)
+    monkeypatch.setattr(indexes, "BACKFILL_OUTBOX_BYTES_MAX", 1)
     asker.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
     cluster.run(0.2)
     feed_all(cluster)
@@ -208,7 +207,7 @@ def test_a_step_that_fails_stops_nobody_and_is_tried_again(
         raise ValueError("no index can be made of this")
 
     with monkeypatch.context() as patch, capture_logs() as logs:
-        patch.setattr(leader, "next_step", fail)
+        patch.setattr(indexes, "next_step", fail)
         begin(cluster, [ADDED], backfill=True)
         (served,) = asker.ask(put(item("more", v="v")))
         cluster.run(10.0)

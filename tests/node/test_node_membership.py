@@ -18,7 +18,7 @@ from node.storage.rocks import RocksStore
 from replication.log.group_records import stored_groups
 from replication.ports import Family
 from topology.placement import balance
-from topology.status import node_progress as progress
+from topology.status import node_progress
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import MEMBERSHIP_LEVEL
@@ -95,7 +95,7 @@ class TestPlanner:
         sizes = {"partition_bytes": {1: 1 << 30}}
         leader.run(10, n2=sizes, n4={"free_bytes": 1 << 30})
         assert (cluster.moved, balance.zones_in_need(cluster.catalog)) == ([], ["az-a"])
-        advice = progress.advice(cluster.catalog, cluster.node_ids, 1000, str)
+        advice = node_progress.advice(cluster.catalog, cluster.node_ids, 1000, str)
         assert "n4 cannot receive replicas, because its disk is too full" in advice
         leader.run(10, n2=sizes, n4={"free_bytes": 2 << 30})
         assert cluster.state_of("n1") == "drained"

@@ -18,7 +18,7 @@ from dynamo.limits import PAGE_BYTES_MAX
 from dynamo.records import encode_record
 from dynamo.values import Item, decode_item, item_size
 from node.base.interfaces import compute_at_once
-from node.evaluation import range_pages as ranges
+from node.evaluation import range_pages
 from node.evaluation.range_pages import Page, RangeReader, Rows, TableGone
 from node.machine.state import PartitionState
 from node.reads import range_slices
@@ -600,7 +600,7 @@ def test_a_filter_cannot_keep_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
             item["l"]["L"] = [Watched(element) for element in item["l"]["L"]]
         return item
 
-    monkeypatch.setattr(ranges, "loads_any_size", decoded)
+    monkeypatch.setattr(range_pages, "loads_any_size", decoded)
     number = slices.ask(expressions=expressions)
     slices.run_all()
     result = slices.answers()[number]

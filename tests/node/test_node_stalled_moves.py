@@ -15,7 +15,7 @@ from node.membership.planner import Planner
 from node.storage.replica_sizes import NO_DISK
 from replication.group import ReplicationSettings
 from topology.placement import balance
-from topology.status import node_progress as progress
+from topology.status import node_progress
 from wire import catalog_pb2 as pb
 from wire import data_pb2
 from wire.levels import LEVEL, STALLED_MOVES_LEVEL, is_command_allowed
@@ -75,7 +75,7 @@ def test_other_partitions_are_healed_and_the_stalled_one_follows_later(leaderles
     assert (leader.stalled, cluster.loads()["n4"]) == ([], 0)
     leader.run(10)
     assert (leader.stalled, cluster.loads()["n4"], cluster.state_of("n4")) == ([1], 5, "joining")
-    assert [move.phase for move in progress.moves_in_progress(cluster.catalog, ())] == ["stalled"]
+    assert [move.phase for move in node_progress.moves_in_progress(cluster.catalog, ())] == ["stalled"]
     leader.leaderless = ()
     leader.run(2, lambda now: {"copied_bytes": now})
     assert (leader.stalled, balance.receivers(cluster.catalog)) == ([], {"n4"})

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from node.background import replica_mover as replicas
+from node.background import replica_mover
 from node.machine.state import PartitionState
 from node.storage import identity
 from replication.log.journal import GroupJournal
@@ -93,7 +93,7 @@ def install_snapshots_without_members(patch):
 
 
 def move_a_parent_right_after_its_split(patch):
-    patch.setattr(replicas, "unconfirmed_child", lambda host, parent_id: 0)
+    patch.setattr(replica_mover, "unconfirmed_child", lambda host, parent_id: 0)
 
 
 def leave_the_data_of_deleted_replicas(patch):

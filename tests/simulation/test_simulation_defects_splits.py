@@ -11,7 +11,7 @@ from defect_support import Defect, Patch, lose_answers, must_be_caught, name_of,
 
 from node.background import lifecycle
 from node.background.tables import TableDaemon
-from node.hosting import child_replicas as births
+from node.hosting import child_replicas
 from node.indexing.incoming import IncomingFeeds
 from node.indexing.partition_map import CatalogCluster
 from node.leader import leadership, reads
@@ -48,13 +48,13 @@ def drop_the_rows_of_relatives(patch: Patch) -> None:
 
 def forget_the_rebuild_mark(patch: Patch) -> None:
     """A node that replays the Split entry after losing its disk starts the child as if it had never had it."""
-    original = births.create_group
+    original = child_replicas.create_group
 
     def create_group(store: Any, group_id: int, *more: Any) -> None:
         original(store, group_id, *more)
         clear_mark(store, group_id)
 
-    patch.setattr(births, "create_group", create_group)
+    patch.setattr(child_replicas, "create_group", create_group)
 
 
 # ---------------------------------------------------------------------- the range rule

@@ -9,9 +9,8 @@ from typing import Any
 import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of
 
-from node.evaluation import split_ranges as range_rule
-from node.leader import leadership
-from node.leader import transaction_handlers as transaction_judges
+from node.evaluation import split_ranges
+from node.leader import leadership, transaction_handlers
 from node.leader.locks import Locks
 from node.leader.transactions import Transactions
 from node.machine.state import PartitionState
@@ -162,7 +161,7 @@ def parent_votes_on_moved_items(patch: Patch) -> None:
     def judge(original: Any, request: Any, partition: int, end: bytes) -> bool:
         return len(request.partitions) == 1 and original(request, partition, end)
 
-    wrap(patch, transaction_judges, "has_moved_part", judge)
+    wrap(patch, transaction_handlers, "has_moved_part", judge)
 
 
 def split_does_not_wait_for_open_transactions(patch: Patch) -> None:
@@ -170,7 +169,7 @@ def split_does_not_wait_for_open_transactions(patch: Patch) -> None:
 
 
 def transaction_ids_are_checked_like_keys(patch: Patch) -> None:
-    patch.setattr(range_rule, "KEYED", range_rule.KEYED | {data_pb2.TRANSACTION_END, data_pb2.TRANSACTION_ASK})
+    patch.setattr(split_ranges, "KEYED", split_ranges.KEYED | {data_pb2.TRANSACTION_END, data_pb2.TRANSACTION_ASK})
 
 
 def child_does_not_know_the_tokens_of_its_parent(patch: Patch) -> None:

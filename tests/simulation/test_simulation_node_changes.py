@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from defect_support import Defect, Patch, must_be_caught, name_of
 
-from node.hosting import node_directory as directory
+from node.hosting import node_directory
 from node.membership import planner
 from node.membership.duties import MembershipDuties
 from simulation import run
@@ -53,12 +53,12 @@ def test_a_cluster_restarts_after_all_founders_were_replaced(monkeypatch: pytest
 
 def take_leases_from_other_hosts(patch: Patch) -> None:
     """All nodes are believed to share one clock."""
-    patch.setattr(directory, "_host_of", lambda _address: "")
+    patch.setattr(node_directory, "_host_of", lambda _address: "")
 
 
 def keep_the_nodes_only_in_memory(patch: Patch) -> None:
     """A node does not store the list of nodes when it changes."""
-    patch.setattr(directory, "store_nodes", lambda _store, _catalog: None)
+    patch.setattr(node_directory, "store_nodes", lambda _store, _catalog: None)
 
 
 def forget_a_node_that_partitions_are_placed_on(patch: Patch) -> None:

@@ -12,8 +12,7 @@ from __future__ import annotations
 from typing import Final
 
 from topology.base import tunables
-from topology.catalog import encryption, stream_changes, table_changes
-from topology.catalog import global_tables as members
+from topology.catalog import encryption, global_tables, stream_changes, table_changes
 from topology.catalog.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
 
@@ -118,6 +117,6 @@ def _end_members(catalog: pb.Catalog, group: pb.GlobalTable) -> None:
     for member in ended.members:
         member.state, member.keeps_table = pb.MEMBER_GONE, False
     for member in ended.members:
-        if members.find_departure(catalog.departures, member.id) is None:
+        if global_tables.find_departure(catalog.departures, member.id) is None:
             ended.own_id = member.id
-            members.add_departure(catalog, ended)
+            global_tables.add_departure(catalog, ended)

@@ -13,8 +13,7 @@ from google.protobuf.message import DecodeError
 
 from topology.base import tunables
 from topology.base.ring import HASH_BYTES, initial_boundaries
-from topology.catalog import encryption, reset, stream_changes, table_changes, throttling
-from topology.catalog import global_tables as members
+from topology.catalog import encryption, global_tables, reset, stream_changes, table_changes, throttling
 from topology.catalog.founding_checks import is_complete
 from topology.catalog.region_links import with_link
 from topology.catalog.tables import JOBS_TABLE, SYSTEM_REGION
@@ -335,28 +334,28 @@ class CatalogState:
         return self._replace(table, table_changes.loaded(table))
 
     def _has_departed(self, group: pb.GlobalTable) -> bool:
-        return bool(group.own_id) and members.find_departure(self._frame.departures, group.own_id) is not None
+        return bool(group.own_id) and global_tables.find_departure(self._frame.departures, group.own_id) is not None
 
     def _set_membership(self, command: pb.SetMembership) -> pb.CatalogResult:
         group = command.group
-        own = members.find_member(group, group.own_id)
+        own = global_tables.find_member(group, group.own_id)
         departs = own is not None and own.state == pb.MEMBER_GONE
         if own is None or not own.id or not (departs or command.table_id):
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
-        name = members.outbox_name(group)
+        name = global_tables.outbox_name(group)
         outbox = next((stream for stream in self._frame.streams if stream.consumer == name), None)
         if outbox is None:
             if command.table_id:
                 return self._result(pb.CATALOG_TABLE_NOT_FOUND)
             if not self._has_departed(group):
-                members.add_departure(self._frame, group)
+                global_tables.add_departure(self._frame, group)
                 self._changed()
             return self._result(pb.CATALOG_OK)
         table = self._by_id.get(outbox.table_id)
         if table is None or (table.table_id, table.revision) != (command.table_id, command.if_revision):
             return self._result(pb.CATALOG_CONFLICT, table)
         if departs:
-            members.add_departure(self._frame, group)
+            global_tables.add_departure(self._frame, group)
             stream_changes.remove_recording(self._frame, outbox.stream_id)
         return self._replace(table, table_changes.with_membership(table, command, departs=departs))
 

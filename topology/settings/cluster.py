@@ -25,7 +25,7 @@ from pydantic_core import ErrorDetails, PydanticCustomError
 from dynamo.arns import DEFAULT_ACCOUNT
 from runtime.spelling import did_you_mean
 from topology.base.addresses import Host, Identifier, ListenHost, Port, join_address
-from topology.settings import cross_checks as relations
+from topology.settings import cross_checks
 from topology.settings.account import AccountId
 from topology.settings.archive import ArchiveSettings, S3Settings
 from topology.settings.capacity import CapacitySettings
@@ -426,7 +426,7 @@ def load_settings(text: str | bytes, source: str, *, is_resolved: bool = False) 
     if settings is not None:
         problems += [
             Problem(document.line_of(finding.path), finding.path, finding.reason)
-            for finding in relations.check(settings)
+            for finding in cross_checks.check(settings)
         ]
     if settings is None or problems:
         raise SettingsError(source, problems)
