@@ -1,9 +1,9 @@
-"""Write transactions: collects the partitions' votes, then sends them the outcome (see
-topology.base.transaction_outcome).
+"""Write transactions: collects the partitions' votes, then sends them the outcome.
 
 A transaction is cancelled only after a partition has voted no. Otherwise a leader that recovers it could find that all
-voted yes. It is reported as committed only after all partitions have applied it, so that every later strong read sees
-it. MOVED counts as a no, because that partition has not voted and will never vote yes.
+voted yes (topology.base.transaction_outcome). It is reported as committed only after all partitions have applied it, so
+that every later strong read sees it. MOVED counts as a no, because that partition has not voted and will never vote
+yes.
 """
 
 from __future__ import annotations
