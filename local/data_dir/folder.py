@@ -9,7 +9,7 @@
     members.json   the nodes and routers that were added or removed since (local.data_dir.member_record)
     routers.yaml   cluster.yaml with the current routers, which read it instead once one was added or removed
     nodes/<id>/    a node's data     logs/<name>.log     run/<name>.pid
-    services/archive/       backups, unless archive.url says otherwise    buckets/     exports and imports, likewise
+    archive/       backups, unless archive.url says otherwise    buckets/     exports and imports, likewise
     security/      the access file and the certificates that `--secure` created (local.security.preparation)
     compile.log, compile.pid    the background build of `up --compile` (local.compiling.background)
     nodes/<id>.rebuild    beside it until that node has begun to be rebuilt (node.storage.damaged_store)

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.unit
 ROOT = Path(__file__).parents[2]
 PACKAGES = (
     *("access", "dynamo", "node", "replication", "router", "runtime", "server", "services", "topology", "wire"),
-    *("archive", "chaos", "cli", "dax", "deploy", "histories", "load", "local", "scripts", "simulation"),
+    *("chaos", "cli", "dax", "deploy", "local", "scripts", "simulation", "testbed"),
 )
 DOCUMENTS = sorted(
     [ROOT / "README.md", ROOT / "CHANGELOG.md"]

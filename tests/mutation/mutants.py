@@ -25,7 +25,7 @@ from cosmic_ray.mutating import mutate_code
 from cosmic_ray.plugins import get_operator
 
 ROOT = Path(__file__).parents[2]
-SOURCES = ("replication/*.py", "node/hosting/placement.py", "node/machine/splits.py", "node/storage/shared_*.py")
+SOURCES = ("replication/**/*.py", "node/hosting/placement.py", "node/machine/splits.py", "node/storage/shared_*.py")
 COMPARISONS = ("Eq_NotEq", "NotEq_Eq", "Lt_LtE", "LtE_Lt", "Gt_GtE", "GtE_Gt", "Is_IsNot", "IsNot_Is")
 OPERATORS = (
     *("ReplaceAndWithOr", "ReplaceOrWithAnd", "ReplaceUnaryOperator_Delete_Not"),

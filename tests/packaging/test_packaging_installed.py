@@ -28,15 +28,7 @@ ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "gift_cards"
 NAME = "trizone_server"
 # What a project of somebody else has, and what it says of itself.
-THEIRS = (
-    "cli/__init__.py",
-    "node.py",
-    "router.py",
-    "runtime/__init__.py",
-    "load/__main__.py",
-    "wire.py",
-    "local.py",
-)
+THEIRS = ("cli/__init__.py", "node.py", "router.py", "runtime/__init__.py", "load/__main__.py", "wire.py", "local.py")
 IMPORTS = "import cli, node, router, wire; print(node.OWNER, router.OWNER, cli.OWNER, wire.OWNER)"
 
 
