@@ -309,12 +309,12 @@ def test_a_retry_on_a_replaced_table_is_authorized_again(bench: Any, operation: 
 class InlineThread:
     """An Offload that runs its work at once."""
 
-    is_here = False
+    is_current_thread = False
 
     def run(self, work: Callable[[], object], ended: Callable[[object], None], may_refuse: bool = True) -> bool:
-        self.is_here = True
+        self.is_current_thread = True
         result = work()
-        self.is_here = False
+        self.is_current_thread = False
         ended(result)
         return True
 
@@ -340,7 +340,7 @@ def test_a_large_request_is_authorized_again_if_the_catalog_changed_meanwhile(be
     assert is_denied(bench, user(allow(ForAllValues_StringEquals=OWN_KEYS)), "PutItem", request)
 
     def race() -> None:
-        assert thread.is_here
+        assert thread.is_current_thread
         change_table(bench, ResourcePolicy=stored(deny()))
 
     call = RacingCall("PutItem", request, caller=user(allow()))
