@@ -106,7 +106,7 @@ def test_without_the_remembered_verdict_the_answer_would_not_hold(
     monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster
 ) -> None:
     """What the test above would see: it can fail."""
-    monkeypatch.setattr("node.leader.handlers.VERDICTS", frozenset())
+    monkeypatch.setattr("node.leader.handlers.FINAL_STATUSES", frozenset())
     slow, fast = routers(cluster)
     write = put(cluster, "mine", "attribute_exists(v)")
     fast.ask(again(write))
