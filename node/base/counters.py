@@ -1,7 +1,7 @@
-"""A node's Prometheus counters and histograms. Values that can be read during a scrape are in
-node.monitoring.host_metrics.
+"""A node's Prometheus counters and histograms.
 
-Invariant: labels on the hot path are bound in advance, so no operation pays for a label lookup.
+Values that can be read during a scrape are in node.monitoring.host_metrics. Invariant: labels on the hot path are bound
+in advance, so no operation pays for a label lookup.
 """
 
 from __future__ import annotations

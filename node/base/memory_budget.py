@@ -1,8 +1,7 @@
 """Divides a node's memory among its parts. Pure.
 
-Called by node.process.configuration. Invariant: peak usage fits, counting memtables, the block cache, in-memory logs,
-entries in flight to followers, and requests with their responses. If the configured sizes do not fit, all shrink
-together.
+Invariant: peak usage fits, counting memtables, the block cache, in-memory logs, entries in flight to followers, and
+requests with their responses. If the configured sizes do not fit, all shrink together.
 """
 
 from __future__ import annotations

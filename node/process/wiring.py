@@ -1,7 +1,6 @@
 """Wires up a node process and runs it: the host, peer links, gRPC services, metrics and background daemons.
 
-Created by node.process.startup once the store is open. On SIGTERM or SIGINT the node transfers its leaderships before
-it stops.
+On SIGTERM or SIGINT the node transfers its leaderships before it stops.
 """
 
 from __future__ import annotations
