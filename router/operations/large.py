@@ -247,7 +247,7 @@ class LargeCalls:
         )
 
     @property
-    def is_here(self) -> bool:
+    def is_parsing_thread(self) -> bool:
         """Whether the current thread is the parsing thread."""
         return self._reading.is_current_thread
 
@@ -265,7 +265,7 @@ class LargeCalls:
 
     def on_loop(self, effect: Callable[[], None]) -> None:
         """Run `effect` on the event loop: immediately if called there, otherwise after the thread's current work."""
-        if self.is_here:
+        if self.is_parsing_thread:
             self._effects.append(effect)
         else:
             effect()

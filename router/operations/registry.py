@@ -378,7 +378,7 @@ class _ThreadOperations(Operations):
 
     def dispatch(self, target: bytes, call: Call) -> None:
         """Run a call on the parsing thread, including a retry after a catalog read. Never raises."""
-        if self._calls.is_here:
+        if self._calls.is_parsing_thread:
             version = self.services.copy.version
             super().dispatch(target, call)
             if call.caller.is_checked and self.services.copy.version != version:
