@@ -100,7 +100,7 @@ class View:
         routers, leaders = self.cluster.routers, {leader.node_id for leader in self.leaders.values()}
         pairs = [pair for router in routers for node in leaders for pair in ((router, node), (node, router))]
         are_running = all(one.process is not None and not one.process.is_paused for one in routers.values())
-        return self.can_serve and are_running and not any(self.cluster.pipes.has_lost_tail(*pair) for pair in pairs)
+        return self.can_serve and are_running and not any(self.cluster.pipes.is_cut(*pair) for pair in pairs)
 
     def marked(self, group_id: int) -> Iterator[Process]:
         """The nodes whose replica is being rebuilt."""
