@@ -12,7 +12,7 @@ from node.base.counters import NodeMetrics
 from node.base.interfaces import HostSettings, Links, Loop
 from node.hosting.durability import Durability
 from node.hosting.sync_watch import SyncWatch
-from replication.batching import appends
+from replication.batching.appends import drop_group
 from replication.messages import Kind, Message
 from replication.ports import Store
 from replication.raft.replica import RaftReplica
@@ -106,4 +106,4 @@ def without_group(held: Held, group_id: int) -> Held | None:
     target, group, message = held
     if group == group_id:
         return None
-    return (target, group, appends.without_group(message, group_id)) if message.kind is Kind.APPENDS_OK else held
+    return (target, group, drop_group(message, group_id)) if message.kind is Kind.APPENDS_OK else held
