@@ -18,7 +18,7 @@ from services.archive.stores import StoreUnavailable
 from services.jobs.context import Context
 from services.jobs.kinds import Kind
 from services.jobs.leases import Lease, LeaseLost
-from services.jobs.supervisor import RESTART_PAUSE_S_MIN, signs_of_work
+from services.jobs.supervisor import RESTART_PAUSE_S_MIN, work_indicators
 from services.jobs.worker import Worker
 from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS, Encryption, Fault, Knobs
@@ -53,7 +53,7 @@ class WorkerProcess(RouterProcess):
     async def _work(self) -> None:
         kinds = {name: replace(kind, run=partial(self._watched, kind)) for name, kind in self._jobs.items()}
         await Worker(Context(self.core.cluster, Path(), self.name), kinds).run()
-        self.idle_at = signs_of_work(self.core.copy)
+        self.idle_at = work_indicators(self.core.copy)
 
     async def _watched(self, kind: Kind, context: Context, lease: Lease) -> None:
         job = lease.job
@@ -142,7 +142,7 @@ class Workers:
         if self._is_dismissed:
             return
         for router_id, router in self._cluster.routers.items():
-            signs = signs_of_work(router.process.core.copy) if router.process is not None else []
+            signs = work_indicators(router.process.core.copy) if router.process is not None else []
             worker = self._running.get(router_id)
             if signs and (worker is None or worker.idle_at not in (None, signs)):
                 self._kill(router_id)

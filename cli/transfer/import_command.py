@@ -32,9 +32,9 @@ from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.json_type import Json
 from runtime.plurals import counted
 from runtime.texts import printable
-from services.imports.checks import Put, Rules
+from services.imports.checks import ItemRules, Put
 from services.imports.csv_items import CsvOptions
-from services.imports.files import Reader
+from services.imports.files import FileReader
 from services.imports.text import Encoding
 
 ERRORS_SHOWN_MAX: Final = 20
@@ -116,7 +116,7 @@ def _typed(option: str, given: Sequence[str], default: str | None) -> dict[str, 
     return types
 
 
-def _reader(description: Json | None, keys: dict[str, str], csv: CsvOptions) -> Reader:
+def _reader(description: Json | None, keys: dict[str, str], csv: CsvOptions) -> FileReader:
     """For the described table, or for a new one with these keys."""
     if len(keys) > 2:
         hint = "specify the partition key, and then the sort key if there is one"
@@ -135,10 +135,10 @@ def _reader(description: Json | None, keys: dict[str, str], csv: CsvOptions) -> 
         text = f"--header is missing the key attribute {lacking[0]!r}"
         raise CommandError(text, hint="list every column, separated by commas", exit_code=EXIT_USAGE)
     options = csv._replace(keys=rules.schema.names, types={**csv.types, **types}, required=tuple(csv.types))
-    return Reader("", rules, options)
+    return FileReader("", rules, options)
 
 
-def _rules(description: Json, types: Json) -> Rules:
+def _rules(description: Json, types: Json) -> ItemRules:
     def attributes(keyed: Json, role: str) -> tuple[KeyAttribute, ...]:
         names = [one["AttributeName"] for one in keyed["KeySchema"] if one["KeyType"] == role]
         return tuple(KeyAttribute(name, types[name]) for name in names)
@@ -151,10 +151,10 @@ def _rules(description: Json, types: Json) -> Rules:
         for one in description.get(member, ())
         if one.get("IndexStatus") != "DELETING"
     ]
-    return Rules(schema, indexes)
+    return ItemRules(schema, indexes)
 
 
-def _check(inputs: Sequence[InputFile], reader: Reader, counts: _Counts) -> None:
+def _check(inputs: Sequence[InputFile], reader: FileReader, counts: _Counts) -> None:
     seen: set[int] = set()
     unreadable = ""
     try:
@@ -189,7 +189,7 @@ def _check(inputs: Sequence[InputFile], reader: Reader, counts: _Counts) -> None
         raise CommandError(text, hint="fix that file, or omit it")
 
 
-def _write(inputs: Sequence[InputFile], reader: Reader, client: TableClient, counts: _Counts) -> None:
+def _write(inputs: Sequence[InputFile], reader: FileReader, client: TableClient, counts: _Counts) -> None:
     pool = ThreadPoolExecutor(CONNECTIONS_MAX)
     try:
         with bar(f"importing into {client.table}") as show:

@@ -16,9 +16,9 @@ from local.base.errors import EXIT_USAGE, CommandError
 from runtime.texts import encoding_of, printable
 from services.archive.folder_store import FolderStore
 from services.archive.stores import BadName, ObjectInfo, StoreUnavailable
-from services.imports.batches import Batch, Batcher, Failed, Position, list_input
+from services.imports.batches import Batch, Batcher, ImportFailed, Position, list_input
 from services.imports.entries import BINARY_MARK
-from services.imports.files import DAMAGE, Reader, unpacked
+from services.imports.files import DECOMPRESSION_ERRORS, FileReader, unpacked
 
 BATCH_RECORDS_MAX: Final = 2000
 BATCH_BYTES_MAX: Final = 4 << 20
@@ -55,7 +55,7 @@ def find_inputs(given: Sequence[Path], forced: Format | None, scratch: Path) -> 
 
 
 def read_inputs(
-    files: Sequence[InputFile], reader: Reader, show: Callable[[float, float], None]
+    files: Sequence[InputFile], reader: FileReader, show: Callable[[float, float], None]
 ) -> Iterator[tuple[InputFile, Batch]]:
     """All records in order. `show` gets the bytes that were read, and their total."""
     before_bytes, total_bytes = 0, max(1, sum(file.size_bytes for file in files))
@@ -74,7 +74,7 @@ def read_inputs(
 def _explained(title: str) -> Iterator[None]:
     try:
         yield
-    except (OSError, StoreUnavailable, BadName, Failed) as error:
+    except (OSError, StoreUnavailable, BadName, ImportFailed) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         hint = "check the file, then run the command again"
         raise CommandError(printable(f"cannot read {title}: {reason}"), hint=hint, exit_code=EXIT_USAGE) from error
@@ -102,7 +102,7 @@ def _copied(path: Path, copy: Path) -> Path:
 def _format_by_content(path: Path) -> Format:
     head = b""
     # Damage is reported when the file is read.
-    with path.open("rb") as stored, suppress(*DAMAGE):
+    with path.open("rb") as stored, suppress(*DECOMPRESSION_ERRORS):
         assert isinstance(stored, io.BufferedReader)
         head = unpacked(stored, "").read(_HEAD_BYTES)
     encoding, mark_bytes = encoding_of(head)

@@ -22,8 +22,8 @@ from runtime.clock import SystemClock
 from runtime.files import write_atomically
 from runtime.json_type import Json
 from runtime.spelling import did_you_mean
-from services.triggers.batches import Failure
-from services.triggers.endpoint import ANSWER_BYTES_MAX, CONNECT_S_MAX
+from services.triggers.batches import DeliveryFailure
+from services.triggers.endpoint import CONNECT_S_MAX, RESPONSE_BYTES_MAX
 from services.triggers.names import Names, name_in
 from services.triggers.processes import OUTPUT_BYTES_MAX, ProcessLimit, ProcessPool
 from services.triggers.programs import program_of
@@ -58,7 +58,7 @@ class TriggerOperator:
             raise CommandError(no_router_text(answers), hint=folder.commands.status)
         router = self._router = self.settings.router(ready[0])
         self._client = RouterClient(
-            self.settings, router, ANSWER_S_MAX, connect_timeout_s=CONNECT_S_MAX, bytes_max=ANSWER_BYTES_MAX
+            self.settings, router, ANSWER_S_MAX, connect_timeout_s=CONNECT_S_MAX, bytes_max=RESPONSE_BYTES_MAX
         )
 
     def call(self, method: str, path: str, region: str, body: Json | None = None, operation: str = "") -> Json:
@@ -82,7 +82,7 @@ class TriggerOperator:
             raise CommandError(text, hint=hint, exit_code=EXIT_USAGE)
         return members
 
-    def load(self, function: FunctionSettings, region: str) -> tuple[Failure | None, str]:
+    def load(self, function: FunctionSettings, region: str) -> tuple[DeliveryFailure | None, str]:
         """Import a Python function once, as a worker would. Returns the failure, if any, and what it printed."""
         arn, printed = function_arn(function.name, region), bytearray()
         program = program_of(self.names.located(function), arn, self._router, os.environ, self.settings)
@@ -90,7 +90,7 @@ class TriggerOperator:
         def keep(output: bytes) -> None:
             printed[:] = (printed + output)[-OUTPUT_BYTES_MAX:]
 
-        async def load_once() -> Failure | None:
+        async def load_once() -> DeliveryFailure | None:
             pool = ProcessPool(program, 1, ProcessLimit(1), keep, SystemClock())
             try:
                 return await pool.load()

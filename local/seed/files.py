@@ -16,8 +16,8 @@ from local.base.errors import CommandError
 from local.seed.nodes import JsonNodes, Node, Tolerates, refusal, yaml_node
 from runtime.files import format_extension
 from runtime.texts import encoding_of
-from services.imports.entries import Fault
-from services.imports.files import DAMAGE, Metered, unpacked
+from services.imports.entries import RecordError
+from services.imports.files import DECOMPRESSION_ERRORS, Metered, unpacked
 from services.imports.json_items import read_objects
 from services.imports.text import (
     RECORD_CHARACTERS_MAX,
@@ -115,7 +115,7 @@ def _files_in(root: Path) -> Iterator[SeedFile]:
 def _explained(file: str) -> Iterator[None]:
     try:
         yield
-    except DAMAGE as error:
+    except DECOMPRESSION_ERRORS as error:
         raise refusal(file, f"the compressed file is damaged or truncated: {error}") from error
     except OSError as error:
         raise refusal(file, f"cannot read the seed: {error.strerror or error}", "check the path") from error
@@ -133,7 +133,7 @@ def opened(file: SeedFile) -> Iterator[IO[bytes]]:
         yield unpacked(stored, "")
 
 
-def refusal_of(file: str, fault: Fault) -> CommandError:
+def refusal_of(file: str, fault: RecordError) -> CommandError:
     """The error for what a reader of `trizone import` has found."""
     reason = _IMPORT_ADVICE.sub("", fault.reason)
     if "no header:" in reason:
@@ -184,13 +184,13 @@ def json_records(file: SeedFile, tolerates: Tolerates | None = None) -> Generato
         # A Scan is read in pieces only if it must be: in pieces, it looks like an item whose first attribute is Items.
         is_large = len(text.peek(RECORD_CHARACTERS_MAX)) == RECORD_CHARACTERS_MAX
         for entry, _ in read_objects(text, nodes.decoder, _NO_OBJECT, opens_scans=is_large):
-            if isinstance(entry, Fault):
+            if isinstance(entry, RecordError):
                 raise refusal_of(str(file), entry._replace(reason=_json_reason(entry)))
             metered.bytes_left = SKIPPED_BYTES_MAX
             yield nodes.node(entry, tolerates)
 
 
-def _json_reason(fault: Fault) -> str:
+def _json_reason(fault: RecordError) -> str:
     if not fault.reason.startswith(_NO_OBJECT):
         return fault.reason.replace(TOO_LONG, _RECORD_TOO_LONG)
     found = fault.text.splitlines()[0][:40]

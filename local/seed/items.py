@@ -14,9 +14,9 @@ from dynamo.values import decode_item
 from local.seed.definitions import Definition
 from local.seed.model import SeedTable
 from local.seed.nodes import Node, Number, refusal
-from services.imports.checks import Put, Rules
+from services.imports.checks import ItemRules, Put
 from services.imports.csv_items import CsvOptions
-from services.imports.entries import Entry, Fault, Place
+from services.imports.entries import Entry, Place, RecordError
 
 # A seed is held in memory, so that it can be loaded again quickly.
 ITEMS_MAX: Final = 200_000
@@ -52,7 +52,7 @@ class TableItems:
             IndexDefinition(0, one.name, one.kind, schema, one.partition, one.sort, None)
             for one in definition.parsed.indexes
         ]
-        self.rules = Rules(schema, indexes)
+        self.rules = ItemRules(schema, indexes)
         self._types = {
             one["AttributeName"]: one["AttributeType"] for one in definition.table.request["AttributeDefinitions"]
         }
@@ -76,7 +76,7 @@ class TableItems:
             missing = f"the item has no key attribute {self.rules.schema.partition.name!r}"
             raise node.refuse(f"table {self.definition.table.name!r}: {missing}; it has {', '.join(item) or 'nothing'}")
         checked = self.rules.check(Entry(Place(), {"Item": item}))
-        if isinstance(checked, Fault):
+        if isinstance(checked, RecordError):
             name = next((name for name in item if checked.reason.startswith(f"attribute {name!r}:")), None)
             where = node.where if name is None else node[name].where
             raise refusal(where, f"table {self.definition.table.name!r}: {checked.reason}")

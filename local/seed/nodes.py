@@ -197,7 +197,7 @@ class JsonNodes:
         """Raises CommandError if an object has the same key twice."""
 
         def line_at(offset: int) -> int:
-            return entry.place.behind(entry.text[:offset]).line
+            return entry.place.after(entry.text[:offset]).line
 
         def line_of(path: Path) -> int:
             # A missing member has the line of its nearest ancestor.

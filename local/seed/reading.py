@@ -38,8 +38,8 @@ from local.seed.serverless import is_service, read_service
 from local.seed.templates import is_template, read_template
 from local.seed.workbench import is_model, read_model
 from runtime.spelling import did_you_mean
-from services.imports.entries import Fault
-from services.imports.files import Reader
+from services.imports.entries import RecordError
+from services.imports.files import FileReader
 
 TABLES_MAX: Final = 2500
 _DEFINITIONS: Final = (
@@ -242,8 +242,8 @@ class _SeedReader:
     def _read_csv(self, file: SeedFile, table: TableItems) -> None:
         title = str(file)
         with opened(file) as content:
-            for one in Reader("CSV", table.rules, table.csv).read(content):
-                if isinstance(one, Fault):
+            for one in FileReader("CSV", table.rules, table.csv).read(content):
+                if isinstance(one, RecordError):
                     raise refusal_of(title, one._replace(reason=f"table {table.definition.table.name!r}: {one.reason}"))
                 table.add(one, title, partial("{}:{}".format, title, one.place.line))
 

@@ -14,13 +14,13 @@ from server.admin.loop_bridge import LoopBridge
 from services.backups.schedule_api import change_schedule, schedule_rows
 from services.backups.status import overview
 from services.jobs.cluster import Cluster
-from services.jobs.supervisor import signs_of_work
+from services.jobs.supervisor import work_indicators
 from topology.base.job_kinds import UPKEEP
 
 
 async def backup_report(cluster: Cluster) -> Json:
     """Backups, recovery windows, jobs and schedules of all regions. Raises DynamoError."""
-    if not signs_of_work(cluster.copy):
+    if not work_indicators(cluster.copy):
         return {"backups": [], "recoveries": [], "jobs": [], "schedules": [], "archive_problem": ""}
     upkeep = await cluster.jobs.get(UPKEEP, UPKEEP)
     problem = upkeep.progress.get("problem", "") if upkeep else ""

@@ -17,7 +17,7 @@ from server.admin.backups import backup_report
 from server.admin.encryption import with_own_key
 from services.global_tables.status import read_all
 from services.jobs.cluster import Cluster
-from services.jobs.supervisor import signs_of_work
+from services.jobs.supervisor import work_indicators
 from services.triggers.mappings import Mappings
 from topology.status.problems import (
     Problem,
@@ -42,7 +42,7 @@ def checks_of(cluster: Cluster, mappings: Mappings) -> dict[str, Check]:
     """By the console's page that shows the details."""
 
     async def triggers() -> list[Problem]:
-        return list(trigger_problems(await mappings.status())) if signs_of_work(cluster.copy) else []
+        return list(trigger_problems(await mappings.status())) if work_indicators(cluster.copy) else []
 
     async def backups() -> list[Problem]:
         report = await backup_report(cluster)

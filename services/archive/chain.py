@@ -67,36 +67,38 @@ class Chain:
     def stored_bytes(self) -> int:
         return sum(run.stored_bytes for run in self.runs)
 
-    def _behind(self, base: Base) -> list[Run]:
+    def _runs_after(self, base: Base) -> list[Run]:
         return [run for run in self.changes if run.newest_time > base.complete_time]
 
-    def _reach(self, base: Base) -> int:
+    def _last_restorable_time(self, base: Base) -> int:
         """The last time that can be made of a base."""
         if base.run.damage:
             return -1
-        return min((run.oldest_time - 1 for run in self._behind(base) if run.damage), default=FOREVER)
+        return min((run.oldest_time - 1 for run in self._runs_after(base) if run.damage), default=FOREVER)
 
     def covering(self, first: int, last: int) -> Chain | None:
         """One base and the runs that bring back all times from `first` to `last`; None: there are none."""
         for base in reversed(self.bases):
-            if base.valid_time <= first and last <= self._reach(base):
-                return Chain(self.root, [base], [run for run in self._behind(base) if run.oldest_time <= last], last)
+            if base.valid_time <= first and last <= self._last_restorable_time(base):
+                return Chain(
+                    self.root, [base], [run for run in self._runs_after(base) if run.oldest_time <= last], last
+                )
         return None
 
     @property
     def current_base(self) -> Base | None:
         """The base for now and all later times; None: the table has to be copied."""
-        return next((base for base in reversed(self.bases) if self._reach(base) == FOREVER), None)
+        return next((base for base in reversed(self.bases) if self._last_restorable_time(base) == FOREVER), None)
 
     def missing(self) -> list[tuple[int, int]]:
         """First and last time of each span that damage has taken."""
-        spans, lacking = [], self.bases[0].valid_time if self.bases else FOREVER
-        for first, last in sorted((base.valid_time, self._reach(base)) for base in self.bases):
+        spans, gap_start = [], self.bases[0].valid_time if self.bases else FOREVER
+        for first, last in sorted((base.valid_time, self._last_restorable_time(base)) for base in self.bases):
             if first <= last:
-                if lacking < first:
-                    spans.append((lacking, first - 1))
-                lacking = max(lacking, last + 1)
-        return [*spans, (lacking, FOREVER)] if lacking < FOREVER else spans
+                if gap_start < first:
+                    spans.append((gap_start, first - 1))
+                gap_start = max(gap_start, last + 1)
+        return [*spans, (gap_start, FOREVER)] if gap_start < FOREVER else spans
 
     def recent(self) -> list[Run]:
         """The runs behind the newest base. Only these are merged, so that older ones can expire with their base."""
@@ -116,7 +118,7 @@ class Chain:
         merged.level = 1 + max(run.level for run in runs)
         self.changes[first : first + len(runs)] = [merged]
 
-    def wants_base(self, now_ms: int, interval_ms: int) -> bool:
+    def needs_new_base(self, now_ms: int, interval_ms: int) -> bool:
         """Whether a new base is worth its bytes: it shortens restores, and lets what is older expire."""
         base, changed_bytes = self.bases[-1], sum(run.stored_bytes for run in self.recent())
         if len(self.bases) >= FREQUENT_BASES_MAX:
@@ -126,13 +128,13 @@ class Chain:
 
     def successor(self, earliest: int) -> Base | None:
         """The base that makes older ones unnecessary for all times from `earliest` on; None: nothing can expire."""
-        sound = [base for base in self.bases[1:] if base.valid_time <= earliest and not base.run.damage]
-        return sound[-1] if sound else None
+        intact = [base for base in self.bases[1:] if base.valid_time <= earliest and not base.run.damage]
+        return intact[-1] if intact else None
 
     def expire(self, earliest: int) -> bool:
         """Forget what no time from `earliest` on needs; whether there was any."""
         if (base := self.successor(earliest)) is None:
             return False
         del self.bases[: self.bases.index(base)]
-        self.changes[:] = self._behind(base)
+        self.changes[:] = self._runs_after(base)
         return True

@@ -95,19 +95,19 @@ def _digest(backup: object) -> str:
 def write_manifest(store: ObjectStore, manifest: Manifest) -> None:
     """From now on the backup exists."""
     plain = manifest.to_json()
-    whole = {"format": FORMAT, "sha256": _digest(plain), "backup": plain}
-    store.put(manifest_name(manifest.backup_id), orjson.dumps(whole, option=orjson.OPT_INDENT_2))
+    document = {"format": FORMAT, "sha256": _digest(plain), "backup": plain}
+    store.put(manifest_name(manifest.backup_id), orjson.dumps(document, option=orjson.OPT_INDENT_2))
 
 
 def read_manifest(store: ObjectStore, backup_id: str) -> Manifest:
     """Raises Damaged."""
     name = manifest_name(backup_id)
     try:
-        whole = orjson.loads(store.get(name))
-        if whole["format"] > FORMAT:
-            raise Damaged(f"{name} has format {whole['format']}, which requires a newer version of Trizone")
-        manifest = Manifest.from_json(whole["backup"])
-        if whole["sha256"] == _digest(whole["backup"]) and manifest.backup_id == backup_id:
+        document = orjson.loads(store.get(name))
+        if document["format"] > FORMAT:
+            raise Damaged(f"{name} has format {document['format']}, which requires a newer version of Trizone")
+        manifest = Manifest.from_json(document["backup"])
+        if document["sha256"] == _digest(document["backup"]) and manifest.backup_id == backup_id:
             return manifest
     except ObjectMissing:
         raise Damaged(f"{name} is missing") from None

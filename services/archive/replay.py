@@ -10,7 +10,7 @@ from services.archive.runs import Damaged, Run, Version, key_of, merge_runs
 from services.archive.stores import ObjectStore
 
 
-def share_before(key: bytes) -> float:
+def fraction_before(key: bytes) -> float:
     """Which part of a table lies before an item key, which begins with a hash."""
     return int.from_bytes(key[:4].ljust(4, b"\x00"), "big") / 2**32
 

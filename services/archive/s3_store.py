@@ -34,7 +34,7 @@ READ_TIMEOUT_S: Final = 15.0
 _CONNECTIONS_KEPT_MAX: Final = 32
 _BAD_NAME_CODES: Final = frozenset({"KeyTooLongError", "InvalidBucketName", "XMinioInvalidObjectName"})
 # A response with one of these statuses will be the same next time, unless it has one of the codes below.
-_LASTING_STATUSES: Final = frozenset({301, 400, 401, 403, 404, 405, 501})
+_PERMANENT_STATUSES: Final = frozenset({301, 400, 401, 403, 404, 405, 501})
 _TEMPORARY_CODES: Final = frozenset(
     {"RequestTimeout", "IncompleteBody", "BadDigest", "ExpiredToken", "TokenRefreshRequired", "KMS.ThrottlingException"}
 )
@@ -86,8 +86,8 @@ class S3Store:
         self._server = server
         self._bucket = bucket
         self._prefix = prefix
-        self._bucket_members = _given(Bucket=bucket, ExpectedBucketOwner=options.owner)
-        self._encryption = _given(ServerSideEncryption=options.encryption, SSEKMSKeyId=options.kms_key_id)
+        self._bucket_members = _non_empty(Bucket=bucket, ExpectedBucketOwner=options.owner)
+        self._encryption = _non_empty(ServerSideEncryption=options.encryption, SSEKMSKeyId=options.kms_key_id)
 
     def __str__(self) -> str:
         return f"s3://{self._bucket}/{self._prefix}".removesuffix("/")
@@ -171,8 +171,8 @@ class S3Store:
             reason = f"{where} rejected the request{f' for {name}' if name else ''}: {code}: {message}"
             if code in _BAD_NAME_CODES:
                 raise BadName(reason) from error
-            if lasting := _lasting_code(error.response["ResponseMetadata"]["HTTPStatusCode"], code):
-                raise StoreRefused(lasting, reason) from error
+            if permanent := _permanent_error_code(error.response["ResponseMetadata"]["HTTPStatusCode"], code):
+                raise StoreRefused(permanent, reason) from error
             raise StoreUnavailable(reason) from error
         except (exceptions.BotoCoreError, HTTPError, OSError) as error:
             raise StoreUnavailable(f"{where} cannot be reached: {error}") from error
@@ -180,16 +180,16 @@ class S3Store:
             raise self._not_s3() from error
 
 
-def _given(**members: str) -> dict[str, str]:
+def _non_empty(**members: str) -> dict[str, str]:
     return {name: value for name, value in members.items() if value}
 
 
-def _lasting_code(status: int, code: str) -> str:
+def _permanent_error_code(status: int, code: str) -> str:
     """The code of an error that a retry will not fix; empty for any other."""
     if not code or code.isdigit():
         # Not S3's own error. A proxy may respond with 404 while the server behind it restarts.
         return "AccessDenied" if status in (401, 403) else ""
-    return code if status in _LASTING_STATUSES and code not in _TEMPORARY_CODES else ""
+    return code if status in _PERMANENT_STATUSES and code not in _TEMPORARY_CODES else ""
 
 
 def _is_web_page(response: Any) -> bool:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from services.archive.chain import Base
-from services.archive.replay import rewound, share_before
+from services.archive.replay import fraction_before, rewound
 from services.archive.runs import OBJECT_BYTES, Damaged, Version
 from services.backups.partitions import States
 from services.backups.recording import Recording
@@ -35,14 +35,14 @@ async def copy_table(recording: Recording, shipper: Shipper) -> Base:
         await _begin(recording, shipper, await recording.partitions.now() if chain.bases else 0)
     while True:
         try:
-            base = await _go_on(recording, shipper)
+            base = await _continue_copy(recording, shipper)
             break
         except _GapInChanges:
             await recording.partitions.mark_all(data_pb2.RecordingMark(resumes=True))
             await _begin(recording, shipper, await recording.partitions.now())
     if recording.has_old_items and not chain.bases:
         with suppress(Damaged):
-            base = await _as_opened(recording, shipper, base)
+            base = await _rewind_to_opening(recording, shipper, base)
     chain.bases.append(base)
     del progress["copying"]
     progress["done"] = 1.0
@@ -55,7 +55,7 @@ async def _begin(recording: Recording, shipper: Shipper, complete_time: int) -> 
     recording.progress |= {"copying": Base(complete_time=complete_time), "cursor": ""}
 
 
-async def _go_on(recording: Recording, shipper: Shipper) -> Base:
+async def _continue_copy(recording: Recording, shipper: Shipper) -> Base:
     """Until the base is whole. Raises _GapInChanges."""
     progress = recording.progress
     base: Base = progress["copying"]
@@ -63,19 +63,19 @@ async def _go_on(recording: Recording, shipper: Shipper) -> Base:
         async for versions in _objects(recording, shipper, base, bytes.fromhex(progress["cursor"])):
             await recording.append_object(recording.chain.root, base.run, segment, versions)
             cursor = versions[-1][0]
-            progress |= {"cursor": cursor.hex(), "done": share_before(cursor), "items": base.run.versions}
+            progress |= {"cursor": cursor.hex(), "done": fraction_before(cursor), "items": base.run.versions}
             await recording.compact()
-    _refuse_gap(base, await recording.partitions.states())
+    _check_for_gap(base, await recording.partitions.states())
     return base
 
 
-def _refuse_gap(base: Base, states: States) -> None:
+def _check_for_gap(base: Base, states: States) -> None:
     is_late = base.valid_time > max(state.opened_time for state in states.values())
     if is_late and any(state.gap_end > base.complete_time for state in states.values()):
         raise _GapInChanges
 
 
-async def _as_opened(recording: Recording, shipper: Shipper, base: Base) -> Base:
+async def _rewind_to_opening(recording: Recording, shipper: Shipper, base: Base) -> Base:
     """The first base as of the time from which clients were promised restores, also if no snapshot has lasted."""
     chain, opened_time = recording.chain, await recording.partitions.opened_time()
     if base.valid_time == opened_time:
@@ -129,7 +129,7 @@ async def _pages(recording: Recording, base: Base, after: bytes) -> AsyncIterato
         except PartitionMoved:
             continue
         base.valid_time = max(base.valid_time, page.time)
-        _refuse_gap(base, states)
+        _check_for_gap(base, states)
         if page.rows.keys:
             start = after = page.rows.keys[-1]
             yield page.rows

@@ -47,10 +47,10 @@ async def run(context: Context, _lease: Lease) -> None:
             await wake_upkeep(cluster)
             woken_for |= new
         for table in tables:
-            own = [job for job in recordings if _is_of(table, job)]
+            own = [job for job in recordings if _belongs_to(table, job)]
             early = early_backups.setdefault(table.table_id, {job.id for job in own if job.kind == TAKE_BACKUP})
             is_recording = any(_may_have_plaintext(job, early) for job in own)
-            if not is_recording and not any(_is_of(table, backup.job) for backup in readable):
+            if not is_recording and not any(_belongs_to(table, backup.job) for backup in readable):
                 end = catalog_pb2.EndPlaintextArchive(table_id=table.table_id)
                 await cluster.command(catalog_pb2.CatalogCommand(end_plaintext_archive=end))
         if _waiting_tables(cluster):
@@ -65,7 +65,7 @@ async def _recordings(cluster: Cluster) -> list[Job]:
     return list({recording_name(job.kind, job.id): job for job in jobs}.values())
 
 
-def _is_of(table: TableInfo, job: Job) -> bool:
+def _belongs_to(table: TableInfo, job: Job) -> bool:
     """The table of jobs waits for the whole archive, which has the backups of deleted tables too."""
     return table.region == SYSTEM_REGION or job.spec["table_arn"] == table_arn(table.region, table.name)
 

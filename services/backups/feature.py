@@ -6,7 +6,7 @@ from typing import Final
 
 from services.backups import backup_api, recovery_api, restore_api
 from services.jobs.feature import Feature
-from services.jobs.kinds import Kind, Urgency, cancellable, stopped_at_once
+from services.jobs.kinds import Kind, UrgentWork, cancel_on_stop, cancellable
 from topology.base import job_kinds
 from wire.levels import BACKUPS_LEVEL
 
@@ -16,15 +16,15 @@ def _job_kinds() -> dict[str, Kind]:
 
     return {
         job_kinds.TAKE_BACKUP: Kind(
-            stopped_at_once(take_backup.run),
+            cancel_on_stop(take_backup.run),
             is_discarded=True,
             is_queued=True,
-            urgency=Urgency(take_backup.is_recording_changes, stopped_at_once(take_backup.pause_while_queued)),
+            urgent_work=UrgentWork(take_backup.is_recording_changes, cancel_on_stop(take_backup.pause_while_queued)),
         ),
-        job_kinds.RECOVERY: Kind(stopped_at_once(recovery.run), is_discarded=True),
-        job_kinds.RESTORE: cancellable(stopped_at_once(restore.run), restore.is_cancelled),
+        job_kinds.RECOVERY: Kind(cancel_on_stop(recovery.run), is_discarded=True),
+        job_kinds.RESTORE: cancellable(cancel_on_stop(restore.run), restore.is_cancelled),
         job_kinds.UPKEEP: Kind(upkeep.run),
-        job_kinds.ENCRYPT_ARCHIVE: Kind(stopped_at_once(encrypting.run), encrypting.follow_catalog, is_discarded=True),
+        job_kinds.ENCRYPT_ARCHIVE: Kind(cancel_on_stop(encrypting.run), encrypting.follow_catalog, is_discarded=True),
         job_kinds.SCHEDULE: Kind(schedules.run),
     }
 

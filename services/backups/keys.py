@@ -125,7 +125,7 @@ class RecordingKeys:
         self._progress = lease.job.progress
         self._follows_table = follows_table
         self._data_keys: list[UsableKey] | None = None
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         # What new objects are encrypted with; None: nothing.
         self.current: ObjectKey | None = None
         # How often that has changed.
@@ -134,7 +134,7 @@ class RecordingKeys:
     async def store(self, table: TableInfo | None) -> EncryptedArchive:
         """The archive for the next read or write, which goes by the table's encryption as it is now."""
         cluster = self._cluster
-        async with self._turn:
+        async with self._lock:
             if self._data_keys is None:
                 self._data_keys = await _saved_keys(cluster, self._progress)
             wanted = self._wanted(table, self._data_keys)

@@ -23,8 +23,8 @@ from wire import catalog_pb2, data_pb2
 ROWS_BYTES: Final = 128 * 1024
 ROWS_MAX: Final = 512
 # Under way at a time: of many rows each, and of one item.
-OPERATIONS_MAX: Final = 4
-ITEMS_MAX: Final = 128
+ROW_BATCHES_IN_FLIGHT_MAX: Final = 4
+ITEMS_IN_FLIGHT_MAX: Final = 128
 _REFUSALS: Final = ("ValidationException", "ItemCollectionSizeLimitExceededException")
 
 # Kind, partition, key, item.
@@ -51,7 +51,7 @@ def _is_writable(table: TableInfo) -> bool:
 class Loader:
     def __init__(self, context: Context, lease: Lease, table_uuid: str) -> None:
         self._cluster = context.cluster
-        self._board = context.job_list
+        self._job_list = context.job_list
         self._lease = lease
         self._uuid = table_uuid
         self._has_begun = False
@@ -70,32 +70,32 @@ class Loader:
         """The table when it can be written; None: it has been loaded. Raises TableDeleted."""
         await self._cluster.confirm()
         while not _is_writable(self.table()):
-            await self._board.next_poll()
+            await self._job_list.next_poll()
         self._has_begun = bool(self.table().load_job_json)
         return self.table() if self._has_begun else None
 
     async def write(self, rows: list[tuple[bytes, bytes]]) -> None:
         """Item keys and records; of equal keys the last one counts. Raises TableDeleted, LoadRefused."""
         table = self.table()
-        operations = self._operations(dict(rows), is_alone=bool(table.local_indexes))
+        operations = self._operations(dict(rows), one_by_one=bool(table.local_indexes))
 
         async def send_all() -> None:
             for operation in operations:
                 await self._send(table.table_id, operation)
 
-        senders = [send_all() for _ in range(ITEMS_MAX if table.local_indexes else OPERATIONS_MAX)]
+        senders = [send_all() for _ in range(ITEMS_IN_FLIGHT_MAX if table.local_indexes else ROW_BATCHES_IN_FLIGHT_MAX)]
         for error in await asyncio.gather(*senders, return_exceptions=True):
             if error is not None:
                 raise error
 
-    def _operations(self, records: dict[bytes, bytes], *, is_alone: bool) -> Iterator[_Operation]:
+    def _operations(self, records: dict[bytes, bytes], *, one_by_one: bool) -> Iterator[_Operation]:
         """Local indexes want each item to be written alone."""
         partition_map = self._cluster.partition_map
         keys_of: dict[int, list[bytes]] = {}
         for key in records:
             keys_of.setdefault(partition_map.locate(key[:PARTITION_HASH_BYTES]), []).append(key)
         for partition, keys in keys_of.items():
-            if is_alone:
+            if one_by_one:
                 yield from ((data_pb2.LOAD_ITEM, partition, key, records[key]) for key in keys)
                 continue
             step = max(1, min(ROWS_MAX, ROWS_BYTES * len(keys) // sum(len(records[key]) for key in keys)))
@@ -109,7 +109,7 @@ class Loader:
         while True:
             self._lease.check()
             try:
-                await self._cluster.ask(kind, partition, table_id, item, key=key)
+                await self._cluster.submit(kind, partition, table_id, item, key=key)
                 return
             except PartitionMoved:
                 # A LOAD_ITEM follows its key by itself.
@@ -123,7 +123,7 @@ class Loader:
 
     async def _regroup(self, table_id: int, rows: data_pb2.Rows) -> None:
         """Send rows again, by the map that now shows the split of their partition."""
-        for operation in self._operations(dict(zip(rows.keys, rows.items, strict=True)), is_alone=False):
+        for operation in self._operations(dict(zip(rows.keys, rows.items, strict=True)), one_by_one=False):
             await self._send(table_id, operation)
 
     async def finish(self) -> None:
@@ -135,7 +135,7 @@ class Loader:
             end = catalog_pb2.EndLoad(table_id=table.table_id)
             await self._cluster.command(catalog_pb2.CatalogCommand(end_load=end))
         while (table := self._find()) is not None and table.state == CREATING:
-            await self._board.next_poll()
+            await self._job_list.next_poll()
 
     async def abandon(self) -> None:
         """Delete the table unless it was loaded; returns when it is gone."""
@@ -146,4 +146,4 @@ class Loader:
                     name=table.name, region=table.region, table_id=table.table_id, if_revision=table.revision
                 )
                 await self._cluster.command(catalog_pb2.CatalogCommand(delete_table=delete))
-            await self._board.next_poll()
+            await self._job_list.next_poll()

@@ -13,7 +13,7 @@ from services.jobs.cluster import Cluster
 
 T = TypeVar("T")
 # A check works for at most one part in so many of the time.
-CHECK_SHARE: Final = 10
+CHECK_TIME_DIVISOR: Final = 10
 PUT_S_MAX: Final = 10.0
 
 
@@ -46,7 +46,7 @@ async def find_damage(cluster: Cluster, store: ObjectStore, names: Iterable[str]
             await cluster.offload(read_object, store, name)
         except Damaged as damage:
             return str(damage)
-        await asyncio.sleep(min(1.0, (CHECK_SHARE - 1) * (cluster.clock.monotonic() - began_s)))
+        await asyncio.sleep(min(1.0, (CHECK_TIME_DIVISOR - 1) * (cluster.clock.monotonic() - began_s)))
     return ""
 
 

@@ -24,11 +24,11 @@ SNAPSHOT_ATTEMPTS: Final = 2
 States = dict[int, data_pb2.RecordingState]
 
 
-async def _answered(ask: Callable[[], Awaitable[T]]) -> T:
+async def _with_retries(submit: Callable[[], Awaitable[T]]) -> T:
     """Retry until there is a response. Raises PartitionMoved, which no retry of the same request can cure."""
     while True:
         try:
-            return await ask()
+            return await submit()
         except PartitionMoved:
             raise
         except DynamoError:
@@ -45,7 +45,7 @@ class Partitions:
     async def states(self) -> States:
         """As they are now, once all record. They cover the ring once, and each parent comes before its children."""
         while True:
-            states = await _answered(partial(self._cluster.recording_states, self._stream_id))
+            states = await _with_retries(partial(self._cluster.recording_states, self._stream_id))
             if all(state.opened_time for state in states.values()):
                 return states
             await asyncio.sleep(RETRY_S)
@@ -61,29 +61,33 @@ class Partitions:
     async def mark(self, partition: int, mark: data_pb2.RecordingMark, later_than: int = 0) -> None:
         """Log an entry that concerns only this partition's own rows or time, so a new child does not need it."""
         cluster, item = self._cluster, mark.SerializeToString()
-        ask = partial(cluster.ask, data_pb2.RECORDING_MARK, partition, self._stream_id, item, issued_at=later_than)
+        submit = partial(
+            cluster.submit, data_pb2.RECORDING_MARK, partition, self._stream_id, item, issued_at=later_than
+        )
         while True:
             with suppress(PartitionMoved):
-                await _answered(partial(ask, splits=cluster.partition_map.splits[partition]))
+                await _with_retries(partial(submit, splits=cluster.partition_map.splits[partition]))
                 return
 
     async def mark_all(self, mark: data_pb2.RecordingMark) -> None:
         """Log the same entry in each, once all record. A child that is created later inherits its effect."""
         await self.states()
         item = mark.SerializeToString()
-        await _answered(partial(self._cluster.ask_all, data_pb2.RECORDING_MARK, self._stream_id, item))
+        await _with_retries(partial(self._cluster.submit_to_all, data_pb2.RECORDING_MARK, self._stream_id, item))
 
     async def changes(self, partition: int, state: data_pb2.RecordingState, after: int) -> data_pb2.StreamPage:
         """One row or more behind the position `after`; `state` must show that there are some."""
         read = data_pb2.StreamRead(
             shard_ms=state.opened_time >> 16, position=after + 1, until=state.newest_position, limit=STREAM_RECORDS_MAX
         )
-        ask = partial(self._cluster.ask, data_pb2.STREAM_READ, partition, self._stream_id, read.SerializeToString())
-        page = data_pb2.StreamPage.FromString(await _answered(ask))
+        submit = partial(
+            self._cluster.submit, data_pb2.STREAM_READ, partition, self._stream_id, read.SerializeToString()
+        )
+        page = data_pb2.StreamPage.FromString(await _with_retries(submit))
         while not page.rows:
             # That replica lags.
             await asyncio.sleep(RETRY_S)
-            page = data_pb2.StreamPage.FromString(await _answered(partial(ask, prefers_leader=True)))
+            page = data_pb2.StreamPage.FromString(await _with_retries(partial(submit, prefers_leader=True)))
         return page
 
     async def items(
@@ -96,7 +100,7 @@ class Partitions:
 
         async def read(*, needs_snapshot: bool) -> data_pb2.BasePage:
             item = data_pb2.BaseRead(after=after, time_min=time_min, needs_snapshot=needs_snapshot).SerializeToString()
-            answer = await self._cluster.ask(data_pb2.BASE_READ, partition, self._stream_id, item, splits=splits)
+            answer = await self._cluster.submit(data_pb2.BASE_READ, partition, self._stream_id, item, splits=splits)
             return data_pb2.BasePage.FromString(answer)
 
         for _ in range(SNAPSHOT_ATTEMPTS if from_snapshot else 0):
@@ -106,4 +110,4 @@ class Partitions:
                 raise
             except DynamoError:
                 await self.states()
-        return await _answered(partial(read, needs_snapshot=False))
+        return await _with_retries(partial(read, needs_snapshot=False))

@@ -129,7 +129,7 @@ class Recording:
             except Damaged:
                 store = await self.store()
                 for run in runs:
-                    await self._note(run, await find_damage(self.cluster, store, run.names(self.chain.root)))
+                    await self._record_damage(run, await find_damage(self.cluster, store, run.names(self.chain.root)))
 
     async def check(self) -> None:
         """Read every object. Damage that somebody has mended, from a copy of the archive, is forgotten."""
@@ -145,9 +145,9 @@ class Recording:
             if damage := await find_damage(self.cluster, await self.store(), [name]):
                 break
             await self.compact()
-        await self._note(run, damage)
+        await self._record_damage(run, damage)
 
-    async def _note(self, run: Run, damage: str) -> None:
+    async def _record_damage(self, run: Run, damage: str) -> None:
         before, run.damage = run.damage, damage
         if damage and not before:
             await self.lease.save()

@@ -79,13 +79,13 @@ async def _maintain(recording: Recording, shipper: Shipper) -> None:
     recording.progress.setdefault("checked_ms", recording.cluster.clock.wall_ms())
     while True:
         try:
-            await _do_what_is_due(recording, shipper)
+            await _run_due_tasks(recording, shipper)
         except Damaged:
             await recording.check()
         await recording.job_list.next_poll()
 
 
-async def _do_what_is_due(recording: Recording, shipper: Shipper) -> None:
+async def _run_due_tasks(recording: Recording, shipper: Shipper) -> None:
     job, chain, progress = recording.lease.job, recording.chain, recording.progress
     settings, now_ms = recording.cluster.settings.archive, recording.cluster.clock.wall_ms()
     await recording.encrypt()
@@ -96,7 +96,7 @@ async def _do_what_is_due(recording: Recording, shipper: Shipper) -> None:
     if chain.current_base is None or "copying" in progress:
         await copy_table(recording, shipper)
     await recording.compact()
-    if chain.wants_base(now_ms, settings.base_interval_ms):
+    if chain.needs_new_base(now_ms, settings.base_interval_ms):
         runs = chain.recent()
         time = max(chain.bases[-1].valid_time, *(run.newest_time for run in runs))
         if len(runs) > 1:

@@ -37,7 +37,7 @@ def to_ms(seconds: float) -> int:
     return math.floor(max(0, min(seconds, _SECONDS_MAX)) * 1000 + 0.001)
 
 
-def _shown(time_ms: int) -> str:
+def _format_time(time_ms: int) -> str:
     return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
@@ -47,7 +47,7 @@ def kept_since_ms(setting: Json, now_ms: int) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Window:
+class RecoveryWindow:
     """The times of a table that can be restored, both ends included."""
 
     recording_id: str
@@ -72,9 +72,9 @@ class Window:
         """Why a time, or the changes from `since_ms` to it, cannot be had; empty: it can."""
         first_ms = time_ms if since_ms is None else since_ms
         if first_ms < self.earliest_ms or time_ms > max(self.latest_ms, self.earliest_second_ms):
-            return f"the time must be between {_shown(self.earliest_ms)} and {_shown(self.latest_ms)}"
+            return f"the time must be between {_format_time(self.earliest_ms)} and {_format_time(self.latest_ms)}"
         if self.chain.bases and self.chain.covering(end_of_ms(first_ms), end_of_ms(time_ms)) is None:
-            spans = ", ".join(f"from {_shown(first)} to {_shown(last)}" for first, last in self.missing)
+            spans = ", ".join(f"from {_format_time(first)} to {_format_time(last)}" for first, last in self.missing)
             return f"archive objects are lost or damaged, so changes are missing {spans}".rstrip()
         return ""
 
@@ -99,7 +99,7 @@ def has_recovery(table: TableInfo) -> bool:
     return SETTING in table.settings and table.is_active
 
 
-async def window_of(cluster: Cluster, table: TableInfo) -> Window:
+async def window_of(cluster: Cluster, table: TableInfo) -> RecoveryWindow:
     """Raises PointInTimeRecoveryUnavailableException."""
     setting = table.settings.get(SETTING, {})
     stream = cluster.copy.recordings.get(recording_name(RECOVERY, setting["Id"])) if has_recovery(table) else None
@@ -115,7 +115,9 @@ async def window_of(cluster: Cluster, table: TableInfo) -> Window:
     # By the nodes' clocks too: the latest time has every acknowledged write.
     now_ms = max(cluster.clock.wall_ms(), *(state.applied_time >> 16 for state in states))
     earliest_ms = max(first >> 16, kept_since_ms(setting, now_ms))
-    return Window(setting["Id"], earliest_ms, max(earliest_ms, now_ms - cluster.settings.archive.latest_lag_ms), chain)
+    return RecoveryWindow(
+        setting["Id"], earliest_ms, max(earliest_ms, now_ms - cluster.settings.archive.latest_lag_ms), chain
+    )
 
 
 async def describe_continuous_backups(cluster: Cluster, call: Call, request: Json) -> Json:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from dynamo.keys import KeySchema
 from runtime.logs import get_logger
-from services.archive.replay import share_before
+from services.archive.replay import fraction_before
 from services.archive.runs import Damaged, Version, take_object
 from services.archive.stores import StoreRefused
 from services.backups.loader import Loader, LoadRefused, TableDeleted, is_table_deleted
@@ -56,7 +56,9 @@ async def _load(context: Context, lease: Lease, loader: Loader) -> None:
             rows, cursor = step
             await wait_for_space(context.cluster, lease.job)
             await loader.write(rows)
-            progress.update(cursor=cursor.hex(), done=share_before(cursor), items=progress.get("items", 0) + len(rows))
+            progress.update(
+                cursor=cursor.hex(), done=fraction_before(cursor), items=progress.get("items", 0) + len(rows)
+            )
 
 
 def next_rows(versions: Iterator[Version], target: KeySchema) -> tuple[list[tuple[bytes, bytes]], bytes] | None:

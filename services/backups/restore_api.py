@@ -30,9 +30,9 @@ def create_request(source: Json, request: Json) -> Json:
     mode_before = billing_mode_of(source)
     mode = request.get("BillingModeOverride", mode_before)
 
-    def for_mode(asked: Json) -> Json:
+    def for_mode(original: Json) -> Json:
         kept = ["ProvisionedThroughput" if mode == PROVISIONED else "OnDemandThroughput"] if mode == mode_before else []
-        return picked(asked, "IndexName", "KeySchema", "Projection", *kept)
+        return picked(original, "IndexName", "KeySchema", "Projection", *kept)
 
     wanted = {"TableName": request["TargetTableName"], "KeySchema": source["KeySchema"], "BillingMode": mode}
     wanted |= for_mode(throughput_of(source)) | picked(source.get("TableClassSummary", {}), "TableClass")

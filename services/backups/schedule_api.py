@@ -22,7 +22,7 @@ from wire.levels import BACKUPS_LEVEL, needs_finished_upgrade
 SCHEDULES_MAX: Final = 100
 
 
-class _Wanted(BaseModel):
+class _ScheduleRequest(BaseModel):
     model_config = ConfigDict(extra="forbid", strict=True)
 
     table: Annotated[str, Field(pattern=r"^[a-zA-Z0-9_.-]{3,255}$")]
@@ -41,7 +41,7 @@ async def schedule_rows(cluster: Cluster) -> list[Json]:
 async def change_schedule(cluster: Cluster, region: str, request: Json) -> Json:
     """Add, change or remove a schedule; its row. Raises DynamoError."""
     try:
-        wanted = _Wanted.model_validate(request)
+        wanted = _ScheduleRequest.model_validate(request)
     except ValidationError as error:
         first = error.errors()[0]
         raise validation(f"{first['loc'][0]}: {first['msg']}") from error
@@ -55,7 +55,7 @@ async def change_schedule(cluster: Cluster, region: str, request: Json) -> Json:
         return _row(job, cluster.clock.wall_ms())
     spec = await _spec(cluster, region, wanted, wanted.cron)
     if job is None:
-        await cluster.jobs.add(Job(SCHEDULE, job_id, spec | {"mark": cluster.new_id()}), _check_room)
+        await cluster.jobs.add(Job(SCHEDULE, job_id, spec | {"mark": cluster.new_id()}), _check_quota)
         job = await cluster.jobs.get(SCHEDULE, job_id)
     else:
         job = await cluster.jobs.revise(job, job.spec | spec, is_active=True)
@@ -64,7 +64,7 @@ async def change_schedule(cluster: Cluster, region: str, request: Json) -> Json:
     return _row(job, cluster.clock.wall_ms())
 
 
-async def _spec(cluster: Cluster, region: str, wanted: _Wanted, cron: str) -> Json:
+async def _spec(cluster: Cluster, region: str, wanted: _ScheduleRequest, cron: str) -> Json:
     if cluster.copy.level < BACKUPS_LEVEL:
         raise service_unavailable(needs_finished_upgrade("Backup schedules"))
     if cluster.copy.tables.find(region, wanted.table) is None:
@@ -77,7 +77,7 @@ async def _spec(cluster: Cluster, region: str, wanted: _Wanted, cron: str) -> Js
     return wanted.model_dump() | {"region": region, "table_arn": table_arn(region, wanted.table), "first_ms": first_ms}
 
 
-def _check_room(others: list[Job]) -> None:
+def _check_quota(others: list[Job]) -> None:
     if len(others) >= SCHEDULES_MAX:
         raise limit_exceeded(f"A cluster can have at most {SCHEDULES_MAX} schedules")
 

@@ -20,9 +20,9 @@ from services.jobs.leases import Lease
 from services.jobs.table import Job, ignoring
 from services.jobs.waiting import wait_for_event
 
-BUSY_LOOK_S: Final = 1.0
+BUSY_POLL_S: Final = 1.0
 # The wall clock may jump, and a backup that was being restored may have become free.
-IDLE_LOOK_S: Final = 60.0
+IDLE_POLL_S: Final = 60.0
 
 
 async def run(context: Context, lease: Lease) -> None:
@@ -33,17 +33,17 @@ async def run(context: Context, lease: Lease) -> None:
         progress["problem"] = str(error)
         raise Declined from error
     while not lease.stopping.is_set():
-        pause_s = BUSY_LOOK_S
+        pause_s = BUSY_POLL_S
         try:
             if not await _step(cluster, lease, timetable):
-                pause_s = min(IDLE_LOOK_S, (progress["next_ms"] - cluster.steady_clock.wall_ms()) / 1000)
+                pause_s = min(IDLE_POLL_S, (progress["next_ms"] - cluster.steady_clock.wall_ms()) / 1000)
             progress.pop("problem", None)
         except DynamoError as error:
             progress["problem"] = error.message
         await wait_for_event(lease.stopping, pause_s)
 
 
-def _served_ms(job: Job) -> int:
+def _handled_until_ms(job: Job) -> int:
     """Up to when nothing is due any more."""
     return int(max(job.spec["first_ms"] - 1, job.progress.get("last_ms", 0)))
 
@@ -51,7 +51,7 @@ def _served_ms(job: Job) -> int:
 async def _step(cluster: Cluster, lease: Lease, timetable: Timetable) -> bool:
     """Whether a backup is under way."""
     job, spec = lease.job, lease.job.spec
-    job.progress.update(next_ms=timetable.next_after(_served_ms(job)), revision=job.revision)
+    job.progress.update(next_ms=timetable.next_after(_handled_until_ms(job)), revision=job.revision)
     await cluster.confirm()
     table = cluster.copy.tables.find(spec["region"], spec["table"])
     if table is None:
@@ -71,7 +71,7 @@ async def _step(cluster: Cluster, lease: Lease, timetable: Timetable) -> bool:
     if any(backup["status"] == "CREATING" for backup in own):
         return True
     # A backup that is dated in the future would stop the schedule until then, and count as newer than all others.
-    due_ms = timetable.due(_served_ms(job), cluster.steady_clock.wall_ms())
+    due_ms = timetable.due(_handled_until_ms(job), cluster.steady_clock.wall_ms())
     if due_ms is None:
         return False
     lease.check()

@@ -21,7 +21,7 @@ from wire import data_pb2
 # Of changes as partitions hold them: so many are sorted in memory.
 RUN_BYTES: Final = 16 * 1024 * 1024
 # Of a partition's room for history, a recording waits for no more than one part in so many.
-ROOM_SHARE: Final = 8
+STREAM_SPACE_DIVISOR: Final = 8
 # About two thousand small writes a second.
 BUSY_BYTES_PER_S: Final = 256 * 1024
 
@@ -56,7 +56,7 @@ class Shipper:
         # When the partitions were asked last, and the bytes that they had applied.
         self._applied = 0.0, 0
         self.is_cluster_busy = False
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     @asynccontextmanager
     async def following(self) -> AsyncIterator[None]:
@@ -76,7 +76,7 @@ class Shipper:
                 holds_snapshots = False
             for reader in readers_among(recording.job_list.jobs, recording.lease.job.id):
                 await self._try_to_close(end_of_ms(reader.spec["source"]["time_ms"]))
-            async with self._turn:
+            async with self._lock:
                 states = await self._partitions.states()
                 self._note_load(states)
                 if self._is_due(states):
@@ -91,7 +91,7 @@ class Shipper:
 
     def _is_due(self, states: States) -> bool:
         cluster, sizes = self._recording.cluster, [state.size_bytes for state in states.values()]
-        if max(sizes) * len(sizes) * ROOM_SHARE >= cluster.settings.streams.node_bytes_max:
+        if max(sizes) * len(sizes) * STREAM_SPACE_DIVISOR >= cluster.settings.streams.node_bytes_max:
             return True
         waited_ms = abs(cluster.clock.wall_ms() - self._recording.progress.get("shipped_ms", 0))
         is_time = any(sizes) and waited_ms >= cluster.settings.archive.ship_interval_ms
@@ -110,7 +110,7 @@ class Shipper:
             await asyncio.sleep(RETRY_S)
 
     async def _try_to_close(self, time: int) -> bool:
-        async with self._turn:
+        async with self._lock:
             if self._recording.chain.closed_time >= time:
                 return True
             states = await self._partitions.states()

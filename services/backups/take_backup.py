@@ -94,11 +94,11 @@ async def seal(recording: Recording, shipper: Shipper, manifest: Manifest, time_
         try:
             own = chain if is_own else Chain(root, [await recording.write_base(root, time)], [], time)
             replay = Replay(await recording.store(), own, time)
-            whole, items = replace(manifest, moment_ms=time >> 16, chain=replay.chain), replay.items()
+            final, items = replace(manifest, moment_ms=time >> 16, chain=replay.chain), replay.items()
             while sizes := await recording.cluster.offload(_next_sizes, items):
-                whole.items += len(sizes)
-                whole.size_bytes += sum(sizes)
-            recording.progress["manifest"] = whole.to_json()
+                final.items += len(sizes)
+                final.size_bytes += sum(sizes)
+            recording.progress["manifest"] = final.to_json()
         except Damaged:
             await recording.check()
 

@@ -60,5 +60,5 @@ def dated_name(stem: str, time_ms: int) -> str:
 def surplus(backups: Iterable[dict[str, Any]], keep: int) -> list[dict[str, Any]]:
     """Those of a schedule's backups, as services.backups.status shows them, that newer ones replace."""
     available = sorted((one for one in backups if one["status"] == "AVAILABLE"), key=lambda one: one["arn"])
-    sound = [place for place, one in enumerate(available) if not one["damage"]]
-    return available[: sound[-keep]] if len(sound) >= keep else []
+    intact = [place for place, one in enumerate(available) if not one["damage"]]
+    return available[: intact[-keep]] if len(intact) >= keep else []

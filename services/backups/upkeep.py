@@ -28,8 +28,8 @@ from wire.catalog_pb2 import NOT_ENCRYPTED
 
 log = get_logger()
 
-LOOK_MS: Final = 60_000
-CATALOG_LOOK_S: Final = 1.0
+POLL_MS: Final = 60_000
+CATALOG_POLL_S: Final = 1.0
 # Longer than a router takes from reading a manifest to adding its record.
 TOMBSTONE_MS: Final = 60_000
 
@@ -47,18 +47,18 @@ async def run(context: Context, lease: Lease) -> None:
                     await _purge(cluster, backup)
             elif not lease.stopping.is_set() and is_to_be_encrypted(cluster, backup):
                 await _encrypt(cluster, lease, backup)
-            elif not lease.stopping.is_set() and await _wants_check(cluster, backup):
+            elif not lease.stopping.is_set() and await _needs_check(cluster, backup):
                 await _check(cluster, backup)
-        await _rest(cluster, lease, min(LOOK_MS, interval_ms) / 1000, encrypts_all)
+        await _sleep(cluster, lease, min(POLL_MS, interval_ms) / 1000, encrypts_all)
 
 
-async def _rest(cluster: Cluster, lease: Lease, seconds: float, encrypts_all: bool) -> None:
+async def _sleep(cluster: Cluster, lease: Lease, seconds: float, encrypts_all: bool) -> None:
     """Ends early when the cluster begins to encrypt everything, which may involve no table that would wake this job."""
     until_s = cluster.clock.monotonic() + seconds
     while not lease.stopping.is_set() and encrypts_all == cluster.copy.tables.encryption.encrypts_all:
         left_s = until_s - cluster.clock.monotonic()
-        await wait_for_event(lease.stopping, min(left_s, CATALOG_LOOK_S))
-        if left_s <= CATALOG_LOOK_S:
+        await wait_for_event(lease.stopping, min(left_s, CATALOG_POLL_S))
+        if left_s <= CATALOG_POLL_S:
             return
 
 
@@ -109,7 +109,7 @@ async def _encrypt(cluster: Cluster, lease: Lease, backup: Backup) -> None:
     await cluster.jobs.update(job, {"spec": job.spec | {"manifest": manifest.to_json()}}, same=("spec",))
 
 
-async def _wants_check(cluster: Cluster, backup: Backup) -> bool:
+async def _needs_check(cluster: Cluster, backup: Backup) -> bool:
     """When its time has come, or the object that was bad has been put back."""
     progress, manifest = backup.job.progress, backup.manifest
     if cluster.clock.wall_ms() - progress["checked_ms"] >= cluster.settings.archive.check_interval_ms:

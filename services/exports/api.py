@@ -13,11 +13,11 @@ from dynamo.errors import DynamoError, limit_exceeded, validation
 from router.operations.call import Call, owner_of
 from router.operations.tables import check_key, find_any, split_table_name
 from runtime.json_type import Json
-from services.backups.recovery_api import Window, to_ms, window_of
+from services.backups.recovery_api import RecoveryWindow, to_ms, window_of
 from services.exports.export_filter import ExportFilter
 from services.jobs.buckets import check_bucket
 from services.jobs.cluster import Cluster, Handler
-from services.jobs.listing import Claim, job_id_in, jobs_in, page_of
+from services.jobs.listing import TokenClaim, job_id_in, jobs_in, page_of
 from services.jobs.table import Job
 from topology.base.job_kinds import EXPORT
 from topology.settings.cluster import DAY_MS
@@ -37,11 +37,11 @@ async def export_table(cluster: Cluster, call: Call, request: Json) -> Json:
     _check_destination(request)
     _check_type(request)
     region, _ = split_table_name(request["TableArn"], call.region)
-    claim = Claim.of(request, region, cluster.clock.wall_ms(), "ExportConflictException", owner_of(call))
+    claim = TokenClaim.of(request, region, cluster.clock.wall_ms(), "ExportConflictException", owner_of(call))
     # A repeat is answered also when its table or its time is gone by now.
-    job = claim.earlier(await cluster.jobs.all_of(EXPORT))
+    job = claim.existing_job(await cluster.jobs.all_of(EXPORT))
     if job is None:
-        job = await claim.add(cluster.jobs, await _new_job(cluster, call, request, claim), _check_room)
+        job = await claim.add(cluster.jobs, await _new_job(cluster, call, request, claim), _check_quota)
     return {"ExportDescription": _description(job)}
 
 
@@ -86,12 +86,12 @@ def _check_type(request: Json) -> None:
         raise validation("ExportTime cannot be specified when ExportType is INCREMENTAL_EXPORT")
 
 
-def _check_room(others: list[Job]) -> None:
+def _check_quota(others: list[Job]) -> None:
     if sum(job.is_active for job in others) >= EXPORTS_RUNNING_MAX:
         raise limit_exceeded(f"At most {EXPORTS_RUNNING_MAX} exports can be in progress at once")
 
 
-async def _new_job(cluster: Cluster, call: Call, request: Json, claim: Claim) -> Job:
+async def _new_job(cluster: Cluster, call: Call, request: Json, claim: TokenClaim) -> Job:
     not_found = DynamoError("TableNotFoundException", f"Table not found: {request['TableArn']}")
     cluster.authorize_again(call, request)
     table = find_any(cluster.services, call, request["TableArn"], not_found)
@@ -105,16 +105,16 @@ async def _new_job(cluster: Cluster, call: Call, request: Json, claim: Claim) ->
         times, source = {"ExportTime": time_ms / 1000}, _source(window, time_ms)
     export_id, arn = cluster.new_id(), table_arn(table.region, table.name)
     names = {"ExportArn": f"{arn}/export/{export_id}", "TableArn": arn, "TableId": table.uuid}
-    asked = {**_DEFAULTS, **request, **times, **names, "StartTime": cluster.clock.wall_ms() / 1000}
+    description = {**_DEFAULTS, **request, **times, **names, "StartTime": cluster.clock.wall_ms() / 1000}
     keys = [[attribute.name, attribute.type] for attribute in table.key_schema.attributes]
-    spec = {"table_arn": arn, "source": source, "asked": asked, "keys": keys, **claim.mark}
+    spec = {"table_arn": arn, "source": source, "asked": description, "keys": keys, **claim.spec_members}
     if table.key_schema.hash_key:
         # The worker cannot compute it: the table, and with it the hash key, may be deleted before the export ends.
         spec["key_range"] = [bound.hex() for bound in key_range]
     return Job(EXPORT, export_id, spec)
 
 
-def _period(given: Json, window: Window, period_ms_min: int) -> tuple[Json, Json]:
+def _period(given: Json, window: RecoveryWindow, period_ms_min: int) -> tuple[Json, Json]:
     """The description's member, and the job's source."""
     from_ms, to_ms = _time_ms(given, "ExportFromTime", 0), _time_ms(given, "ExportToTime", window.latest_ms + 1)
     if not max(period_ms_min, 1) <= to_ms - from_ms <= PERIOD_MS_MAX:
@@ -130,7 +130,7 @@ def _time_ms(given: Json, name: str, default_ms: int) -> int:
     return to_ms(given[name]) if name in given else default_ms
 
 
-def _source(window: Window, time_ms: int, since_ms: int | None = None) -> Json:
+def _source(window: RecoveryWindow, time_ms: int, since_ms: int | None = None) -> Json:
     if refusal := window.refusal(time_ms, since_ms):
         raise DynamoError("InvalidExportTimeException", f"Invalid export time: {refusal}")
     return window.source(time_ms, since_ms)

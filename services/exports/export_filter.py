@@ -52,7 +52,7 @@ class ExportFilter:
             if expression is not None:
                 check_key_paths(expression.paths, read.names, key_schema, ())
 
-    def takes(self, record: bytes) -> bool:
+    def accepts(self, record: bytes) -> bool:
         """Whether the FilterExpression holds."""
         condition = self._read.filter
         return condition is None or matches(condition, decode_item(record_json(record)), self._bindings)

@@ -33,15 +33,15 @@ def steps_of(lines: Iterator[Line], text_bytes_max: int = FILE_TEXT_BYTES_MAX) -
     line, key = next(lines, None), b""
     while True:
         packer, packed = zlib.compressobj(_LEVEL, wbits=_GZIP_BITS), BytesIO()
-        items = text_bytes = read_bytes = told_bytes = 0
+        items = text_bytes = read_bytes = reported_bytes = 0
         while line is not None and (not items or text_bytes + len(line.text) <= text_bytes_max):
             packed.write(packer.compress(line.text))
             key = line.key
             items += bool(line.text)
             text_bytes += len(line.text)
             read_bytes += line.read_bytes
-            if read_bytes - told_bytes >= STEP_BYTES:
-                told_bytes = read_bytes
+            if read_bytes - reported_bytes >= STEP_BYTES:
+                reported_bytes = read_bytes
                 yield Step(key, items, read_bytes)
             line = next(lines, None)
         packed.write(packer.flush())

@@ -12,7 +12,7 @@ from typing import Final
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.queries.ranges import KeyRange
 from runtime.json_type import Json
-from services.archive.replay import share_before
+from services.archive.replay import fraction_before
 from services.archive.runs import Damaged
 from services.archive.stores import BadName, BucketMissing, ObjectStore, StoreRefused, StoreUnavailable
 from services.backups.sources import open_source, report_damage
@@ -64,9 +64,9 @@ class _Export:
         self._context = context
         self._lease = lease
         self._offload = context.cluster.offload
-        self._asked: Json = lease.job.spec["asked"]
+        self._description: Json = lease.job.spec["asked"]
         self._progress = lease.job.progress
-        self._layout = Layout(self._asked)
+        self._layout = Layout(self._description)
         self._files: list[tuple[int, str]] = self._progress.setdefault("files", [])
 
     async def write(self) -> None:
@@ -106,13 +106,13 @@ class _Export:
         partition_key, *sort_keys = [KeyAttribute(*one) for one in spec["keys"]]
         key_schema = KeySchema(partition_key, sort_keys[0] if sort_keys else None)
         key_range = KeyRange(*map(bytes.fromhex, spec["key_range"])) if "key_range" in spec else None
-        lines = Lines(self._asked, key_schema, key_range)
+        lines = Lines(self._description, key_schema, key_range)
         steps = steps_of(lines.read(source, bytes.fromhex(progress.get("after", ""))))
         while "ended_s" not in progress and not self._lease.stopping.is_set():
             if len(files) == FILES_MAX:
                 raise _TooLarge
             step = await self._offload(steps.__next__)
-            progress.update(done=share_before(step.key), items=sum(items for items, _ in files) + step.items)
+            progress.update(done=fraction_before(step.key), items=sum(items for items, _ in files) + step.items)
             if step.data:
                 await self._put(bucket, self._layout.data_file(len(files)), step.data)
                 files.append((step.items, await self._offload(checksum, step.data)))
@@ -123,7 +123,9 @@ class _Export:
                 await self._lease.save()
 
     def _bucket(self) -> ObjectStore:
-        return self._context.cluster.stores.bucket(self._asked["S3Bucket"], bucket_options(self._asked), create=True)
+        return self._context.cluster.stores.bucket(
+            self._description["S3Bucket"], bucket_options(self._description), create=True
+        )
 
     async def _put(self, bucket: ObjectStore, name: str, data: bytes) -> None:
         self._lease.check()
@@ -131,4 +133,4 @@ class _Export:
 
     def _now_s(self) -> float:
         # The start is by another machine's clock.
-        return max(float(self._asked["StartTime"]), self._context.clock.wall_ms() / 1000)
+        return max(float(self._description["StartTime"]), self._context.clock.wall_ms() / 1000)

@@ -26,14 +26,14 @@ def _instant(seconds: float) -> str:
 
 
 class Layout:
-    """That of the export with the description `asked`."""
+    """That of the export with the description `description`."""
 
-    def __init__(self, asked: Json) -> None:
-        self._asked = asked
-        self._period: Json = asked.get("IncrementalExportSpecification", {})
-        prefix = asked.get("S3Prefix", "")
+    def __init__(self, description: Json) -> None:
+        self._description = description
+        self._period: Json = description.get("IncrementalExportSpecification", {})
+        prefix = description.get("S3Prefix", "")
         root = f"{prefix.removesuffix('/')}/AWSDynamoDB" if prefix else "AWSDynamoDB"
-        self._folder = f"{root}/{asked['ExportArn'].rpartition('/')[2]}"
+        self._folder = f"{root}/{description['ExportArn'].rpartition('/')[2]}"
         self._data_folder = f"{root if self._period else self._folder}/data"
         self.started = f"{self._folder}/_started"
         self.summary = f"{self._folder}/manifest-summary.json"
@@ -42,7 +42,7 @@ class Layout:
     def data_file(self, number: int) -> str:
         """The name looks random and is not: a file that is written again replaces itself."""
         digest = md5(f"{self._folder}/{number}".encode(), usedforsecurity=False).digest()
-        ending = "ion" if self._asked["ExportFormat"] == "ION" else "json"
+        ending = "ion" if self._description["ExportFormat"] == "ION" else "json"
         return f"{self._data_folder}/{b32encode(digest).decode().rstrip('=').lower()}.{ending}.gz"
 
     def manifests(self, files: Sequence[tuple[int, str]], outcome: Json) -> dict[str, bytes]:
@@ -64,28 +64,28 @@ class Layout:
         return objects
 
     def _summary(self, outcome: Json) -> Json:
-        asked, period = self._asked, self._period
+        description, period = self._description, self._period
         if period:
             times = {f"export{end}Time": _instant(period[f"Export{end}Time"]) for end in ("From", "To")}
         else:
-            times = {"exportTime": _instant(asked["ExportTime"])}
+            times = {"exportTime": _instant(description["ExportTime"])}
         return {
             "version": "2023-08-01" if period else "2020-06-30",
-            "exportArn": asked["ExportArn"],
-            "startTime": _instant(asked["StartTime"]),
+            "exportArn": description["ExportArn"],
+            "startTime": _instant(description["StartTime"]),
             "endTime": _instant(outcome["EndTime"]),
-            "tableArn": asked["TableArn"],
-            "tableId": asked["TableId"],
+            "tableArn": description["TableArn"],
+            "tableId": description["TableId"],
             **times,
-            "s3Bucket": asked["S3Bucket"],
-            "s3Prefix": asked.get("S3Prefix"),
+            "s3Bucket": description["S3Bucket"],
+            "s3Prefix": description.get("S3Prefix"),
             # What the service writes when nothing was asked for.
-            "s3SseAlgorithm": sse_algorithm(asked) or "AES256",
-            "s3SseKmsKeyId": asked.get("S3SseKmsKeyId"),
+            "s3SseAlgorithm": sse_algorithm(description) or "AES256",
+            "s3SseKmsKeyId": description.get("S3SseKmsKeyId"),
             "manifestFilesS3Key": self._list,
             "billedSizeBytes": outcome["BilledSizeBytes"],
             "itemCount": outcome["ItemCount"],
-            "outputFormat": asked["ExportFormat"],
+            "outputFormat": description["ExportFormat"],
             **({"outputView": period["ExportViewType"]} if period else {}),
-            "exportType": asked["ExportType"],
+            "exportType": description["ExportType"],
         }

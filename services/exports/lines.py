@@ -43,25 +43,25 @@ class Line(NamedTuple):
 
 
 class Lines:
-    """Those of the export with the description `asked`."""
+    """Those of the export with the description `description`."""
 
-    def __init__(self, asked: Json, key_schema: KeySchema, key_range: KeyRange | None = None) -> None:
+    def __init__(self, description: Json, key_schema: KeySchema, key_range: KeyRange | None = None) -> None:
         """`key_range` is that of the filter's key condition, if the table has a hash key that `key_schema` lacks."""
         self._key_schema = key_schema
-        self._filter = ExportFilter(asked.get("FilterSpecification", {}), key_schema)
+        self._filter = ExportFilter(description.get("FilterSpecification", {}), key_schema)
         self._keys = key_range or self._filter.keys
-        self._is_ion = asked["ExportFormat"] == "ION"
-        self._view = asked.get("IncrementalExportSpecification", {}).get("ExportViewType")
+        self._is_ion = description["ExportFormat"] == "ION"
+        self._view = description.get("IncrementalExportSpecification", {}).get("ExportViewType")
 
     def read(self, source: Source, after: bytes) -> Iterator[Line]:
         """All behind a key. Blocks as the source does."""
-        after, takes = after or self._keys.start[:-1], self._filter.takes
+        after, accepts = after or self._keys.start[:-1], self._filter.accepts
         if self._view is None:
             for key, record in self._in_range(source.items(after)):
-                yield Line(key, record_size(record), self._item(record) if takes(record) else b"")
+                yield Line(key, record_size(record), self._item(record) if accepts(record) else b"")
         else:
             for key, time_us, old, new in self._in_range(source.differences(after)):
-                text = self._change(key, time_us, old, new) if takes(new or old) else b""
+                text = self._change(key, time_us, old, new) if accepts(new or old) else b""
                 yield Line(key, sum(record_size(record) for record in (old, new) if record), text)
 
     def _in_range(self, rows: Iterator[_Row]) -> Iterator[_Row]:

@@ -7,7 +7,7 @@ from typing import Final
 from services.global_tables import auto_scaling, control, encryption, legacy, receiving, replica_updates, status
 from services.global_tables.strong import methods as strong
 from services.jobs.feature import Feature
-from services.jobs.kinds import Kind, stopped_at_once
+from services.jobs.kinds import Kind, cancel_on_stop
 from topology.catalog.global_tables import REPLICATION
 from topology.settings.cluster import DAY_MS
 from wire.levels import REGIONS_LEVEL
@@ -16,7 +16,7 @@ from wire.levels import REGIONS_LEVEL
 def _job_kinds() -> dict[str, Kind]:
     from services.global_tables import job
 
-    return {REPLICATION: Kind(stopped_at_once(job.run), kept_ms=DAY_MS)}
+    return {REPLICATION: Kind(cancel_on_stop(job.run), kept_ms=DAY_MS)}
 
 
 GLOBAL_TABLES: Final = Feature(

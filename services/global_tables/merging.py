@@ -95,7 +95,7 @@ async def seal_outbox(cluster: Cluster, outbox_id: int) -> None:
     mark = data_pb2.RecordingMark(seals=True).SerializeToString()
     # The second is behind the writes that were judged before the first was applied.
     for _ in range(2):
-        await cluster.ask_all(data_pb2.RECORDING_MARK, outbox_id, mark)
+        await cluster.submit_to_all(data_pb2.RECORDING_MARK, outbox_id, mark)
     sealed = states = await cluster.recording_states(outbox_id)
     # Transactions that have voted may still commit. A child starts without any.
     while any(0 < states[one].closed_time < sealed[one].applied_time for one in sealed):

@@ -19,7 +19,7 @@ from runtime.json_type import Json
 from services.backups.target_table import create_loading_table
 from services.jobs.buckets import check_bucket
 from services.jobs.cluster import Cluster, Handler
-from services.jobs.listing import Claim, job_id_in, jobs_in, page_of
+from services.jobs.listing import TokenClaim, job_id_in, jobs_in, page_of
 from services.jobs.table import Job, begun_jobs
 from services.jobs.table_requests import picked
 from topology.base.job_kinds import IMPORT
@@ -39,10 +39,10 @@ _SUMMARY: Final = ("ImportArn", "ImportStatus", "TableArn", "S3BucketSource", "I
 async def import_table(cluster: Cluster, call: Call, request: Json) -> Json:
     check_request(cluster, request, request["S3BucketSource"])
     _check_csv(request)
-    claim = Claim.of(request, call.region, cluster.clock.wall_ms(), "ImportConflictException", owner_of(call))
+    claim = TokenClaim.of(request, call.region, cluster.clock.wall_ms(), "ImportConflictException", owner_of(call))
     others = await _imports(cluster)
-    if (job := claim.earlier(others)) is None:
-        check_room(others, "imports")
+    if (job := claim.existing_job(others)) is None:
+        check_quota(others, "imports")
         job = await _begin(cluster, call, request, claim)
     return {"ImportTableDescription": _description(job)}
 
@@ -75,7 +75,7 @@ def check_request(cluster: Cluster, request: Json, *buckets: Json) -> None:
         raise validation(f"{largest} is too long: Trizone accepts requests of at most {REQUEST_BYTES_MAX} bytes")
 
 
-def check_room(others: list[Job], what: str) -> None:
+def check_quota(others: list[Job], what: str) -> None:
     """Raises LimitExceededException."""
     if sum("outcome" not in job.progress for job in others) >= RUNNING_MAX:
         raise limit_exceeded(f"At most {RUNNING_MAX} {what} can be in progress at once")
@@ -99,12 +99,12 @@ def _check_csv(request: Json) -> None:
                 raise validation(f"HeaderList is missing the key attribute {key['AttributeName']}")
 
 
-async def _begin(cluster: Cluster, call: Call, request: Json, claim: Claim) -> Job:
+async def _begin(cluster: Cluster, call: Call, request: Json, claim: TokenClaim) -> Job:
     parameters, import_id, uuid = request["TableCreationParameters"], cluster.new_id(), cluster.services.new_uuid()
     arn = table_arn(call.region, parameters["TableName"])
     names = {"ImportArn": f"{arn}/import/{import_id}", "TableArn": arn, "TableId": uuid}
-    asked = {**request, **names, "StartTime": claim.now_ms / 1000}
-    job = Job(IMPORT, import_id, {"table_arn": arn, "asked": asked, **claim.mark})
+    description = {**request, **names, "StartTime": claim.now_ms / 1000}
+    job = Job(IMPORT, import_id, {"table_arn": arn, "asked": description, **claim.spec_members})
     errors = f"arn:aws:s3:::{request['S3BucketSource']['S3Bucket']}/AWSDynamoDB/Import/{import_id}/*"
     if not cluster.authorizer.allows(
         call.caller, Need("s3:PutObject", errors, owner_keys(request["S3BucketSource"])), call.region
@@ -116,8 +116,8 @@ async def _begin(cluster: Cluster, call: Call, request: Json, claim: Claim) -> J
         # A repeat of this request may have been faster.
         if error.code == "ResourceInUseException":
             await cluster.confirm()
-            if earlier := claim.earlier(await _imports(cluster)):
-                return earlier
+            if existing_job := claim.existing_job(await _imports(cluster)):
+                return existing_job
         raise
     return job
 

@@ -14,11 +14,11 @@ from typing import Final
 from runtime.json_type import Json
 from services.archive.stores import ObjectStore, StoreUnavailable
 from services.backups.loader import is_table_deleted
-from services.imports.batches import Batch, Failed, Stopped
-from services.imports.bulk_output import Output
+from services.imports.batches import Batch, ImportFailed, Stopped
+from services.imports.bulk_output import BulkOutput
 from services.imports.bulk_writes import BatchWriter, target_table
-from services.imports.checks import CONDITION_MEMBERS, Rules
-from services.imports.files import Reader
+from services.imports.checks import CONDITION_MEMBERS, ItemRules
+from services.imports.files import FileReader
 from services.imports.intake import Intake
 from services.jobs.buckets import bucket_options
 from services.jobs.context import Context
@@ -50,25 +50,25 @@ class _BulkPut:
         self._context = context
         self._lease = lease
         self._progress = lease.job.progress
-        self._asked: Json = lease.job.spec["asked"]
-        self._intake = Intake(context, lease, self._asked["InputS3Configuration"], self._check_table)
+        self._description: Json = lease.job.spec["asked"]
+        self._intake = Intake(context, lease, self._description["InputS3Configuration"], self._check_table)
         self._is_cancelled = "is_cancelled" in lease.job.spec
         self._in_doubt: bool = self._progress.get("in_doubt", False)
 
     async def run(self) -> None:
         """Raises Stopped."""
         cluster, intake = self._context.cluster, self._intake
-        is_cancelled, target = self._is_cancelled, self._asked["OutputS3Configuration"]
+        is_cancelled, target = self._is_cancelled, self._description["OutputS3Configuration"]
         open_output = partial(cluster.stores.bucket, target["S3Bucket"], bucket_options(target), create=True)
         await cluster.confirm()
         try:
             with intake.guarded():
                 source = await intake.open()
                 bucket = await intake.interruptibly(cluster.offload(open_output))
-                output = Output(cluster, self._lease, bucket)
-                verdict = _CANCELLED if is_cancelled else await self._write_all(source, output)
-                await output.write_manifest(intake.objects, intake.position, is_sure=not self._in_doubt)
-        except Failed as error:
+                output = BulkOutput(cluster, self._lease, bucket)
+                result = _CANCELLED if is_cancelled else await self._write_all(source, output)
+                await output.write_manifest(intake.objects, intake.position, is_position_exact=not self._in_doubt)
+        except ImportFailed as error:
             status, code = _CANCELLED[:2] if is_cancelled else ("FAILED", error.code)
             await intake.end(status, code, f"Manifest is not available. {error}")
         except StoreUnavailable as error:
@@ -77,27 +77,27 @@ class _BulkPut:
             await intake.end(*_CANCELLED[:2], f"Manifest is not available. {error}")
         else:
             self._progress.pop("manifest", None)
-            await intake.end(*verdict)
+            await intake.end(*result)
             await output.remove_parts(intake.position)
 
     def _check_table(self) -> None:
         if not self._is_cancelled:
             target_table(self._context, self._lease.job.spec)
 
-    async def _write_all(self, source: ObjectStore, output: Output) -> tuple[str, str, str]:
+    async def _write_all(self, source: ObjectStore, output: BulkOutput) -> tuple[str, str, str]:
         cluster, progress, intake = self._context.cluster, self._progress, self._intake
         await intake.interruptibly(output.probe())
         progress["in_doubt"] = True
         try:
             await self._lease.save()
             # Indexes may come and go meanwhile: PutItem judges their keys.
-            rules = Rules(target_table(self._context, self._lease.job.spec).key_schema, (), CONDITION_MEMBERS)
-            reader = Reader(self._asked["InputS3Configuration"]["InputFormat"], rules)
+            rules = ItemRules(target_table(self._context, self._lease.job.spec).key_schema, (), CONDITION_MEMBERS)
+            reader = FileReader(self._description["InputS3Configuration"]["InputFormat"], rules)
             intake.begin(source, reader, BATCH_RECORDS_MAX, BATCH_BYTES_MAX)
             while batch := await intake.next_batch():
                 await intake.interruptibly(wait_for_space(cluster, self._lease.job))
                 await self._write(batch, output)
-        except Failed as error:
+        except ImportFailed as error:
             return "FAILED", error.code, str(error)
         finally:
             progress["in_doubt"] = self._in_doubt
@@ -105,7 +105,7 @@ class _BulkPut:
             return "FAILED", "ValidationException", f"An object could not be read completely: {progress['unread']}"
         return "COMPLETED_WITH_ERRORS" if progress.get("errors") else "COMPLETED", "", ""
 
-    async def _write(self, batch: Batch, output: Output) -> None:
+    async def _write(self, batch: Batch, output: BulkOutput) -> None:
         now_s = self._context.clock.monotonic
         writer = BatchWriter(self._context, self._lease, output, batch, is_repeat=self._in_doubt)
         began_s, self._in_doubt = now_s(), True
@@ -117,5 +117,5 @@ class _BulkPut:
         units = writer.units + Counter(self._progress.get("units"))
         self._in_doubt = False
         await self._intake.count(batch, writer.written, units=dict(units), **changes)
-        if units_per_s := self._asked.get("MaxWriteRequestUnits"):
+        if units_per_s := self._description.get("MaxWriteRequestUnits"):
             await wait_for_event(self._lease.stopping, began_s + writer.units.total() / units_per_s - now_s())

@@ -16,9 +16,9 @@ from dynamo.limits import WRITE_UNIT_BYTES
 from router.operations.call import Call, owner_of
 from router.operations.tables import check_key, find_any, split_table_name
 from runtime.json_type import Json
-from services.imports.api import check_request, check_room
+from services.imports.api import check_quota, check_request
 from services.jobs.cluster import Cluster, Handler
-from services.jobs.listing import Claim, jobs_in, page_of
+from services.jobs.listing import TokenClaim, jobs_in, page_of
 from services.jobs.table import Job
 from services.jobs.table_requests import picked
 from topology.base.job_kinds import BULK_PUT
@@ -35,10 +35,12 @@ async def start_bulk_put_items(cluster: Cluster, call: Call, request: Json) -> J
     check_request(cluster, request, request["InputS3Configuration"], request["OutputS3Configuration"])
     _check_output(request["OutputS3Configuration"])
     region, _ = split_table_name(request["TableName"], call.region)
-    claim = Claim.of(request, region, cluster.clock.wall_ms(), "IdempotentParameterMismatchException", owner_of(call))
-    if (job := claim.earlier(await cluster.jobs.all_of(BULK_PUT))) is None:
+    claim = TokenClaim.of(
+        request, region, cluster.clock.wall_ms(), "IdempotentParameterMismatchException", owner_of(call)
+    )
+    if (job := claim.existing_job(await cluster.jobs.all_of(BULK_PUT))) is None:
         new = _new_job(cluster, call, request, claim)
-        job = await claim.add(cluster.jobs, new, partial(_check_alone, new))
+        job = await claim.add(cluster.jobs, new, partial(_check_can_start, new))
     return {"BulkOperationDescription": _description(job)}
 
 
@@ -74,9 +76,9 @@ def _check_output(output: Json) -> None:
         )
 
 
-def _new_job(cluster: Cluster, call: Call, request: Json, claim: Claim) -> Job:
-    asked = {"PerformanceTier": "STANDARD", **request}
-    name = asked.pop("TableName")
+def _new_job(cluster: Cluster, call: Call, request: Json, claim: TokenClaim) -> Job:
+    description = {"PerformanceTier": "STANDARD", **request}
+    name = description.pop("TableName")
     cluster.authorize_again(call, request)
     table, job_id = find_any(cluster.services, call, name), cluster.new_id()
     check_key(table)
@@ -86,19 +88,21 @@ def _new_job(cluster: Cluster, call: Call, request: Json, claim: Claim) -> Job:
         raise validation(f"Bulk operations are not supported on global tables: {table.name}")
     if any(index.state in (IndexState.CREATING, IndexState.BACKFILLING) for index in table.indexes):
         raise resource_in_use(f"An index of table {table.name} is being created")
-    asked |= {
+    description |= {
         "BulkOperationArn": f"arn:aws:dynamodb:{table.region}:{own_account()}:bulk-operation/{job_id}",
         "TableDetails": [{"TableName": name, "TableId": table.uuid}],
         "StartTime": claim.now_ms / 1000,
     }
-    return Job(BULK_PUT, job_id, {"table_arn": table_arn(table.region, table.name), "asked": asked, **claim.mark})
+    return Job(
+        BULK_PUT, job_id, {"table_arn": table_arn(table.region, table.name), "asked": description, **claim.spec_members}
+    )
 
 
-def _check_alone(job: Job, others: list[Job]) -> None:
+def _check_can_start(job: Job, others: list[Job]) -> None:
     for other in others:
         if "outcome" not in other.progress and other.spec["table_arn"] == job.spec["table_arn"]:
             raise resource_in_use(f"The table has an operation in progress: {other.spec['asked']['BulkOperationArn']}")
-    check_room(others, "bulk operations")
+    check_quota(others, "bulk operations")
 
 
 async def _find(cluster: Cluster, arn: str) -> Job:
@@ -111,12 +115,12 @@ async def _find(cluster: Cluster, arn: str) -> Job:
 
 
 def _description(job: Job) -> Json:
-    progress, asked = job.progress, job.spec["asked"]
+    progress, description = job.progress, job.spec["asked"]
     return {
-        **asked,
-        "InputS3Configuration": {"InputCompressionType": "NONE", **asked["InputS3Configuration"]},
+        **description,
+        "InputS3Configuration": {"InputCompressionType": "NONE", **description["InputS3Configuration"]},
         "BulkOperationStatus": progress.get("status", "CANCELLING" if "is_cancelled" in job.spec else "IN_PROGRESS"),
-        "BulkOperationUsage": [_usage(asked["TableDetails"][0]["TableName"], progress.get("units", {}))],
+        "BulkOperationUsage": [_usage(description["TableDetails"][0]["TableName"], progress.get("units", {}))],
         **{member: progress.get(name, 0) for member, name in _COUNTS.items()},
         **({"TotalInputBytes": progress["total_bytes"]} if "total_bytes" in progress else {}),
         **progress.get("outcome", {}),

@@ -16,9 +16,9 @@ from dynamo.arns import own_account
 from dynamo.records import record_json
 from runtime.json_type import Json
 from services.archive.stores import ObjectInfo, ObjectMissing, ObjectStore, StoreUnavailable
-from services.imports.batches import Batch, Position, modified
+from services.imports.batches import Batch, Position, modified_error
 from services.imports.checks import Put
-from services.imports.entries import Fault
+from services.imports.entries import RecordError
 from services.imports.reports import error_rows, json_lines, manifest_row, report_row
 from services.jobs.cluster import Cluster
 from services.jobs.leases import Lease
@@ -29,17 +29,17 @@ PART_ROWS: Final = 50
 _FOLDERS: Final = {"ERROR": "errors", "CONDITION_CHECK_FAILURE": "condition-check-failures"}
 
 
-class Output:
+class BulkOutput:
     def __init__(self, cluster: Cluster, lease: Lease, bucket: ObjectStore) -> None:
-        asked = lease.job.spec["asked"]
-        prefix = asked["OutputS3Configuration"].get("S3KeyPrefix", "").rstrip("/")
+        description = lease.job.spec["asked"]
+        prefix = description["OutputS3Configuration"].get("S3KeyPrefix", "").rstrip("/")
         self._root = f"{prefix}{'/' if prefix else ''}AWSDynamoDB/BulkOperation/{own_account()}:{lease.job.id}"
-        self._source: str = asked["InputS3Configuration"]["S3Bucket"]
+        self._source: str = description["InputS3Configuration"]["S3Bucket"]
         self._offload = cluster.offload
         self._lease = lease
         self._progress = lease.job.progress
         self._bucket = bucket
-        self._lines = {kind: bytearray() for kind in asked["OutputS3Configuration"]["OutputType"]}
+        self._lines = {kind: bytearray() for kind in description["OutputS3Configuration"]["OutputType"]}
         self._files: dict[str, int] = dict.fromkeys(self._lines, 0) | self._progress.get("files", {})
 
     async def probe(self) -> None:
@@ -47,9 +47,9 @@ class Output:
         await self._put(f"{self._root}/_started", b"")
         await self._remove(f"{self._root}/_started")
 
-    async def add_unmet(self, batch: Batch, number: int, put: Put, old_json: bytes) -> None:
+    async def add_condition_failure(self, batch: Batch, number: int, put: Put, old_json: bytes) -> None:
         """Report a record of the batch whose condition was false."""
-        fault = Fault(put.place, "The conditional request failed")
+        fault = RecordError(put.place, "The conditional request failed")
         images = {"newImage": record_json(put.record), "oldImage": old_json}
         row = report_row(self._source, batch.name, batch.start.records + number, fault)
         row |= {name: orjson.Fragment(image) for name, image in images.items() if image}
@@ -71,9 +71,11 @@ class Output:
             rows = []
         return {"files": dict(self._files), "manifest": rows}
 
-    async def write_manifest(self, objects: Sequence[ObjectInfo], position: Position, *, is_sure: bool) -> None:
-        """`is_sure`: nothing behind the position has been written."""
-        data = await self._offload(self._manifest, objects, position, is_sure)
+    async def write_manifest(
+        self, objects: Sequence[ObjectInfo], position: Position, *, is_position_exact: bool
+    ) -> None:
+        """`is_position_exact`: nothing behind the position has been written."""
+        data = await self._offload(self._manifest, objects, position, is_position_exact)
         await self._put(f"{self._root}/manifest-files.json", data)
 
     async def remove_parts(self, position: Position) -> None:
@@ -81,14 +83,14 @@ class Output:
         for number in range(position.objects // PART_ROWS):
             await self._remove(self._part(number))
 
-    def _manifest(self, objects: Sequence[ObjectInfo], position: Position, is_sure: bool) -> bytes:
+    def _manifest(self, objects: Sequence[ObjectInfo], position: Position, is_position_exact: bool) -> bytes:
         try:
             parts = [self._bucket.get(self._part(number)) for number in range(position.objects // PART_ROWS)]
         except ObjectMissing as error:
-            raise modified("The output") from error
+            raise modified_error("The output") from error
         names = [one.name for one in objects[position.objects :]]
         rest = [manifest_row(self._source, name, "NOT_PROCESSED") for name in names]
-        if names and not is_sure:
+        if names and not is_position_exact:
             rest[0] = manifest_row(self._source, names[0], "NOT_AVAILABLE", 0, position.etag)
         elif position.records:
             rest[0] = manifest_row(self._source, names[0], "PARTIALLY_PROCESSED", position.records, position.etag)

@@ -16,10 +16,10 @@ from dynamo.errors import DynamoError
 from dynamo.records import encode_record, record_json, record_size, same_item
 from router.operations.tables import key_error, split_table_name
 from runtime.json_type import Json
-from services.imports.batches import Batch, Failed, Stopped
-from services.imports.bulk_output import Output
+from services.imports.batches import Batch, ImportFailed, Stopped
+from services.imports.bulk_output import BulkOutput
 from services.imports.checks import Put
-from services.imports.entries import Fault, excerpt
+from services.imports.entries import RecordError, excerpt
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from topology.catalog.tables import TableInfo
@@ -36,16 +36,16 @@ def target_table(context: Context, spec: Json) -> TableInfo:
     """The job's table, and no later one of its name. Raises Failed."""
     table = context.copy.tables.by_name.get(split_table_name(spec["table_arn"], ""))
     if table is None or not table.is_active or table.uuid != spec["asked"]["TableDetails"][0]["TableId"]:
-        raise Failed("DynamoDBResourceNotFoundException", "The table was deleted during the bulk operation")
+        raise ImportFailed("DynamoDBResourceNotFoundException", "The table was deleted during the bulk operation")
     if error := key_error(table):
-        raise Failed(f"DynamoDB{error.code}", error.message)
+        raise ImportFailed(f"DynamoDB{error.code}", error.message)
     return table
 
 
 class BatchWriter:
     """Records that are refused become faults of the batch. `is_repeat`: some may have been written before."""
 
-    def __init__(self, context: Context, lease: Lease, output: Output, batch: Batch, *, is_repeat: bool) -> None:
+    def __init__(self, context: Context, lease: Lease, output: BulkOutput, batch: Batch, *, is_repeat: bool) -> None:
         self.written = 0
         # By "Table", or by the kind of an index, a slash and its name.
         self.units: Counter[str] = Counter()
@@ -53,7 +53,7 @@ class BatchWriter:
         self._lease = lease
         self._output = output
         self._batch = batch
-        self._is_repeat = is_repeat
+        self._is_retry = is_repeat
         by_key: dict[bytes, list[tuple[int, Put]]] = {}
         for number, one in enumerate(batch.records):
             if isinstance(one, Put):
@@ -75,16 +75,18 @@ class BatchWriter:
                 await self._write_one(number, put)
 
     async def _write_one(self, number: int, put: Put) -> None:
-        is_repeat, pause_s = self._is_repeat, RETRY_S_MIN
+        is_repeat, pause_s = self._is_retry, RETRY_S_MIN
         while (error := await self._try(put)) is not None:
             if error.code == "ConditionalCheckFailedException":
-                await self._unmet(number, put, error, is_repeat=is_repeat)
+                await self._handle_condition_failure(number, put, error, is_repeat=is_repeat)
                 return
             if error.code in _INVALID:
-                self._batch.records[number] = Fault(put.place, excerpt(error.message), excerpt(put.condition.decode()))
+                self._batch.records[number] = RecordError(
+                    put.place, excerpt(error.message), excerpt(put.condition.decode())
+                )
                 return
             if error.code in _FATAL:
-                raise Failed(f"DynamoDB{error.code}", f"{self._batch.name}, {put.place}: {error.message}")
+                raise ImportFailed(f"DynamoDB{error.code}", f"{self._batch.name}, {put.place}: {error.message}")
             self._lease.job.progress["problem"] = error.message
             if self._lease.stopping.is_set():
                 raise Stopped
@@ -115,11 +117,11 @@ class BatchWriter:
                 self.units[f"{kind}/{name}"] += int(index["CapacityUnits"])
         return None
 
-    async def _unmet(self, number: int, put: Put, error: DynamoError, *, is_repeat: bool) -> None:
+    async def _handle_condition_failure(self, number: int, put: Put, error: DynamoError, *, is_repeat: bool) -> None:
         old_json = error.members.get("Item", b"")
         old = encode_record(orjson.loads(old_json or b"{}"))
         self.units["Table"] += int(write_units(record_size(old), 0))
         if is_repeat and same_item(old, put.record):
             self.written += 1
         else:
-            await self._output.add_unmet(self._batch, number, put, old_json)
+            await self._output.add_condition_failure(self._batch, number, put, old_json)

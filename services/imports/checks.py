@@ -18,7 +18,7 @@ from dynamo.limits import ITEM_BYTES_MAX, PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTE
 from dynamo.records import encode_record
 from dynamo.requests.index_keys import check_index_keys
 from dynamo.values import Item, canonical_item, value_size
-from services.imports.entries import Entry, Fault, Place
+from services.imports.entries import Entry, Place, RecordError
 
 CONDITION_MEMBERS: Final = ("ConditionExpression", "ExpressionAttributeNames", "ExpressionAttributeValues")
 _UNTYPED: Final = 'expected a DynamoDB JSON value such as {"S":"text"}, {"N":"1.5"} or {"B":"base64"}'
@@ -33,14 +33,14 @@ class Put(NamedTuple):
     condition: bytes
 
 
-class Rules(NamedTuple):
+class ItemRules(NamedTuple):
     """Those of one table; `members` may stand beside Item."""
 
     schema: KeySchema
     indexes: Sequence[IndexDefinition] = ()
     members: Sequence[str] = ()
 
-    def check(self, entry: Entry) -> Put | Fault:
+    def check(self, entry: Entry) -> Put | RecordError:
         """The item is made canonical in place."""
         others = dict(entry.members)
         raw = others.pop("Item", None)
@@ -56,11 +56,11 @@ class Rules(NamedTuple):
         except (UnicodeEncodeError, orjson.JSONEncodeError) as error:
             return entry.fault(f"the record cannot be stored: {error}")
 
-    def _check_item(self, entry: Entry, raw: dict[str, Any], condition: bytes) -> Put | Fault:
+    def _check_item(self, entry: Entry, raw: dict[str, Any], condition: bytes) -> Put | RecordError:
         try:
             item, size_bytes = measured_item(raw)
         except DynamoError as error:
-            return _unfit_value(entry, raw) or entry.fault(error.message)
+            return _invalid_value(entry, raw) or entry.fault(error.message)
         if size_bytes > ITEM_BYTES_MAX:
             largest = max(item, key=lambda name: value_size(item[name]))
             return entry.fault(f"Item size has exceeded the maximum allowed size: {size_bytes} bytes", largest)
@@ -68,10 +68,10 @@ class Rules(NamedTuple):
             key = self.schema.item_key_of_item(item)
             check_index_keys(self.indexes, item)
         except DynamoError as error:
-            return entry.fault(error.message, self._unfit_key(item, error))
+            return entry.fault(error.message, self._invalid_key(item, error))
         return Put(entry.place, key, encode_record(item, size_bytes), condition)
 
-    def _unfit_key(self, item: Item, error: DynamoError) -> str | None:
+    def _invalid_key(self, item: Item, error: DynamoError) -> str | None:
         for key, bytes_max in zip(self.schema.attributes, (PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX), strict=False):
             if key.name not in item or key_fault(key, item[key.name], bytes_max):
                 return key.name
@@ -83,7 +83,7 @@ def _is_change(raw: dict[str, Any]) -> bool:
     return isinstance(metadata := raw.get("Metadata"), dict) and "WriteTimestampMicros" in metadata
 
 
-def _unfit_value(entry: Entry, raw: dict[str, Any]) -> Fault | None:
+def _invalid_value(entry: Entry, raw: dict[str, Any]) -> RecordError | None:
     for name, value in raw.items():
         try:
             canonical_item({name: value})

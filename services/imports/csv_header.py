@@ -58,7 +58,7 @@ def rows_above(head: str, header: Header) -> Iterator[tuple[Place, str]]:
     width = max(2, sum(map(bool, header.names)))
     for line in _lines(head[: header.start]):
         if sum(map(bool, header.dialect.split(line[0]).fields)) == width:
-            yield Place().behind(head[: line.start()]), line[0]
+            yield Place().after(head[: line.start()]), line[0]
 
 
 def _lines(head: str) -> Iterator[re.Match[str]]:
@@ -90,7 +90,7 @@ def _missing(head: str, keys: Sequence[str]) -> Unreadable:
     reason = f"no header: none of the first {HEAD_LINES_MAX} lines has a column for {' and '.join(map(repr, keys))}"
     if other := next(_candidates(head, keys, _ALL_DELIMITERS), None):
         advice = f"this line would match with the Delimiter {other.dialect.delimiter!r}"
-        return Unreadable(Place().behind(head[: other.start]), f"{reason}; {advice}")
+        return Unreadable(Place().after(head[: other.start]), f"{reason}; {advice}")
     first = next((line[0][:200] for line in _lines(head)), "")
     return Unreadable(
         Place(), f"{reason}; the first line is {first!r}. Use the file's column names as keys, or specify a HeaderList"

@@ -20,7 +20,7 @@ class Place(NamedTuple):
     def __str__(self) -> str:
         return f"line {self.line}, column {self.column}" if self.line else f"byte {self.column}"
 
-    def behind(self, text: str) -> Place:
+    def after(self, text: str) -> Place:
         """Where `text` ends if it begins here."""
         last = max(text.rfind("\n"), text.rfind("\r"))
         if last < 0:
@@ -28,7 +28,7 @@ class Place(NamedTuple):
         return Place(self.line + text.count("\n") + text.count("\r") - text.count("\r\n"), len(text) - last)
 
 
-class Fault(NamedTuple):
+class RecordError(NamedTuple):
     """Why a piece of a file is no item."""
 
     place: Place
@@ -45,18 +45,18 @@ class Entry(NamedTuple):
     text: str = ""
     header: Sequence[str] = ()
 
-    def fault(self, reason: str, attribute: str | None = None) -> Fault:
+    def fault(self, reason: str, attribute: str | None = None) -> RecordError:
         """Its refusal, which points at the attribute if that can be told."""
         if attribute is None:
-            return Fault(self.place, reason, self.text)
+            return RecordError(self.place, reason, self.text)
         place = self.place
         if attribute in self.header:
             place = Place(place.line, self.header.index(attribute) + 1)
         elif not self.header and len(attribute) <= EXCERPT_CHARACTERS_MAX:
             found = re.finditer(rf"""(?<=[{{,\s])["']?{re.escape(attribute)}["']?\s*:""", self.text)
             if (first := next(found, None)) and not next(found, None):
-                place = place.behind(self.text[: first.start()])
-        return Fault(place, f"attribute {attribute[:100]!r}: {reason}", self.text)
+                place = place.after(self.text[: first.start()])
+        return RecordError(place, f"attribute {attribute[:100]!r}: {reason}", self.text)
 
 
 def excerpt(text: str) -> str:

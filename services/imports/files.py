@@ -10,16 +10,16 @@ from collections.abc import Iterator
 from typing import IO, Final, NamedTuple, cast
 
 from services.archive.zstd import zstd
-from services.imports.checks import Put, Rules
+from services.imports.checks import ItemRules, Put
 from services.imports.csv_items import CsvOptions, read_csv
-from services.imports.entries import BINARY_MARK, Entry, Fault, Place, excerpt
+from services.imports.entries import BINARY_MARK, Entry, Place, RecordError, excerpt
 from services.imports.json_items import read_json
 from services.imports.text import SKIPPED_BYTES_MAX, Encoding, NoRecordEnd, Text, Unreadable
 
-DAMAGE: Final = (EOFError, gzip.BadGzipFile, zlib.error, zstd.ZstdError)
+DECOMPRESSION_ERRORS: Final = (EOFError, gzip.BadGzipFile, zlib.error, zstd.ZstdError)
 # Zstandard may begin with a frame that is to be skipped.
 _COMPRESSED: Final = re.compile(rb"(?P<GZIP>\x1f\x8b)|(?P<ZSTD>\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18)")
-_FOREIGN: Final = {
+_UNSUPPORTED_FORMATS: Final = {
     b"PK\x03\x04": "a ZIP archive or an Excel workbook",
     b"\xd0\xcf\x11\xe0": "an Excel workbook",
     b"\xfd7zX": "compressed with xz",
@@ -54,15 +54,15 @@ class Metered(io.BufferedIOBase):
         return data
 
 
-class Reader(NamedTuple):
+class FileReader(NamedTuple):
     """How the files of one job are read."""
 
     input_format: str
-    rules: Rules
+    rules: ItemRules
     csv: CsvOptions | None = None
     encoding: Encoding = Encoding()
 
-    def read(self, content: IO[bytes]) -> Iterator[Put | Fault]:
+    def read(self, content: IO[bytes]) -> Iterator[Put | RecordError]:
         """One for each record; the same ones whenever the same bytes are read."""
         metered = Metered(content)
         for entry in self._entries(cast("IO[bytes]", metered)):
@@ -70,7 +70,7 @@ class Reader(NamedTuple):
             one = self.rules.check(entry) if isinstance(entry, Entry) else entry
             yield one if isinstance(one, Put) else one._replace(reason=excerpt(one.reason), text=excerpt(one.text))
 
-    def _entries(self, content: IO[bytes]) -> Iterator[Entry | Fault]:
+    def _entries(self, content: IO[bytes]) -> Iterator[Entry | RecordError]:
         head = content.read(len(BINARY_MARK))
         try:
             if self.input_format == "ION" and head == BINARY_MARK:
@@ -78,14 +78,14 @@ class Reader(NamedTuple):
                 from services.imports.ion_items import read_ion_binary
 
                 yield from read_ion_binary(content)
-            elif foreign := next((what for mark, what in _FOREIGN.items() if head.startswith(mark)), None):
-                yield Fault(Place(), f"the file is {foreign}; save it as {self.input_format}", ends_file=True)
+            elif foreign := next((what for mark, what in _UNSUPPORTED_FORMATS.items() if head.startswith(mark)), None):
+                yield RecordError(Place(), f"the file is {foreign}; save it as {self.input_format}", ends_file=True)
             else:
                 yield from self._text_entries(Text(head, content, self.encoding))
         except Unreadable as error:
             yield error.fault
 
-    def _text_entries(self, text: Text) -> Iterator[Entry | Fault]:
+    def _text_entries(self, text: Text) -> Iterator[Entry | RecordError]:
         try:
             if self.input_format == "CSV":
                 assert self.csv is not None
@@ -97,4 +97,4 @@ class Reader(NamedTuple):
             else:
                 yield from read_json(text)
         except NoRecordEnd as error:
-            yield Fault(Place(text.place.line), str(error), ends_file=True)
+            yield RecordError(Place(text.place.line), str(error), ends_file=True)

@@ -11,8 +11,8 @@ from typing import Final, TypeVar
 
 from runtime.json_type import Json
 from services.archive.stores import BadName, BucketMissing, ObjectInfo, ObjectStore, StoreRefused, StoreUnavailable
-from services.imports.batches import Batch, Batcher, Failed, Position, Stopped, list_input, modified
-from services.imports.files import Reader
+from services.imports.batches import Batch, Batcher, ImportFailed, Position, Stopped, list_input, modified_error
+from services.imports.files import FileReader
 from services.imports.text import Encoding
 from services.jobs.buckets import bucket_options
 from services.jobs.context import Context
@@ -47,16 +47,16 @@ class Intake:
         try:
             yield
         except BucketMissing as error:
-            raise Failed("S3NoSuchBucket", f"The specified bucket does not exist: {error}") from error
+            raise ImportFailed("S3NoSuchBucket", f"The specified bucket does not exist: {error}") from error
         except BadName as error:
-            raise Failed("S3InvalidKey", f"S3Bucket or S3KeyPrefix cannot be used: {error}") from error
+            raise ImportFailed("S3InvalidKey", f"S3Bucket or S3KeyPrefix cannot be used: {error}") from error
         except StoreRefused as error:
-            raise Failed(f"S3{error.code}", str(error)) from error
+            raise ImportFailed(f"S3{error.code}", str(error)) from error
         except StoreUnavailable as error:
             now_ms = self._context.clock.wall_ms()
             if now_ms - self._progress.setdefault("stalled_since_ms", now_ms) < STALLED_MS_MAX:
                 raise
-            raise Failed("S3Unavailable", str(error)) from error
+            raise ImportFailed("S3Unavailable", str(error)) from error
         finally:
             self._batches = None
 
@@ -79,12 +79,12 @@ class Intake:
         bucket = await cluster.offload(cluster.stores.bucket, self._source["S3Bucket"], bucket_options(self._source))
         objects, digest = await cluster.offload(list_input, bucket, self._source.get("S3KeyPrefix", ""))
         if self._progress.setdefault("listing", digest) != digest:
-            raise modified("The list of objects")
+            raise modified_error("The list of objects")
         self.objects = objects
         self._progress["total_bytes"] = sum(one.size_bytes for one in objects)
         return bucket
 
-    def begin(self, bucket: ObjectStore, reader: Reader, records_max: int, bytes_max: int) -> None:
+    def begin(self, bucket: ObjectStore, reader: FileReader, records_max: int, bytes_max: int) -> None:
         """Read from the saved position on."""
         compression = self._source.get("InputCompressionType", "")
         # Saved, for a position holds only in the encoding that it was counted in.
@@ -104,10 +104,10 @@ class Intake:
             step = await self._context.cluster.offload(self._batches.__next__)
             if isinstance(step, Batch):
                 return step
-            self._show(step)
+            self._update_progress(step)
         return None
 
-    def _show(self, read_bytes: int) -> None:
+    def _update_progress(self, read_bytes: int) -> None:
         progress = self._progress
         # A job that continues after a restart reads its current object again from the start.
         progress["read_bytes"] = max(read_bytes, progress.get("read_bytes", 0))
@@ -121,7 +121,7 @@ class Intake:
         for _, fault in faults[:1]:
             progress.setdefault("first_error", f"{batch.name}, {fault.place}: {fault.reason}")
         progress.update(changes, position=list(batch.end))
-        self._show(batch.read_bytes)
+        self._update_progress(batch.read_bytes)
         progress.pop("stalled_since_ms", None)
         progress.pop("problem", None)
         await self._lease.save()

@@ -16,7 +16,7 @@ from amazon.ion import simpleion  # type: ignore[import-untyped]
 
 from dynamo.limits import NESTING_LEVELS_MAX
 from dynamo.values import AttributeValue
-from services.imports.entries import Entry, Fault, Place
+from services.imports.entries import Entry, Place, RecordError
 
 _SETS: Final = {f"$dynamodb_{kind}": kind for kind in ("SS", "NS", "BS")}
 _BARE_TYPES: Final = {str: "STRING", bool: "BOOL", int: "INT", float: "FLOAT", Decimal: "DECIMAL", bytes: "BLOB"}
@@ -36,7 +36,7 @@ class NotIon(Exception):
         self.offset = offset
 
 
-class _Unfit(Exception):
+class _InvalidValue(Exception):
     attribute: str | None = None
 
 
@@ -82,7 +82,7 @@ def parse_text(text: str) -> list[Any]:
     return values
 
 
-def entry_of(value: Any, place: Place, text: str = "") -> Entry | Fault:
+def entry_of(value: Any, place: Place, text: str = "") -> Entry | RecordError:
     """The record that a top-level value is."""
     entry = Entry(place, {}, text)
     try:
@@ -93,7 +93,7 @@ def entry_of(value: Any, place: Place, text: str = "") -> Entry | Fault:
                 entry.members[name] = {alias: _string(one) for alias, one in _fields(member)}
             else:
                 entry.members[name] = _string(member) if name == "ConditionExpression" else None
-    except _Unfit as error:
+    except _InvalidValue as error:
         return entry.fault(str(error), error.attribute)
     return entry
 
@@ -112,17 +112,17 @@ def _type_of(value: Any) -> str:
 
 def _string(value: Any) -> str:
     if _type_of(value) != "STRING":
-        raise _Unfit("a condition and its attribute names must be strings")
+        raise _InvalidValue("a condition and its attribute names must be strings")
     return str(value)
 
 
 def _fields(value: Any) -> Iterator[tuple[str, Any]]:
     if (kind := _type_of(value)) != "STRUCT":
-        raise _Unfit(f'expected a struct but found {kind.lower()}; a record looks like {{Item:{{id:"a"}}}}')
+        raise _InvalidValue(f'expected a struct but found {kind.lower()}; a record looks like {{Item:{{id:"a"}}}}')
     seen = set()
     for name, member in value.items():
         if not name or name in seen:
-            raise _Unfit(f"duplicate name {name!r}" if name else "a field has no name")
+            raise _InvalidValue(f"duplicate name {name!r}" if name else "a field has no name")
         seen.add(name)
         yield name, member
 
@@ -132,7 +132,7 @@ def _attributes(struct: Any, level: int) -> dict[str, AttributeValue]:
     for name, value in _fields(struct):
         try:
             attributes[name] = _attribute(value, level)
-        except _Unfit as error:
+        except _InvalidValue as error:
             error.attribute = name
             raise
     return attributes
@@ -140,14 +140,14 @@ def _attributes(struct: Any, level: int) -> dict[str, AttributeValue]:
 
 def _attribute(value: Any, level: int) -> AttributeValue:
     if level > NESTING_LEVELS_MAX:
-        raise _Unfit(f"nested more than {NESTING_LEVELS_MAX} levels deep")
+        raise _InvalidValue(f"nested more than {NESTING_LEVELS_MAX} levels deep")
     if annotations := getattr(value, "ion_annotations", ()):
         return _set("::".join(str(one.text) for one in annotations), value, level)
     match kind := _type_of(value):
         case "STRING":
             return {"S": str(value)}
         case "INT" if value.bit_length() > _INTEGER_BITS_MAX:
-            raise _Unfit("the number is too large")
+            raise _InvalidValue("the number is too large")
         case "DECIMAL" | "INT" | "FLOAT":
             return {"N": repr(float(value)) if kind == "FLOAT" else str(Decimal(value))}
         case "BLOB":
@@ -160,14 +160,16 @@ def _attribute(value: Any, level: int) -> AttributeValue:
             return {"L": [_attribute(one, level + 1) for one in value]}
         case "STRUCT":
             return {"M": _attributes(value, level + 1)}
-    raise _Unfit(f"DynamoDB has no type for an Ion {kind.lower()}; write it as a string in double quotes")
+    raise _InvalidValue(f"DynamoDB has no type for an Ion {kind.lower()}; write it as a string in double quotes")
 
 
 def _set(annotation: str, value: Any, level: int) -> AttributeValue:
     kind = _SETS.get(annotation)
     if kind is None or _type_of(value) != "LIST":
-        raise _Unfit(f"unsupported annotation {annotation}; only lists can be annotated, with {', '.join(_SETS)}")
+        raise _InvalidValue(
+            f"unsupported annotation {annotation}; only lists can be annotated, with {', '.join(_SETS)}"
+        )
     elements = [_attribute(one, level + 1).get(kind[0]) for one in value]
     if None in elements:
-        raise _Unfit(f"{annotation} contains an element of the wrong type")
+        raise _InvalidValue(f"{annotation} contains an element of the wrong type")
     return {kind: elements}

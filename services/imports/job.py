@@ -12,10 +12,10 @@ from typing import Final
 from runtime.json_type import Json
 from services.archive.stores import ObjectStore, StoreUnavailable
 from services.backups.loader import Loader, LoadRefused, TableDeleted, is_table_deleted
-from services.imports.batches import Batch, Failed, Stopped
-from services.imports.checks import Put, Rules
+from services.imports.batches import Batch, ImportFailed, Stopped
+from services.imports.checks import ItemRules, Put
 from services.imports.csv_items import CsvOptions
-from services.imports.files import Reader
+from services.imports.files import FileReader
 from services.imports.intake import Intake
 from services.imports.reports import error_rows, json_lines
 from services.jobs.context import Context
@@ -48,11 +48,13 @@ class _Import:
         self._cluster = context.cluster
         self._lease = lease
         self._progress = lease.job.progress
-        self._asked: Json = lease.job.spec["asked"]
-        self._bucket_name: str = self._asked["S3BucketSource"]["S3Bucket"]
+        self._description: Json = lease.job.spec["asked"]
+        self._bucket_name: str = self._description["S3BucketSource"]["S3Bucket"]
         self._errors_prefix = f"AWSDynamoDB/Import/{lease.job.id}/errors-"
-        self._loader = Loader(context, lease, self._asked["TableId"])
-        self._intake = Intake(context, lease, self._asked | self._asked["S3BucketSource"], self._loader.table)
+        self._loader = Loader(context, lease, self._description["TableId"])
+        self._intake = Intake(
+            context, lease, self._description | self._description["S3BucketSource"], self._loader.table
+        )
 
     async def run(self) -> None:
         """Raises Stopped."""
@@ -61,7 +63,7 @@ class _Import:
             try:
                 await self._load()
                 return
-            except Failed as error:
+            except ImportFailed as error:
                 progress["verdict"] = ["FAILED", error.code, str(error)]
             except LoadRefused as error:
                 progress["verdict"] = ["FAILED", "LoadRefused", str(error)]
@@ -85,19 +87,21 @@ class _Import:
                     await self._loader.write(rows)
                     await intake.count(batch, len(rows), **await intake.interruptibly(self._report(bucket, batch)))
         if progress.get("errors") and not progress["items"]:
-            raise Failed(_INVALID_ITEMS, self._complaint("No item could be imported, so the table was not created"))
+            raise ImportFailed(
+                _INVALID_ITEMS, self._failure_message("No item could be imported, so the table was not created")
+            )
         await self._loader.finish()
         if progress.get("errors"):
-            await intake.end("FAILED", _INVALID_ITEMS, self._complaint("All other items were imported"))
+            await intake.end("FAILED", _INVALID_ITEMS, self._failure_message("All other items were imported"))
         else:
             await intake.end("COMPLETED")
 
-    def _reader(self, table: TableInfo) -> Reader:
-        given = self._asked.get("InputFormatOptions", {}).get("Csv", {})
-        definitions = self._asked["TableCreationParameters"]["AttributeDefinitions"]
+    def _reader(self, table: TableInfo) -> FileReader:
+        given = self._description.get("InputFormatOptions", {}).get("Csv", {})
+        definitions = self._description["TableCreationParameters"]["AttributeDefinitions"]
         types = {one["AttributeName"]: one["AttributeType"] for one in definitions}
         csv = CsvOptions(table.key_schema.names, types, given.get("Delimiter", ""), given.get("HeaderList", ()))
-        return Reader(self._asked["InputFormat"], Rules(table.key_schema, table.indexes), csv)
+        return FileReader(self._description["InputFormat"], ItemRules(table.key_schema, table.indexes), csv)
 
     async def _report(self, bucket: ObjectStore, batch: Batch) -> Json:
         """Write the batch's error file; what that changes in the progress."""
@@ -120,7 +124,7 @@ class _Import:
         await self._cluster.offload(self._cluster.stores.archive.put, name, json_lines(rows))
         return {"error_files": number + 1, "errors_in_archive": True}
 
-    def _complaint(self, result: str) -> str:
+    def _failure_message(self, result: str) -> str:
         progress = self._progress
         store = self._cluster.stores.archive if "errors_in_archive" in progress else f"s3://{self._bucket_name}"
         files = f"{store}/{self._errors_prefix}{'00000' if progress['error_files'] == 1 else '*'}.json"

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final
 
-from services.imports.entries import Entry, Fault, Place
+from services.imports.entries import Entry, Place, RecordError
 from services.imports.text import TOO_LONG, Text
 
 _CONTENT: Final = re.compile(r"[^\s,\ufeff\x1a]")
@@ -37,7 +37,7 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 _DECODER: Final = json.JSONDecoder(object_pairs_hook=_unique, parse_int=float)
 
 
-def read_json(text: Text) -> Iterator[Entry | Fault]:
+def read_json(text: Text) -> Iterator[Entry | RecordError]:
     """One for each record. Raises Unreadable."""
     for entry, is_scanned in read_objects(text, _DECODER, _NO_RECORD):
         if isinstance(entry, Entry) and (is_scanned or "Item" not in entry.members):
@@ -47,7 +47,7 @@ def read_json(text: Text) -> Iterator[Entry | Fault]:
 
 def read_objects(
     text: Text, decoder: json.JSONDecoder, no_object: str, *, opens_scans: bool = True
-) -> Iterator[tuple[Entry | Fault, bool]]:
+) -> Iterator[tuple[Entry | RecordError, bool]]:
     """Each object as it is written, and whether it is one of the `Items` of a Scan. Raises Unreadable.
 
     `no_object` is the reason given for other text. Without `opens_scans`, a saved Scan is a single object.
@@ -65,7 +65,7 @@ def read_objects(
         elif opened and ahead[0] == "]":
             if not is_scan:
                 text.take(1)
-            elif isinstance(rest := _take_object(text, decoder, '{"Items":['), Fault):
+            elif isinstance(rest := _take_object(text, decoder, '{"Items":['), RecordError):
                 yield rest, False
             opened, is_scan = None, False
         elif ahead[0] != "{":
@@ -73,35 +73,38 @@ def read_objects(
         else:
             yield _take_object(text, decoder), is_scan
     if opened:
-        yield Fault(text.place, f"the array that begins at {opened} is not closed; the file may be truncated"), False
+        yield (
+            RecordError(text.place, f"the array that begins at {opened} is not closed; the file may be truncated"),
+            False,
+        )
 
 
-def _take_object(text: Text, decoder: json.JSONDecoder, begun: str = "") -> Entry | Fault:
+def _take_object(text: Text, decoder: json.JSONDecoder, begun: str = "") -> Entry | RecordError:
     """`begun` stands for the part of it that has been passed."""
     for window, is_all in text.windows():
-        sure = len(window) + 1 if is_all else len(window) - _AHEAD_CHARACTERS
+        safe_end = len(window) + 1 if is_all else len(window) - _AHEAD_CHARACTERS
         try:
             members, end = decoder.raw_decode(begun + window)
         except json.JSONDecodeError as error:
-            if is_all or (error.pos < sure and not error.msg.startswith("Unterminated")):
+            if is_all or (error.pos < safe_end and not error.msg.startswith("Unterminated")):
                 return _malformed(text, window, error.pos - len(begun), error.msg)
         except ValueError as error:
             return _broken(text, "", str(error))
         except RecursionError:
             return _broken(text, "", "the record is nested too deeply")
         else:
-            if (end := end - len(begun)) >= sure:
+            if (end := end - len(begun)) >= safe_end:
                 continue
             if _LEFT_OVER.match(window, end):
                 return _broken(text, window[:end], "not valid JSON: unexpected text after the record's closing brace")
             place, taken = text.place, text.take(end)
             if undecoded := text.undecoded(taken):
-                return Fault(place.behind(taken[: undecoded[0]]), undecoded[1], taken)
+                return RecordError(place.after(taken[: undecoded[0]]), undecoded[1], taken)
             return Entry(place, members, taken)
     return _broken(text, "", TOO_LONG)
 
 
-def _malformed(text: Text, window: str, at: int, message: str) -> Fault:
+def _malformed(text: Text, window: str, at: int, message: str) -> RecordError:
     if undecoded := text.undecoded(window[: at + 1]):
         return _broken(text, window[: undecoded[0]], undecoded[1])
     # The parser misses the end of a record only in the next one, which is not to blame.
@@ -110,8 +113,8 @@ def _malformed(text: Text, window: str, at: int, message: str) -> Fault:
     return _broken(text, window[:at], f"not valid JSON: {message.removesuffix(' at').removesuffix(' starting')}")
 
 
-def _broken(text: Text, before: str, reason: str) -> Fault:
+def _broken(text: Text, before: str, reason: str) -> RecordError:
     indent = min(text.place.column - 1, _INDENT_MAX)
     closing = rf"|[ \t]{{0,{indent - 1}}}\]" if indent else ""
     next_record = re.compile(rf'\{{\s*"Item"\s*:|[\r\n](?:[ \t]{{0,{indent}}}\{{|[^\s}}"]{closing})')
-    return text.skip_broken(text.place.behind(before), reason, next_record)
+    return text.skip_broken(text.place.after(before), reason, next_record)

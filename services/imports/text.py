@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import IO, Final, NamedTuple
 
 from runtime.texts import codec_name, encoding_of, undecoded_reason
-from services.imports.entries import EXCERPT_CHARACTERS_MAX, Fault, Place
+from services.imports.entries import EXCERPT_CHARACTERS_MAX, Place, RecordError
 
 # The largest item takes 3 million as DynamoDB JSON, as a list of booleans.
 RECORD_CHARACTERS_MAX: Final = 1 << 22
@@ -27,7 +27,7 @@ _MATCH_CHARACTERS_MAX: Final = 256
 # These decoders fail without a byte-order mark. Windows writes little-endian.
 _WITHOUT_MARK: Final = {"utf-16": "utf-16-le", "utf-32": "utf-32-le"}
 # Behind a record without end, reading goes on in its second line. A file of nothing else would take quadratic time.
-_LOOKS_PER_CHARACTER_MAX: Final = 32
+_SCANS_PER_CHARACTER_MAX: Final = 32
 _UNDECODED_FIRST: Final = 0xDC00
 _UNDECODED: Final = re.compile(r"[\udc00-\udcff]")
 
@@ -46,7 +46,7 @@ class Unreadable(Exception):
 
     def __init__(self, place: Place, reason: str) -> None:
         super().__init__(reason)
-        self.fault = Fault(place, reason, ends_file=True)
+        self.fault = RecordError(place, reason, ends_file=True)
 
 
 class NoRecordEnd(Exception):
@@ -78,7 +78,7 @@ class Text:
         self._has_ended = False
         self._buffer = self._decode(head[mark_bytes:])
         self._at = 0
-        self._looks_left = _LOOKS_PER_CHARACTER_MAX * RECORD_CHARACTERS_MAX
+        self._scan_budget = _SCANS_PER_CHARACTER_MAX * RECORD_CHARACTERS_MAX
 
     def _use(self, encoding: str) -> None:
         self._encoding = _WITHOUT_MARK.get(encoding, encoding)
@@ -106,8 +106,8 @@ class Text:
         """Ever more of what comes next, up to a record's limit, and whether that is all. Raises Unreadable."""
         for count in _WINDOWS:
             window = self.peek(count)
-            self._looks_left -= max(0, len(window) - _WINDOWS[0])
-            if self._looks_left < 0:
+            self._scan_budget -= max(0, len(window) - _WINDOWS[0])
+            if self._scan_budget < 0:
                 raise Unreadable(self.place, "too many quotes or brackets are never closed; the rest was not read")
             yield window, len(window) < count
 
@@ -118,8 +118,8 @@ class Text:
         if taken[count - 1 :] != "\r\n":
             taken = taken[:count]
         self._at += len(taken)
-        self._looks_left += _LOOKS_PER_CHARACTER_MAX * len(taken)
-        self.place = self.place.behind(taken)
+        self._scan_budget += _SCANS_PER_CHARACTER_MAX * len(taken)
+        self.place = self.place.after(taken)
         return taken
 
     def skip_to(self, pattern: re.Pattern[str]) -> str:
@@ -127,18 +127,18 @@ class Text:
         passed = ""
         while self.peek(2 * _MATCH_CHARACTERS_MAX):
             found = pattern.search(self._buffer, self._at)
-            sure = len(self._buffer) - (0 if self._has_ended else _MATCH_CHARACTERS_MAX)
-            end = min(found.start(), sure) if found else sure
+            safe_end = len(self._buffer) - (0 if self._has_ended else _MATCH_CHARACTERS_MAX)
+            end = min(found.start(), safe_end) if found else safe_end
             if end > self._at:
                 passed += self.take(end - self._at)[: EXCERPT_CHARACTERS_MAX + 1 - len(passed)]
-            if end < sure:
+            if end < safe_end:
                 break
         return passed
 
-    def skip_broken(self, place: Place, reason: str, next_record: re.Pattern[str]) -> Fault:
+    def skip_broken(self, place: Place, reason: str, next_record: re.Pattern[str]) -> RecordError:
         """Pass a record whose end is not known."""
         passed = self.take(1) + self.skip_to(next_record)
-        return Fault(place, f"{reason}; skipped up to {self.place}", passed)
+        return RecordError(place, f"{reason}; skipped up to {self.place}", passed)
 
     def undecoded(self, piece: str) -> tuple[int, str] | None:
         """Where a piece of this text has a byte of another encoding, and the words for it."""

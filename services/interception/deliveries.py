@@ -15,7 +15,7 @@ from runtime.clock import Clock
 from services.interception.facts import delivery_shape
 from services.interception.injector import Injector
 from services.interception.log import RequestLog
-from services.jobs.delivery_reports import CONTINUE, PATIENCE_S, REPEAT, DeliveryReport
+from services.jobs.delivery_reports import CONTINUE, REPEAT, RESPONSE_TIMEOUT_S, DeliveryReport
 
 
 async def serve_reports(log: RequestLog, injector: Injector, clock: Clock, channel: socket.socket) -> None:
@@ -35,7 +35,7 @@ async def serve_reports(log: RequestLog, injector: Injector, clock: Clock, chann
 
 def _response_to(report: DeliveryReport, log: RequestLog, injector: Injector, now_ms: int) -> bytes:
     # A rule must not be used up on a delivery whose worker may have stopped waiting.
-    is_match = report.may_repeat and now_ms - report.started_ms - report.duration_ms < PATIENCE_S * 1000 / 2
+    is_match = report.may_repeat and now_ms - report.started_ms - report.duration_ms < RESPONSE_TIMEOUT_S * 1000 / 2
     log.add_delivery(report, is_match=is_match)
     if is_match and injector.match_delivery(report.table, delivery_shape(report.function), report.region):
         injector.redeliveries += 1

@@ -148,7 +148,7 @@ class Cluster:
         change_table(self.services, call, table.name, plan_for_same, lambda _before, _after: b"")
         await call.answer
 
-    def ask(
+    def submit(
         self,
         kind: int,
         partition: int,
@@ -178,19 +178,23 @@ class Cluster:
         assert partition_map is not None, "a table and the map come from the same catalog"
         return partition_map
 
-    async def ask_all(self, kind: int, table_id: int, item: bytes = b"", *, issued_at: int = 0) -> dict[int, bytes]:
+    async def submit_to_all(
+        self, kind: int, table_id: int, item: bytes = b"", *, issued_at: int = 0
+    ) -> dict[int, bytes]:
         """Send a repeatable operation to every partition. The answers cover the ring once, with parents first."""
         while True:
             splits = self.partition_map.splits
-            asked = [self.ask(kind, one, table_id, item, issued_at=issued_at, splits=splits[one]) for one in splits]
+            pending = [
+                self.submit(kind, one, table_id, item, issued_at=issued_at, splits=splits[one]) for one in splits
+            ]
             # Each further round follows a split, and the number of partitions is limited.
             with contextlib.suppress(PartitionMoved):
-                return dict(zip(splits, await asyncio.gather(*asked), strict=True))
+                return dict(zip(splits, await asyncio.gather(*pending), strict=True))
 
     async def recording_states(self, stream_id: int) -> dict[int, data_pb2.RecordingState]:
         """By partition, as their leaders say it."""
-        answers = await self.ask_all(data_pb2.RECORDING_STATE, stream_id)
-        return {partition: data_pb2.RecordingState.FromString(answer) for partition, answer in answers.items()}
+        responses = await self.submit_to_all(data_pb2.RECORDING_STATE, stream_id)
+        return {partition: data_pb2.RecordingState.FromString(answer) for partition, answer in responses.items()}
 
 
 # An operation that a feature implements as a coroutine; returns the response.

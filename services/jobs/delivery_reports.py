@@ -4,8 +4,8 @@ Each report is a line of JSON on a socket of their own. The router (services.int
 report that `may_repeat` with one byte. After REPEAT, the worker owes it the report of the duplicate, or an empty line
 if it made none.
 
-Invariant: only a delivery that has succeeded waits for the router, for at most PATIENCE_S. After such a timeout none
-waits until the router responds again.
+Invariant: only a delivery that has succeeded waits for the router, for at most RESPONSE_TIMEOUT_S. After such a timeout
+none waits until the router responds again.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import orjson
 
 REPEAT: Final = b"+"
 CONTINUE: Final = b"-"
-PATIENCE_S: Final = 2.0
+RESPONSE_TIMEOUT_S: Final = 2.0
 # While the router leaves this much unread, further deliveries are not reported.
 UNREAD_BYTES_MAX: Final = 1024 * 1024
 
@@ -38,23 +38,23 @@ class DeliveryReport(NamedTuple):
 class RouterChannel(asyncio.Protocol):
     """The worker's end of the socket."""
 
-    def __init__(self, patience_s: float = PATIENCE_S) -> None:
-        self._patience_s = patience_s
-        self._questions: deque[asyncio.Future[bool]] = deque()
+    def __init__(self, timeout_s: float = RESPONSE_TIMEOUT_S) -> None:
+        self._timeout_s = timeout_s
+        self._pending: deque[asyncio.Future[bool]] = deque()
         self._is_overdue = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
 
     def connection_lost(self, _error: Exception | None) -> None:
-        self.data_received(CONTINUE * len(self._questions))
+        self.data_received(CONTINUE * len(self._pending))
 
     def data_received(self, data: bytes) -> None:
         self._is_overdue = False
         for byte in data:
-            question, is_repeated = self._questions.popleft(), byte == REPEAT[0]
-            if not question.cancelled():
-                question.set_result(is_repeated)
+            decision, is_repeated = self._pending.popleft(), byte == REPEAT[0]
+            if not decision.cancelled():
+                decision.set_result(is_repeated)
             elif is_repeated:
                 self.end_duplicate(None)
 
@@ -66,16 +66,16 @@ class RouterChannel(asyncio.Protocol):
         self._write(report)
         if not report.may_repeat:
             return False
-        question = asyncio.get_running_loop().create_future()
-        self._questions.append(question)
+        decision = asyncio.get_running_loop().create_future()
+        self._pending.append(decision)
         try:
-            await asyncio.wait([question], timeout=self._patience_s)
+            await asyncio.wait([decision], timeout=self._timeout_s)
         except asyncio.CancelledError:
-            if not question.cancel() and question.result():
+            if not decision.cancel() and decision.result():
                 self.end_duplicate(None)
             raise
-        self._is_overdue |= question.cancel()
-        return not question.cancelled() and question.result()
+        self._is_overdue |= decision.cancel()
+        return not decision.cancelled() and decision.result()
 
     def end_duplicate(self, report: DeliveryReport | None) -> None:
         """`report` is None if the duplicate was given up."""

@@ -22,7 +22,7 @@ async def wait_for_space(cluster: Cluster, job: Job) -> None:
     try:
         while cluster.copy.level >= DISK_SPACE_LEVEL:
             with suppress(DynamoError):
-                shortage = await cluster.ask(data_pb2.DISK_SHORTAGE, CATALOG_PARTITION, 0)
+                shortage = await cluster.submit(data_pb2.DISK_SHORTAGE, CATALOG_PARTITION, 0)
                 if not shortage:
                     return
                 problem = job.progress["problem"] = shortage.decode()

@@ -24,7 +24,7 @@ Work = Callable[[Context, Lease], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
-class Urgency:
+class UrgentWork:
     """Short work that a job may need before its turn. It sets `Lease.stopping` to return the job to its queue."""
 
     is_due: Callable[[Context, Job], bool]
@@ -45,10 +45,10 @@ class Kind:
     is_discarded: bool = False
     # One-off jobs wait for their turn (services.jobs.queues); all others start at once.
     is_queued: bool = False
-    urgency: Urgency | None = None
+    urgent_work: UrgentWork | None = None
 
 
-def stopped_at_once(run: Callable[[Context, Lease], Coroutine[None, None, None]]) -> Work:
+def cancel_on_stop(run: Callable[[Context, Lease], Coroutine[None, None, None]]) -> Work:
     """Cancel `run` when `Lease.stopping` is set. For work whose saved progress is valid at every `await`."""
 
     async def until_stopped(context: Context, lease: Lease) -> None:
@@ -72,4 +72,4 @@ def cancellable(run: Work, is_cancelled: Callable[[Context, Job], bool]) -> Kind
         else:
             lease.stopping.set()
 
-    return Kind(run, kept_ms=DESCRIBED_MS, is_queued=True, urgency=Urgency(is_cancelled, end))
+    return Kind(run, kept_ms=DESCRIBED_MS, is_queued=True, urgent_work=UrgentWork(is_cancelled, end))

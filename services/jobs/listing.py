@@ -25,7 +25,7 @@ _SEAL_BYTES: Final = 56
 _GROUP_BYTES: Final = 8
 
 
-class _Repeated(Exception):
+class _DuplicateRequest(Exception):
     def __init__(self, job: Job) -> None:
         self.job = job
 
@@ -35,8 +35,8 @@ def _digest(value: object) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
-    """The ClientToken of a request. Its job must have `mark` in its spec."""
+class TokenClaim:
+    """The ClientToken of a request. Its job must have `spec_members` in its spec."""
 
     token: str
     parameters: str
@@ -44,18 +44,18 @@ class Claim:
     conflict_code: str
 
     @classmethod
-    def of(cls, request: Json, region: str, now_ms: int, conflict_code: str, owner: str = "") -> Claim:
+    def of(cls, request: Json, region: str, now_ms: int, conflict_code: str, owner: str = "") -> TokenClaim:
         """That of a request as it came, before any default is filled in. Each `owner` has tokens of its own."""
         scope = [region, owner] if owner else [region]
         token = _digest([*scope, request["ClientToken"]]) if request.get("ClientToken") else ""
         return cls(token, _digest(request), now_ms, conflict_code)
 
     @property
-    def mark(self) -> Json:
+    def spec_members(self) -> Json:
         """Members for the job's spec."""
         return {"claim": [self.token, self.parameters, self.now_ms]} if self.token else {}
 
-    def earlier(self, jobs: Iterable[Job]) -> Job | None:
+    def existing_job(self, jobs: Iterable[Job]) -> Job | None:
         """The job that this request has begun before. Raises the conflict if another request had the token."""
         for job in jobs:
             token, parameters, since_ms = job.spec.get("claim", (None, "", 0))
@@ -70,13 +70,13 @@ class Claim:
         """Add `job` as `JobTable.add` does, unless a repeat was faster; the one that counts."""
 
         def check_all(others: list[Job]) -> None:
-            if (earlier := self.earlier(others)) is not None:
-                raise _Repeated(earlier)
+            if (existing_job := self.existing_job(others)) is not None:
+                raise _DuplicateRequest(existing_job)
             check(others)
 
         try:
             await table.add(job, check_all)
-        except _Repeated as repeated:
+        except _DuplicateRequest as repeated:
             return repeated.job
         return job
 

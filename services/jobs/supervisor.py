@@ -27,7 +27,7 @@ RESTART_PAUSE_S_MAX: Final = 30.0
 STOP_S_MAX: Final = 3.0
 
 
-def signs_of_work(copy: CatalogCopy) -> list[int]:
+def work_indicators(copy: CatalogCopy) -> list[int]:
     """Empty where there never was work, and different whenever there may be new work."""
     table = copy.tables.find(SYSTEM_REGION, TABLE)
     hidden = [stream.stream_id for stream in copy.streams.values() if stream.consumer] + list(jobs_in_catalog(copy))
@@ -64,8 +64,8 @@ class WorkerSupervisor:
         pause_s = RESTART_PAUSE_S_MIN
         while True:
             self._changed.clear()
-            signs, began_s = signs_of_work(self._copy), loop.time()
-            if signs == done:
+            indicators, began_s = work_indicators(self._copy), loop.time()
+            if indicators == done:
                 await self._changed.wait()
             elif (version := await self._run_reporting_worker()) is None:
                 if loop.time() - began_s > RESTART_PAUSE_S_MAX:
@@ -74,7 +74,7 @@ class WorkerSupervisor:
                 pause_s = min(2 * pause_s, RESTART_PAUSE_S_MAX)
             else:
                 # Work that came while the worker was leaving needs a new one.
-                done = signs_of_work(self._copy) if version >= self._copy.version else signs
+                done = work_indicators(self._copy) if version >= self._copy.version else indicators
 
     async def _run_reporting_worker(self) -> int | None:
         if self._serve_reports is None:
@@ -102,8 +102,8 @@ class WorkerSupervisor:
             return None
         log.info("worker_started", pid=child.process.pid)
         try:
-            said = await loop.sock_recv(child.channel, 32)
-            return int(said) if said else None
+            message = await loop.sock_recv(child.channel, 32)
+            return int(message) if message else None
         finally:
             try:
                 with suppress(OSError):

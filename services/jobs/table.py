@@ -150,7 +150,7 @@ class JobTable:
                     # Of uneven length, or those that have collided would do so again.
                     await asyncio.sleep(self._rng.randrange(ADD_PAUSE_MS_MAX) / 1000)
                 with ignoring("TransactionCanceledException"):
-                    await self._add_behind_newest(job, check)
+                    await self._add_after_newest(job, check)
                     return
             raise service_unavailable("Too many jobs are being created concurrently")
 
@@ -165,7 +165,7 @@ class JobTable:
             return False
         return True
 
-    async def _add_behind_newest(self, job: Job, check: Callable[[list[Job]], None]) -> None:
+    async def _add_after_newest(self, job: Job, check: Callable[[list[Job]], None]) -> None:
         # Additions take turns through an item that names the newest one.
         key = _item(kind="newest", id=job.kind)
         newest = (await self._call("GetItem", Key=key, ConsistentRead=True)).get("Item", _item(job=""))

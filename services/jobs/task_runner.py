@@ -44,9 +44,9 @@ class TaskRunner:
             call.fail(DynamoError("ThrottlingException", "Rate of requests exceeds the allowed throughput"))
             return
         self._in_flight += 1
-        self._tasks.start(name, self._answer(name, call, request))
+        self._tasks.start(name, self._run_handler(name, call, request))
 
-    async def _answer(self, name: str, call: Call, request: Json) -> None:
+    async def _run_handler(self, name: str, call: Call, request: Json) -> None:
         try:
             self._cluster.authorize_again(call, request)
             request |= {member: own_arn(call, request[member]) for member in _ARN_MEMBERS if member in request}

@@ -20,13 +20,13 @@ from services.jobs.context import Context
 from services.jobs.kinds import Declined, Kind
 from services.jobs.leases import Lease, LeaseLost, LeaseWatch
 from services.jobs.queues import Lane, admit
-from services.jobs.supervisor import STOP_S_MAX, signs_of_work
+from services.jobs.supervisor import STOP_S_MAX, work_indicators
 from services.jobs.table import Job, jobs_in_catalog
 from services.jobs.waiting import take_signal
 
 log = get_logger()
 
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 FAILURE_PAUSE_S: Final = 5.0
 CRASH_REASON_CHARACTERS_MAX: Final = 200
 EXPIRY_S: Final = 3600.0
@@ -65,21 +65,21 @@ class Worker:
         """The catalog version at which there has been no work for a while; 0 after `stop`."""
         context, now_s = self._context, self._context.clock.monotonic
         idle_s = IDLE_OPERATIONS * context.settings.timeouts.operation_ms / 1000
-        busy_s, signs = now_s(), signs_of_work(context.copy)
+        busy_s, indicators = now_s(), work_indicators(context.copy)
         try:
             while not self._is_stopping:
-                if await self._look() or signs != signs_of_work(context.copy):
-                    busy_s, signs = now_s(), signs_of_work(context.copy)
+                if await self._poll() or indicators != work_indicators(context.copy):
+                    busy_s, indicators = now_s(), work_indicators(context.copy)
                 elif now_s() - busy_s > idle_s:
                     return context.copy.version
-                await take_signal(self._changed, LOOK_S)
+                await take_signal(self._changed, POLL_S)
             if self._running:
                 await asyncio.wait([task for _, task in self._running.values()], timeout=STOP_S_MAX - 1)
             return 0
         finally:
             await self._tasks.close()
 
-    async def _look(self) -> bool:
+    async def _poll(self) -> bool:
         """Begin and stop work as the table says; whether any worker has some, or that is not known."""
         context = self._context
         jobs: list[Job] = []
@@ -125,15 +125,15 @@ class Worker:
         self._running[job.kind, job.id] = lease, self._tasks.start(f"job:{job.id}", self._guarded(lease))
 
     def _is_urgent(self, job: Job) -> bool:
-        urgency = self._kinds[job.kind].urgency
-        return urgency is not None and urgency.is_due(self._context, job)
+        urgent_work = self._kinds[job.kind].urgent_work
+        return urgent_work is not None and urgent_work.is_due(self._context, job)
 
     async def _work(self, lease: Lease) -> None:
         kind, lane = self._kinds[lease.job.kind], self._lanes.get((lease.job.kind, lease.job.id))
         if lane is None:
             await kind.run(self._context, lease)
-        elif lane.is_urgent and kind.urgency is not None:
-            await kind.urgency.run(self._queued_context, lease)
+        elif lane.is_urgent and kind.urgent_work is not None:
+            await kind.urgent_work.run(self._queued_context, lease)
         else:
             await kind.run(self._queued_context, lease)
 
@@ -204,10 +204,10 @@ class Worker:
         if job.is_active:
             async with asyncio.TaskGroup() as group:
                 keeping = group.create_task(lease.keep(), name=f"lease:{job.id}")
-                healing = group.create_task(_forget_problem(job), name=f"problem:{job.id}")
+                clearing = group.create_task(_clear_problem_later(job), name=f"problem:{job.id}")
                 await self._work(lease)
                 keeping.cancel()
-                healing.cancel()
+                clearing.cancel()
             job.progress.pop("problem", None)
             if self._kinds[job.kind].is_discarded and not lease.stopping.is_set():
                 await self._context.jobs.discard(job)
@@ -215,7 +215,7 @@ class Worker:
         await lease.release(is_done=not lease.stopping.is_set())
 
 
-async def _forget_problem(job: Job) -> None:
+async def _clear_problem_later(job: Job) -> None:
     """What stopped the last try counts as over when this one has lasted. Not at once, or nobody would ever see it."""
     if problem := job.progress.get("problem"):
         await asyncio.sleep(FAILURE_PAUSE_S)

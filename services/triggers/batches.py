@@ -22,7 +22,7 @@ PAUSE_S_MAX: Final = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class Policy:
+class DeliveryPolicy:
     """How one stream is delivered; -1 is no limit."""
 
     batch_size: int = 100
@@ -58,7 +58,7 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
-class Failure:
+class DeliveryFailure:
     """Why a batch was not taken whole."""
 
     reason: str
@@ -78,7 +78,7 @@ def pause_s(failures: int) -> float:
     return min(PAUSE_S_MAX, PAUSE_S_MIN * (1 << min(failures - 1, 16)))
 
 
-def reported_failure(answer: bytes, batch: Sequence[Record]) -> Failure | None:
+def reported_failure(answer: bytes, batch: Sequence[Record]) -> DeliveryFailure | None:
     """What a function's answer means under ReportBatchItemFailures."""
     places = {str(record.number): place for place, record in enumerate(batch)}
     try:
@@ -88,14 +88,14 @@ def reported_failure(answer: bytes, batch: Sequence[Record]) -> Failure | None:
             return None
         first = min(places[one["itemIdentifier"]] for one in listed)
     except (ValueError, AttributeError, KeyError, TypeError):
-        return Failure("invalid response; expected batchItemFailures with sequence numbers from this batch")
-    return Failure(f"the function reported record {batch[first].number} as failed", taken=first)
+        return DeliveryFailure("invalid response; expected batchItemFailures with sequence numbers from this batch")
+    return DeliveryFailure(f"the function reported record {batch[first].number} as failed", taken=first)
 
 
 class Lane:
     """The unfinished records of some items of a shard, oldest first."""
 
-    def __init__(self, policy: Policy) -> None:
+    def __init__(self, policy: DeliveryPolicy) -> None:
         self.records: deque[Record] = deque()
         self.size_bytes = 0
         # Of the first batch.
@@ -140,7 +140,7 @@ class Lane:
             self._cuts.append(count)
         return list(islice(self.records, self._cuts[0]))
 
-    def hopeless(self, now_ms: int, horizon: int) -> tuple[list[Record], str]:
+    def records_to_discard(self, now_ms: int, horizon: int) -> tuple[list[Record], str]:
         """The first records of the batch that are to be given up, and Lambda's word for why.
 
         Those before the sequence number `horizon` are trimmed: they still get one try, since they were read.
@@ -173,7 +173,7 @@ class Lane:
         """End the pause after a failure."""
         self._retry_s = 0.0
 
-    def fail(self, failure: Failure, now_s: float) -> None:
+    def fail(self, failure: DeliveryFailure, now_s: float) -> None:
         """The batch was not taken whole."""
         self.finish(failure.taken)
         self.last_reason = failure.reason

@@ -274,14 +274,14 @@ def _set_up_interpreter(sdk_folder: str) -> None:
 def main() -> None:
     """Respond to calls until the worker is gone."""
     settings = json.loads(sys.argv.pop())
-    calls, answers = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(0), "wb")
+    calls, responses = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(0), "wb")
     # A function that reads its standard input must not take the next call.
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
 
-    def answer(line: bytes) -> None:
+    def respond(line: bytes) -> None:
         sys.stdout.flush()
-        answers.write(line)
-        answers.flush()
+        responses.write(line)
+        responses.flush()
 
     _set_up_interpreter(settings["sdk"])
     if settings.get("calling_lines"):
@@ -290,18 +290,18 @@ def main() -> None:
     try:
         handler, sources = _load(settings)
     except BaseException as error:
-        answer(_failure(error))
+        respond(_failure(error))
         return
-    answer(b"+%b\n" % json.dumps(sources).encode())
+    respond(b"+%b\n" % json.dumps(sources).encode())
     for call in calls:
         deadline_ms, _, event = call.partition(b" ")
         context = LambdaContext(settings["arn"], int(deadline_ms))
         log_handler.request_id = context.aws_request_id
         os.environ["_X_AMZN_TRACE_ID"] = f"Root=1-{int(time.time()):08x}-{uuid.uuid4().hex[:24]};Sampled=0"
         try:
-            answer(b"+%b\n" % json.dumps(handler(json.loads(event), context), default=_plain).encode())
+            respond(b"+%b\n" % json.dumps(handler(json.loads(event), context), default=_plain).encode())
         except BaseException as error:
-            answer(_failure(error))
+            respond(_failure(error))
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ from typing import Final
 from dynamo.errors import DynamoError
 from runtime.json_type import Json
 from services.jobs.waiting import take_signal
-from services.triggers.lineage import ENDED, advanced, missed_shards
+from services.triggers.lineage import ENDED, advance_checkpoints, missed_shards
 from services.triggers.shards import Delivery, ShardConsumer
 
 TICK_S: Final = 0.25
@@ -62,7 +62,7 @@ class StreamConsumer:
             status = "DISABLED"
         self._delivery.status.recovered(self)
         before = self._progress.get("checkpoints", {})
-        checkpoints = self._progress["checkpoints"] = advanced(before, shards)
+        checkpoints = self._progress["checkpoints"] = advance_checkpoints(before, shards)
         for shard in sorted(missed_shards(before, checkpoints, shards)):
             self._delivery.status.error(f"records of {shard} were trimmed before they were read")
         horizons = {one["ShardId"]: int(one["SequenceNumberRange"]["StartingSequenceNumber"]) for one in shards}

@@ -12,7 +12,7 @@ from typing import Final
 
 from wire.http_client import HttpClient, HttpError, Response
 
-ANSWER_BYTES_MAX: Final = 6 * 1024 * 1024
+RESPONSE_BYTES_MAX: Final = 6 * 1024 * 1024
 CONNECT_S_MAX: Final = 5.0
 JSON_HEADERS: Final = {"Content-Type": "application/json"}
 
@@ -21,15 +21,15 @@ class Endpoint:
     """A URL with its own threads, so that a server that hangs delays no other. They exit when it is dropped."""
 
     def __init__(self, url: str, *, concurrency: int = 8, timeout_s: float = 30.0) -> None:
-        self._client = HttpClient(url, timeout_s, connect_timeout_s=CONNECT_S_MAX, bytes_max=ANSWER_BYTES_MAX)
+        self._client = HttpClient(url, timeout_s, connect_timeout_s=CONNECT_S_MAX, bytes_max=RESPONSE_BYTES_MAX)
         self._timeout_s = timeout_s
-        self._room = asyncio.Semaphore(concurrency)
+        self._slots = asyncio.Semaphore(concurrency)
         self._threads = ThreadPoolExecutor(concurrency, "http")
 
     async def post(self, body: bytes, headers: Mapping[str, str] = JSON_HEADERS) -> Response:
         """Send one request on a new connection. The timeout starts once it is connected. Raises HttpError."""
         loop = asyncio.get_running_loop()
-        async with self._room:
+        async with self._slots:
             connection = await loop.run_in_executor(self._threads, self._client.connect)
             sock = connection.sock
             send = partial(self._client.request, "POST", "", body, headers, connection=connection)

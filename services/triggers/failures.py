@@ -35,7 +35,7 @@ class Discarded:
     event: bytes = b""
 
 
-async def tell(target: str, job: Job, discarded: Discarded, now_ms: int) -> None:
+async def notify(target: str, job: Job, discarded: Discarded, now_ms: int) -> None:
     """POST to a URL, or write into a folder, there with the records. Raises OSError."""
     message = _message(job, discarded, now_ms)
     if is_url(target):

@@ -18,14 +18,21 @@ from services.jobs.kinds import Declined
 from services.jobs.leases import Lease
 from services.jobs.table import Job
 from services.triggers import failures, specs
-from services.triggers.batches import BATCH_BYTES_MAX, Failure, Policy, Record, event_of, reported_failure
+from services.triggers.batches import (
+    BATCH_BYTES_MAX,
+    DeliveryFailure,
+    DeliveryPolicy,
+    Record,
+    event_of,
+    reported_failure,
+)
 from services.triggers.consumer import StreamConsumer
 from services.triggers.names import Names, name_in, qualifier_in
 from services.triggers.processes import ProcessLimit, ProcessPool
 from services.triggers.programs import program_of
 from services.triggers.reporting import Reporter
 from services.triggers.shards import Delivery
-from services.triggers.status import Status
+from services.triggers.status import TriggerStatus
 from services.triggers.urls import UrlFunction
 from services.triggers.window_states import WindowStates
 from services.triggers.windows import STATE_BYTES_MAX, Invoke, Windows
@@ -50,7 +57,7 @@ _shared_by_worker: Final[WeakKeyDictionary[Context, _Shared]] = WeakKeyDictionar
 async def run(context: Context, lease: Lease) -> None:
     """Run the job of one event source mapping."""
     spec, arn = lease.job.spec, lease.job.spec["FunctionArn"]
-    status = Status(lease.job, context.clock, partial(_may_be_encrypted, context, spec["EventSourceArn"]))
+    status = TriggerStatus(lease.job, context.clock, partial(_may_be_encrypted, context, spec["EventSourceArn"]))
     names = Names(context.settings, context.folder)
     try:
         function = await asyncio.to_thread(names.function, name_in(arn))
@@ -71,7 +78,7 @@ async def run(context: Context, lease: Lease) -> None:
     consumer = await consumer_of(context, lease, names, pool.invoke, status)
     try:
         async with asyncio.TaskGroup() as group:
-            upkeep = group.create_task(_keep_up(pool, consumer, status), name=f"processes:{lease.job.id}")
+            upkeep = group.create_task(_maintain_pool(pool, consumer, status), name=f"processes:{lease.job.id}")
             await consumer.run()
             upkeep.cancel()
     finally:
@@ -85,11 +92,13 @@ def _may_be_encrypted(context: Context, stream_arn: str) -> bool:
     return bool(table.encryption if table else tables.encryption.root_key_id)
 
 
-async def consumer_of(context: Context, lease: Lease, names: Names, invoke: Invoke, status: Status) -> StreamConsumer:
+async def consumer_of(
+    context: Context, lease: Lease, names: Names, invoke: Invoke, status: TriggerStatus
+) -> StreamConsumer:
     """The consumer that delivers a mapping's stream to `invoke`. Raises DynamoError."""
     job, spec = lease.job, lease.job.spec
     tumbling_ms = spec.get("TumblingWindowInSeconds", 0) * 1000
-    policy = Policy(
+    policy = DeliveryPolicy(
         batch_size=spec["BatchSize"],
         batch_bytes=BATCH_BYTES_MAX - (STATE_BYTES_MAX if tumbling_ms else 0),
         window_s=spec["MaximumBatchingWindowInSeconds"],
@@ -107,7 +116,7 @@ async def consumer_of(context: Context, lease: Lease, names: Names, invoke: Invo
     return StreamConsumer(Delivery(context, lease, policy, receiver, status, windows, reporter))
 
 
-async def _keep_up(pool: ProcessPool, consumer: StreamConsumer, status: Status) -> None:
+async def _maintain_pool(pool: ProcessPool, consumer: StreamConsumer, status: TriggerStatus) -> None:
     """Stop idle processes, and retry at once when a failing function is edited."""
     while True:
         await asyncio.sleep(UPKEEP_S)
@@ -119,7 +128,7 @@ async def _keep_up(pool: ProcessPool, consumer: StreamConsumer, status: Status) 
 class _Function:
     """services.triggers.shards.Receiver."""
 
-    def __init__(self, context: Context, job: Job, names: Names, invoke: Invoke, status: Status) -> None:
+    def __init__(self, context: Context, job: Job, names: Names, invoke: Invoke, status: TriggerStatus) -> None:
         self._clock = context.clock
         self._job = job
         self._names = names
@@ -136,13 +145,13 @@ class _Function:
             return None
         return orjson.dumps(record)
 
-    async def send(self, batch: list[Record]) -> Failure | None:
+    async def send(self, batch: list[Record]) -> DeliveryFailure | None:
         answer = await self._invoke(event_of(batch))
-        if isinstance(answer, Failure):
+        if isinstance(answer, DeliveryFailure):
             return answer
         return reported_failure(answer, batch) if self._job.spec["FunctionResponseTypes"] else None
 
     async def report(self, discarded: failures.Discarded) -> None:
         if arn := specs.destination_of(self._job.spec):
             destination = await asyncio.to_thread(self._names.destination, name_in(arn))
-            await failures.tell(destination.target, self._job, discarded, self._clock.wall_ms())
+            await failures.notify(destination.target, self._job, discarded, self._clock.wall_ms())

@@ -18,7 +18,7 @@ from services.jobs.context import Context
 from services.jobs.kinds import Declined
 from services.jobs.leases import Lease
 from services.jobs.table import Job
-from services.triggers.batches import Failure, Policy, Record
+from services.triggers.batches import DeliveryFailure, DeliveryPolicy, Record
 from services.triggers.consumer import StreamConsumer
 from services.triggers.endpoint import Endpoint
 from services.triggers.failures import Discarded
@@ -27,10 +27,10 @@ from services.triggers.kinesis_api import CONSUMER_PREFIX, PRECISION, destinatio
 from services.triggers.kinesis_entries import EntrySender, encode_binaries_again
 from services.triggers.shards import Delivery
 from services.triggers.specs import KINESIS
-from services.triggers.status import Status
+from services.triggers.status import TriggerStatus
 
 # The limits of PutRecords.
-POLICY: Final = Policy(batch_size=500, batch_bytes=5_000_000)
+POLICY: Final = DeliveryPolicy(batch_size=500, batch_bytes=5_000_000)
 _HEADERS: Final = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": "Kinesis_20131202.PutRecords"}
 
 
@@ -52,7 +52,7 @@ async def follow_catalog(context: Context, jobs: list[Job]) -> None:
 
 
 async def run(context: Context, lease: Lease) -> None:
-    status = Status(lease.job, context.clock)
+    status = TriggerStatus(lease.job, context.clock)
     if not context.settings.kinesis.endpoint:
         status.declined(f"router {context.router_id} has no kinesis.endpoint")
         raise Declined
@@ -62,7 +62,7 @@ async def run(context: Context, lease: Lease) -> None:
 class _Kinesis:
     """services.triggers.shards.Receiver."""
 
-    def __init__(self, context: Context, lease: Lease, status: Status) -> None:
+    def __init__(self, context: Context, lease: Lease, status: TriggerStatus) -> None:
         self._copy = context.copy
         self._settings = context.settings.kinesis
         self._endpoint = Endpoint(self._settings.endpoint)
@@ -102,22 +102,22 @@ class _Kinesis:
             return None
         return orjson.dumps({"PartitionKey": key, "Data": b64encode(data).decode()})
 
-    async def send(self, batch: list[Record]) -> Failure | None:
+    async def send(self, batch: list[Record]) -> DeliveryFailure | None:
         return await self._sender.send(batch)
 
-    async def _put_records(self, entries: list[Record]) -> list[str] | Failure:
+    async def _put_records(self, entries: list[Record]) -> list[str] | DeliveryFailure:
         self._lease.check()
         records = [orjson.Fragment(record.body) for record in entries]
         body = orjson.dumps({"StreamName": self._arn.rpartition("/")[2], "Records": records})
         try:
             response = await self._endpoint.post(body, await asyncio.to_thread(self._signed_headers, body))
         except OSError as error:
-            return Failure(str(error))
+            return DeliveryFailure(str(error))
         try:
             codes = [str(one.get("ErrorCode") or "") for one in orjson.loads(response.body)["Records"]]
         except (ValueError, KeyError, TypeError, AttributeError):
             codes = []
-        return codes if response.status == 200 and len(codes) == len(entries) else Failure(str(response))
+        return codes if response.status == 200 and len(codes) == len(entries) else DeliveryFailure(str(response))
 
     async def report(self, discarded: Discarded) -> None:
         self._sender.forget(discarded.records)

@@ -59,7 +59,7 @@ def enable_destination(services: Services, call: Call, request: dict[str, Any]) 
         )
         return change
 
-    change_table(services, call, request["TableName"], plan, lambda _, table: _answer(request, table, "ENABLING"))
+    change_table(services, call, request["TableName"], plan, lambda _, table: _response(request, table, "ENABLING"))
 
 
 def disable_destination(services: Services, call: Call, request: dict[str, Any]) -> None:
@@ -74,7 +74,7 @@ def disable_destination(services: Services, call: Call, request: dict[str, Any])
         change.disable_streams.append(stream.stream_id)
         return change
 
-    change_table(services, call, request["TableName"], plan, lambda _, table: _answer(request, table, "DISABLING"))
+    change_table(services, call, request["TableName"], plan, lambda _, table: _response(request, table, "DISABLING"))
 
 
 def update_destination(services: Services, call: Call, request: dict[str, Any]) -> None:
@@ -89,7 +89,7 @@ def update_destination(services: Services, call: Call, request: dict[str, Any]) 
             raise validation(f"Invalid Request: Precision is already set to the desired value of {precision}")
         return _with(table, entry | {PRECISION: precision})
 
-    change_table(services, call, request["TableName"], plan, lambda _, table: _answer(request, table, "UPDATING"))
+    change_table(services, call, request["TableName"], plan, lambda _, table: _response(request, table, "UPDATING"))
 
 
 def describe_destinations(services: Services, call: Call, request: dict[str, Any]) -> None:
@@ -125,5 +125,5 @@ def _with(table: TableInfo, entry: dict[str, str]) -> TableChange:
     return TableChange(settings={**table.settings, _SETTING: [*others, entry][-DESTINATIONS_LISTED_MAX:]})
 
 
-def _answer(request: dict[str, Any], table: TableInfo, status: str) -> bytes:
+def _response(request: dict[str, Any], table: TableInfo, status: str) -> bytes:
     return orjson.dumps(request | {"TableName": table.name, _STATUS: status})

@@ -12,14 +12,14 @@ from typing import Final
 
 from runtime.clock import Clock
 from runtime.json_type import Json
-from services.triggers.batches import Failure, Record
+from services.triggers.batches import DeliveryFailure, Record
 
 # For this long after a refusal, a request has at most one record of each item. A refused entry then has no later entry
 # of the same item that Kinesis would get twice.
 CAUTION_S: Final = 10.0
 
 # One PutRecords request. The result has an error code for each entry, empty if it was accepted.
-PutRecords = Callable[[list[Record]], Awaitable[list[str] | Failure]]
+PutRecords = Callable[[list[Record]], Awaitable[list[str] | DeliveryFailure]]
 
 
 def encode_binaries_again(values: Iterable[Json]) -> None:
@@ -45,7 +45,7 @@ class EntrySender:
         # Accepted records that come after a refused one, so the checkpoint cannot pass them yet.
         self._accepted: set[Record] = set()
 
-    async def send(self, batch: list[Record]) -> Failure | None:
+    async def send(self, batch: list[Record]) -> DeliveryFailure | None:
         """Send the records of a batch that Kinesis has not accepted yet, until it refuses one."""
         failure = None
         while (unsent := [record for record in batch if record not in self._accepted]) and failure is None:
@@ -58,12 +58,12 @@ class EntrySender:
         """These records are finished."""
         self._accepted.difference_update(records)
 
-    async def _send_once(self, entries: list[Record]) -> Failure | None:
+    async def _send_once(self, entries: list[Record]) -> DeliveryFailure | None:
         if self._clock.monotonic() < self._cautious_until_s:
             oldest: dict[bytes, Record] = {}
             entries = [record for record in entries if oldest.setdefault(record.key, record) is record]
         codes = await self._put_records(entries)
-        if isinstance(codes, Failure):
+        if isinstance(codes, DeliveryFailure):
             return codes
         refused: dict[bytes, str] = {}
         for record, code in zip(entries, codes, strict=True):
@@ -74,4 +74,4 @@ class EntrySender:
         if not refused:
             return None
         self._cautious_until_s = self._clock.monotonic() + CAUTION_S
-        return Failure(next(iter(refused.values())))
+        return DeliveryFailure(next(iter(refused.values())))

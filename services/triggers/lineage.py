@@ -14,7 +14,7 @@ from dynamo.streams.names import PLACES
 ENDED: Final = "ended"
 
 
-def advanced(checkpoints: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> dict[str, str]:
+def advance_checkpoints(checkpoints: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> dict[str, str]:
     """The checkpoints with those of shards whose turn has come. `shards`: of DescribeStream, parents first."""
     parents = {shard["ShardId"]: shard.get("ParentShardId") for shard in shards}
     finished = _finished(checkpoints, parents)
@@ -32,7 +32,8 @@ def advanced(checkpoints: Mapping[str, str], shards: Sequence[Mapping[str, Any]]
 
 
 def missed_shards(before: Mapping[str, str], after: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> set[str]:
-    """The unread, trimmed parents of the shards that `advanced` started when it turned `before` into `after`.
+    """The unread, trimmed parents of the shards that `advance_checkpoints` started when it turned `before` into
+    `after`.
 
     Reading the child does not always reveal the gap: the missed records can be in a partition that it was split from.
     """

@@ -47,7 +47,7 @@ class Mappings:
         await asyncio.to_thread(self._check_names, spec, request)
         progress = {"checkpoints": await self._first_checkpoints(spec)}
         job = Job(MAPPING, str(uuid.uuid4()), spec, progress, is_active=request.get("Enabled", True))
-        await self._jobs.add(job, lambda others: _check_beside(job, others))
+        await self._jobs.add(job, lambda others: _check_against_others(job, others))
         return configuration(job)
 
     async def get(self, region: str, request: Json) -> Json:
@@ -112,7 +112,7 @@ class Mappings:
         self._check_level(spec)
         await asyncio.to_thread(self._check_names, spec, request)
         if "FunctionName" in request:
-            _check_beside(
+            _check_against_others(
                 replace(job, spec=spec), [one for one in await self._jobs.all_of(MAPPING) if one.id != job.id]
             )
         changed = await self._jobs.revise(job, spec, is_active=request.get("Enabled", job.is_active))
@@ -165,7 +165,7 @@ def _require(what: str, find: Callable[[str], object], arn: str) -> None:
         raise invalid(f"{what} does not exist: {error}") from error
 
 
-def _check_beside(job: Job, others: list[Job]) -> None:
+def _check_against_others(job: Job, others: list[Job]) -> None:
     source, function = job.spec["EventSourceArn"], qualified_name(job.spec["FunctionArn"])
     for other in others:
         if (other.spec["EventSourceArn"], qualified_name(other.spec["FunctionArn"])) == (source, function):

@@ -17,8 +17,8 @@ from typing import IO, Final
 
 from runtime.clock import Clock
 from services.jobs.children import Child
-from services.triggers.batches import Failure
-from services.triggers.endpoint import ANSWER_BYTES_MAX
+from services.triggers.batches import DeliveryFailure
+from services.triggers.endpoint import RESPONSE_BYTES_MAX
 from services.triggers.programs import Program
 
 IDLE_S_MAX: Final = 30.0
@@ -94,7 +94,7 @@ class _Process:
     def is_running(self) -> bool:
         return self._child is not None
 
-    async def load(self) -> Failure | None:
+    async def load(self) -> DeliveryFailure | None:
         """Make sure that a process has imported the current version of the handler."""
         sources = await asyncio.to_thread(_modification_times, self.sources)
         is_current = sources == self.sources and self._clock.wall_ms() < self._renew_at_ms
@@ -105,11 +105,11 @@ class _Process:
         try:
             await self._start()
         except (OSError, LookupError) as error:
-            return Failure(f"the function cannot be started: {error}", is_attempt=False)
-        imported = await self._answer(IMPORT_S_MAX)
-        if isinstance(imported, Failure):
+            return DeliveryFailure(f"the function cannot be started: {error}", is_attempt=False)
+        imported = await self._read_response(IMPORT_S_MAX)
+        if isinstance(imported, DeliveryFailure):
             await self.end()
-            return Failure(f"the function cannot be imported: {imported.reason}")
+            return DeliveryFailure(f"the function cannot be imported: {imported.reason}")
         # The times from before the import win, so that an edit during the import is not missed.
         self.sources = await asyncio.to_thread(_modification_times, json.loads(imported)) | sources
         return None
@@ -133,7 +133,7 @@ class _Process:
             stderr=subprocess.STDOUT,
         )
         self._reader, self._writer = await asyncio.open_unix_connection(
-            sock=child.channel.dup(), limit=ANSWER_BYTES_MAX
+            sock=child.channel.dup(), limit=RESPONSE_BYTES_MAX
         )
         assert child.process.stdout is not None, "a pipe was asked for"
         self._output = _Output(child.process.stdout, self._printed)
@@ -147,28 +147,28 @@ class _Process:
         self._output.close()
         return await child.end()
 
-    async def invoke(self, event: bytes) -> bytes | Failure:
+    async def invoke(self, event: bytes) -> bytes | DeliveryFailure:
         if failure := await self.load():
             return failure
         if not self._writer.is_closing():
             self._writer.write(b"%d %b\n" % (self._clock.wall_ms() + self.program.timeout_ms, event))
-        return await self._answer(self.program.timeout_ms / 1000)
+        return await self._read_response(self.program.timeout_ms / 1000)
 
-    async def _answer(self, timeout_s: float) -> bytes | Failure:
+    async def _read_response(self, timeout_s: float) -> bytes | DeliveryFailure:
         try:
             async with asyncio.timeout(timeout_s):
                 line = await self._reader.readuntil()
             self._output.drain()
-            return line[1:] if line.startswith(b"+") else Failure(line[1:-1].decode(errors="replace"))
+            return line[1:] if line.startswith(b"+") else DeliveryFailure(line[1:-1].decode(errors="replace"))
         except TimeoutError:
             reason = f"timed out after {timeout_s:g} s"
         except asyncio.LimitOverrunError:
-            reason = f"the result is longer than {ANSWER_BYTES_MAX} bytes"
+            reason = f"the result is longer than {RESPONSE_BYTES_MAX} bytes"
         except (asyncio.IncompleteReadError, OSError):
             status = await self.end()
             reason = f"the process exited with {'signal' if status < 0 else 'status'} {abs(status)}"
         await self.end()
-        return Failure(reason)
+        return DeliveryFailure(reason)
 
 
 class ProcessLimit:
@@ -179,19 +179,19 @@ class ProcessLimit:
         self.idle_since_s: dict[_Process, float] = {}
         self._processes_max = processes_max
         self._busy = 0
-        self._room = asyncio.Semaphore(processes_max)
+        self._slots = asyncio.Semaphore(processes_max)
 
     @asynccontextmanager
     async def slot(self) -> AsyncIterator[None]:
         """Hold the right to have one busy process. Callers get it in order of arrival."""
-        async with self._room:
+        async with self._slots:
             self._busy += 1
             try:
                 yield
             finally:
                 self._busy -= 1
 
-    async def make_room(self) -> None:
+    async def evict_if_full(self) -> None:
         """Call with a slot, before starting a process."""
         if self._busy + len(self.idle_since_s) > self._processes_max:
             await self.end(next(iter(self.idle_since_s)))
@@ -212,7 +212,7 @@ class ProcessPool:
         self._limit = limit
         self._printed = printed
         self._clock = clock
-        self._room = asyncio.Semaphore(size)
+        self._slots = asyncio.Semaphore(size)
         # Those of every process so far, with the modification times that `has_changed` saw last.
         self._sources: dict[str, int] = {}
 
@@ -221,12 +221,12 @@ class ProcessPool:
 
     @asynccontextmanager
     async def _process(self) -> AsyncIterator[_Process]:
-        async with self._room, self._limit.slot():
+        async with self._slots, self._limit.slot():
             if idle := self._idle():
                 process = idle[-1]
                 del self._limit.idle_since_s[process]
             else:
-                await self._limit.make_room()
+                await self._limit.evict_if_full()
                 process = _Process(self._program, self._printed, self._clock)
             try:
                 yield process
@@ -238,12 +238,12 @@ class ProcessPool:
             if process.is_running:
                 self._limit.idle_since_s[process] = self._clock.monotonic()
 
-    async def load(self) -> Failure | None:
+    async def load(self) -> DeliveryFailure | None:
         """Import the handler without calling it."""
         async with self._process() as process:
             return await process.load()
 
-    async def invoke(self, event: bytes) -> bytes | Failure:
+    async def invoke(self, event: bytes) -> bytes | DeliveryFailure:
         """The function's result as JSON."""
         async with self._process() as process:
             return await process.invoke(event)

@@ -7,18 +7,18 @@ from collections.abc import Awaitable, Callable
 from runtime.clock import Clock
 from runtime.json_type import Json
 from services.jobs.delivery_reports import DeliveryReport, RouterChannel
-from services.triggers.batches import Failure, Record
+from services.triggers.batches import DeliveryFailure, Record
 from services.triggers.names import name_in
 from services.triggers.specs import region_of
-from services.triggers.status import Status
+from services.triggers.status import TriggerStatus
 
-Send = Callable[[list[Record]], Awaitable[Failure | None]]
+Send = Callable[[list[Record]], Awaitable[DeliveryFailure | None]]
 
 
 class Reporter:
     """Reports the deliveries of one event source mapping."""
 
-    def __init__(self, router: RouterChannel, spec: Json, status: Status, clock: Clock) -> None:
+    def __init__(self, router: RouterChannel, spec: Json, status: TriggerStatus, clock: Clock) -> None:
         self._router = router
         self._status = status
         self._clock = clock
@@ -26,7 +26,7 @@ class Reporter:
         # A window's state must be saved with its checkpoint, so nothing may be awaited after its call.
         self._may_repeat = not spec.get("TumblingWindowInSeconds")
 
-    async def deliver(self, send: Send, batch: list[Record]) -> Failure | None:
+    async def deliver(self, send: Send, batch: list[Record]) -> DeliveryFailure | None:
         """The outcome of the first call. The batch stays delivered even if a duplicate fails."""
         failure, report = await self._call(send, batch)
         if await self._router.report(report._replace(may_repeat=self._may_repeat and failure is None)):
@@ -44,7 +44,7 @@ class Reporter:
         if failure is not None:
             self._status.error(f"an injected duplicate delivery failed: {failure.reason}")
 
-    async def _call(self, send: Send, batch: list[Record]) -> tuple[Failure | None, DeliveryReport]:
+    async def _call(self, send: Send, batch: list[Record]) -> tuple[DeliveryFailure | None, DeliveryReport]:
         started_ms, started_s = self._clock.wall_ms(), self._clock.monotonic()
         failure = await send(batch)
         duration_ms = (self._clock.monotonic() - started_s) * 1000

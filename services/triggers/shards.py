@@ -21,11 +21,11 @@ from runtime.json_type import Json
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.waiting import take_signal
-from services.triggers.batches import Failure, Lane, Policy, Record, written_ms_of
+from services.triggers.batches import DeliveryFailure, DeliveryPolicy, Lane, Record, written_ms_of
 from services.triggers.failures import Discarded
 from services.triggers.lineage import ENDED
 from services.triggers.reporting import Reporter
-from services.triggers.status import Status
+from services.triggers.status import TriggerStatus
 from services.triggers.windows import ShardWindow, Windows
 
 POLL_S: Final = 0.05
@@ -50,7 +50,7 @@ class Receiver(Protocol):
         """A record of GetRecords as it is sent, or None to leave it out. It may be changed."""
         ...
 
-    async def send(self, batch: list[Record]) -> Failure | None:
+    async def send(self, batch: list[Record]) -> DeliveryFailure | None:
         """Deliver a batch."""
         ...
 
@@ -65,9 +65,9 @@ class Delivery:
 
     context: Context
     lease: Lease
-    policy: Policy
+    policy: DeliveryPolicy
     receiver: Receiver
-    status: Status
+    status: TriggerStatus
     # Only for a mapping that has tumbling windows, or had them when it last ran.
     windows: Windows | None = None
     # Only for a function on a cluster with fault injection.
@@ -88,7 +88,7 @@ class ShardConsumer:
         self._unread = int(self._lease.job.progress["checkpoints"][shard_id])
         self._lanes = [Lane(delivery.policy) for _ in range(delivery.policy.lanes)]
         self._signals = {lane: asyncio.Event() for lane in self._lanes}
-        self._room = asyncio.Event()
+        self._has_space = asyncio.Event()
         self._is_read = False
         self._window = ShardWindow(delivery.windows, shard_id) if delivery.windows else None
         # All records that were written before this time have been read.
@@ -138,7 +138,7 @@ class ShardConsumer:
         has_ended = self._is_read and not unfinished and not self._has_open_window()
         at = ENDED if has_ended else str(min(unfinished, default=self._unread))
         self._lease.job.progress["checkpoints"][self._shard_id] = at
-        self._room.set()
+        self._has_space.set()
 
     def _iterator(self, *, skips_trimmed: bool) -> str:
         """Made anew for every read, so that none expires however long a function holds the shard up."""
@@ -153,7 +153,7 @@ class ShardConsumer:
         quiet_from_s = self._clock.monotonic() + QUIET_S
         while not self._is_read:
             while self._is_full():
-                await take_signal(self._room, None)
+                await take_signal(self._has_space, None)
             try:
                 page = await client.call("GetRecords", ShardIterator=self._iterator(skips_trimmed=skips_trimmed))
             except DynamoError as error:
@@ -249,9 +249,11 @@ class ShardConsumer:
                 await self._window.remove_obsolete_states()
 
     async def _deliver(self, lane: Lane) -> None:
-        hopeless, condition = lane.hopeless(self._clock.wall_ms(), self.horizon)
-        if hopeless:
-            await self._discard(lane, Discarded(self._shard_id, hopeless, condition, lane.attempts, lane.last_reason))
+        records_to_discard, condition = lane.records_to_discard(self._clock.wall_ms(), self.horizon)
+        if records_to_discard:
+            await self._discard(
+                lane, Discarded(self._shard_id, records_to_discard, condition, lane.attempts, lane.last_reason)
+            )
             return
         batch = lane.batch()
         receiver = self._window if self._window and self._delivery.policy.tumbling_ms else self._delivery.receiver

@@ -24,7 +24,7 @@ FAILED: Final = "trigger_failed"
 WITHHELD: Final = "[not logged, because the table is encrypted; the trigger's status has the latest output and error]"
 
 
-class Status:
+class TriggerStatus:
     """`fields` is a part of the job's progress."""
 
     def __init__(self, job: Job, clock: Clock, is_encrypted: Callable[[], bool] = lambda: False) -> None:
@@ -90,10 +90,10 @@ class Status:
             self._second, self._lines, self._characters = second, 0, 0
         if self._lines > LOG_LINES_A_SECOND_MAX:
             return None
-        room = LOG_CHARACTERS_A_SECOND_MAX - self._characters
+        characters_left = LOG_CHARACTERS_A_SECOND_MAX - self._characters
         self._lines += 1
         self._characters += len(line)
-        if self._lines > LOG_LINES_A_SECOND_MAX or len(line) > room:
+        if self._lines > LOG_LINES_A_SECOND_MAX or len(line) > characters_left:
             self._lines = LOG_LINES_A_SECOND_MAX + 1
-            return f"{line[:room]} [output limit reached; further output in this second is not logged]"
+            return f"{line[:characters_left]} [output limit reached; further output in this second is not logged]"
         return line

@@ -14,7 +14,7 @@ from urllib.parse import urlencode, urlsplit
 
 import orjson
 
-from services.triggers.batches import Failure
+from services.triggers.batches import DeliveryFailure
 from services.triggers.endpoint import Endpoint
 from topology.settings.functions import FunctionSettings
 from wire.http_client import HttpError, Response
@@ -64,14 +64,14 @@ class UrlFunction:
         }
         self._emulator = nullcontext() if function.concurrency else emulators.setdefault(url.netloc, asyncio.Lock())
 
-    async def invoke(self, event: bytes) -> bytes | Failure:
+    async def invoke(self, event: bytes) -> bytes | DeliveryFailure:
         """The function's result."""
         try:
             response = await self._post(event)
         except HttpError as error:
-            return Failure(str(error), is_attempt=error.sent)
+            return DeliveryFailure(str(error), is_attempt=error.sent)
         if reason := error_of(response):
-            return Failure(reason, is_attempt=response.status != 429)
+            return DeliveryFailure(reason, is_attempt=response.status != 429)
         return response.body
 
     async def _post(self, event: bytes) -> Response:

@@ -20,12 +20,12 @@ from dynamo.errors import DynamoError
 from runtime.clock import Clock
 from runtime.json_type import Json
 from services.jobs.table import Job
-from services.triggers.batches import Failure, Policy, Record, pause_s, reported_failure
+from services.triggers.batches import DeliveryFailure, DeliveryPolicy, Record, pause_s, reported_failure
 from services.triggers.failures import Discarded, utc_time
-from services.triggers.status import Status
+from services.triggers.status import TriggerStatus
 from services.triggers.window_states import WindowStates
 
-Invoke = Callable[[bytes], Awaitable[bytes | Failure]]
+Invoke = Callable[[bytes], Awaitable[bytes | DeliveryFailure]]
 
 # As in Lambda, a larger state ends its window early.
 STATE_BYTES_MAX: Final = 1024 * 1024
@@ -62,9 +62,9 @@ class Windows:
     def __init__(
         self,
         job: Job,
-        policy: Policy,
+        policy: DeliveryPolicy,
         states: WindowStates,
-        status: Status,
+        status: TriggerStatus,
         clock: Clock,
         invoke: Invoke,
         report: Callable[[Discarded], Awaitable[None]],
@@ -125,17 +125,17 @@ class ShardWindow:
         """End the pause after a failed final call."""
         self._retry_s = 0.0
 
-    async def send(self, batch: list[Record]) -> Failure | None:
+    async def send(self, batch: list[Record]) -> DeliveryFailure | None:
         """Call the function with records of one window. The caller must move the checkpoint before it next awaits."""
         windows, length_ms = self._windows, self._windows.policy.tumbling_ms
         start_ms = batch[0].written_ms // length_ms * length_ms
         window = self._window or Window(start_ms, start_ms + length_ms, str(batch[0].number), "")
         result = await windows.invoke(self._event(window, batch))
-        if isinstance(result, Failure):
+        if isinstance(result, DeliveryFailure):
             return result
         state = state_in(result)
         if state is None:
-            return Failure('with a tumbling window, the function must return an object with a "state"')
+            return DeliveryFailure('with a tumbling window, the function must return an object with a "state"')
         failure = reported_failure(result, batch) if windows.job.spec["FunctionResponseTypes"] else None
         taken = len(batch) if failure is None else failure.taken
         if not taken:
@@ -146,7 +146,7 @@ class ShardWindow:
                 await windows.states.write(window.state_name, state)
             except DynamoError as error:
                 self._obsolete.append(window.state_name)
-                return Failure(f"the window's state cannot be saved: {error.message}", is_attempt=False)
+                return DeliveryFailure(f"the window's state cannot be saved: {error.message}", is_attempt=False)
         self._set(replace(window, last=str(batch[taken - 1].number)), state)
         return failure
 
@@ -169,7 +169,7 @@ class ShardWindow:
         else:
             result = await windows.invoke(event)
             windows.status.fields["calls"] += 1
-            if isinstance(result, Failure):
+            if isinstance(result, DeliveryFailure):
                 self._attempts += result.is_attempt
                 self._last_reason = result.reason
                 self._postpone(f"the final call of a window failed: {result.reason}")

@@ -17,11 +17,11 @@ from services.jobs.context import Context
 from services.jobs.leases import Lease
 from services.jobs.table import Job
 from services.triggers import specs
-from services.triggers.batches import Failure, Policy, Record
+from services.triggers.batches import DeliveryFailure, DeliveryPolicy, Record
 from services.triggers.consumer import StreamConsumer
 from services.triggers.failures import Discarded
 from services.triggers.shards import Delivery
-from services.triggers.status import Status
+from services.triggers.status import TriggerStatus
 from simulation.knobs import ROUTERS
 from simulation.loop import run_on
 from simulation.workloads.base import Scene
@@ -38,7 +38,9 @@ class RecordingFunction:
         self.records: list[Json] = []
         self._scene = scene
         self._draw = draw = scene.world.random_stream("function")
-        self._policy = Policy(batch_size=draw.choice((3, 100)), lanes=draw.choice((1, 3)), bisects=draw.random() < 0.5)
+        self._policy = DeliveryPolicy(
+            batch_size=draw.choice((3, 100)), lanes=draw.choice((1, 3)), bisects=draw.random() < 0.5
+        )
 
     async def attach(self, stream_arn: str) -> None:
         """Add the job that CreateEventSourceMapping would add. No fault has begun yet, so the router is running."""
@@ -57,16 +59,18 @@ class RecordingFunction:
 
     async def run_job(self, context: Context, lease: Lease) -> None:
         """What a worker runs in place of services.triggers.functions.run."""
-        await StreamConsumer(Delivery(context, lease, self._policy, self, Status(lease.job, context.clock))).run()
+        await StreamConsumer(
+            Delivery(context, lease, self._policy, self, TriggerStatus(lease.job, context.clock))
+        ).run()
 
     def encode(self, record: Json) -> bytes | None:
         return orjson.dumps(record)
 
-    async def send(self, batch: list[Record]) -> Failure | None:
+    async def send(self, batch: list[Record]) -> DeliveryFailure | None:
         """See Receiver. The worker can die before the function runs, or before it learns the result."""
         await asyncio.sleep(self._draw.expovariate(1 / _CALL_S))
         if self._draw.random() < _FAILURE_PROBABILITY:
-            return Failure("the function raised an exception")
+            return DeliveryFailure("the function raised an exception")
         self.records += [orjson.loads(record.body) for record in batch]
         await asyncio.sleep(self._draw.expovariate(1 / _CALL_S))
         return None

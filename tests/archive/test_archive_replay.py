@@ -112,13 +112,13 @@ def test_only_what_no_time_needs_expires() -> None:
 
 def test_a_base_is_made_after_an_interval_of_many_changes_or_a_week_of_few() -> None:
     chain = two_bases()
-    assert [chain.wants_base(now_ms, 100) for now_ms in (100, 699, 700)] == [False, False, True]
+    assert [chain.needs_new_base(now_ms, 100) for now_ms in (100, 699, 700)] == [False, False, True]
     chain.changes[-1].stored_bytes = 300
-    assert [chain.wants_base(now_ms, 100) for now_ms in (99, 100)] == [False, True]
+    assert [chain.needs_new_base(now_ms, 100) for now_ms in (99, 100)] == [False, True]
     chain.bases *= 50
-    assert not chain.wants_base(1000, 100)
+    assert not chain.needs_new_base(1000, 100)
     del chain.changes[2:]
-    assert not chain.wants_base(10**9, 100)
+    assert not chain.needs_new_base(10**9, 100)
 
 
 def test_merges_keep_the_chain_short() -> None:

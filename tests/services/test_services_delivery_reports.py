@@ -12,10 +12,10 @@ import uvloop
 
 from runtime.clock import ManualClock
 from services.interception.deliveries import serve_reports
-from services.jobs.delivery_reports import PATIENCE_S, UNREAD_BYTES_MAX, DeliveryReport, RouterChannel
-from services.triggers.batches import Failure, Record
+from services.jobs.delivery_reports import RESPONSE_TIMEOUT_S, UNREAD_BYTES_MAX, DeliveryReport, RouterChannel
+from services.triggers.batches import DeliveryFailure, Record
 from services.triggers.reporting import Reporter
-from services.triggers.status import Status
+from services.triggers.status import TriggerStatus
 
 pytestmark = pytest.mark.integration
 
@@ -50,12 +50,12 @@ class Router:
 
 
 @asynccontextmanager
-async def connected(patience_s=60.0, **spec):
+async def connected(timeout_s=60.0, **spec):
     ours, theirs = socket.socketpair()
     transport, channel = await asyncio.get_running_loop().create_unix_connection(
-        lambda: RouterChannel(patience_s), sock=ours
+        lambda: RouterChannel(timeout_s), sock=ours
     )
-    status = Status(SimpleNamespace(id="job", progress={}), ManualClock())
+    status = TriggerStatus(SimpleNamespace(id="job", progress={}), ManualClock())
     worker = SimpleNamespace(transport=transport, channel=channel, status=status, calls=0)
 
     async def deliver(*outcomes):
@@ -78,8 +78,8 @@ async def connected(patience_s=60.0, **spec):
     ("spec", "outcomes", "logged"),
     [
         ({}, [None, None], [("ok", "match"), ("ok", "duplicate")]),
-        ({}, [None, Failure("seen before")], [("ok", "match"), ("FunctionError", "duplicate")]),
-        ({}, [Failure("the second record failed", taken=1)], [("FunctionError", "")]),
+        ({}, [None, DeliveryFailure("seen before")], [("ok", "match"), ("FunctionError", "duplicate")]),
+        ({}, [DeliveryFailure("the second record failed", taken=1)], [("FunctionError", "")]),
         ({"TumblingWindowInSeconds": 5}, [None], [("ok", "")]),
     ],
 )
@@ -96,10 +96,10 @@ def test_only_a_successful_delivery_is_repeated_and_the_first_outcome_stands(spe
     uvloop.run(run())
 
 
-@pytest.mark.parametrize("late_s", [0, PATIENCE_S])
+@pytest.mark.parametrize("late_s", [0, RESPONSE_TIMEOUT_S])
 def test_a_stalled_router_is_waited_for_once_and_its_late_order_is_given_up(late_s):
     async def run():
-        async with connected(patience_s=0.01) as (worker, router):
+        async with connected(timeout_s=0.01) as (worker, router):
             assert [await worker.deliver(None) for _ in range(3)] == [None] * 3
             router.clock.advance(late_s)
             serving = router.serve()
@@ -123,7 +123,7 @@ def test_reports_that_the_router_does_not_read_are_bounded():
 
 def test_deliveries_continue_without_the_router():
     async def run():
-        async with connected(patience_s=3600) as (worker, router):
+        async with connected(timeout_s=3600) as (worker, router):
             asyncio.get_running_loop().call_soon(router.channel.close)
             assert [await worker.deliver(None) for _ in range(2)] == [None] * 2
 

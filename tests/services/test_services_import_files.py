@@ -24,17 +24,17 @@ from dynamo.records import record_json
 from services.archive.folder_store import FolderStore
 from services.archive.stores import ObjectInfo
 from services.archive.zstd import zstd
-from services.imports.batches import Batch, Batcher, Failed, Position, Stopped, list_input
-from services.imports.checks import CONDITION_MEMBERS, Put, Rules
+from services.imports.batches import Batch, Batcher, ImportFailed, Position, Stopped, list_input
+from services.imports.checks import CONDITION_MEMBERS, ItemRules, Put
 from services.imports.csv_items import CsvOptions
-from services.imports.entries import Fault
-from services.imports.files import Reader
+from services.imports.entries import RecordError
+from services.imports.files import FileReader
 from services.imports.text import Encoding
 
 pytestmark = pytest.mark.unit
 
 JSON = "DYNAMODB_JSON"
-RULES = Rules(KeySchema(KeyAttribute("id", "S")), (), CONDITION_MEMBERS)
+RULES = ItemRules(KeySchema(KeyAttribute("id", "S")), (), CONDITION_MEMBERS)
 ITEMS = [{"id": {"S": "a"}, "n": {"N": "1"}, "v": {"S": "é"}}, {"id": {"S": "b"}, "n": {"N": "2"}}]
 RECORDS = [{"Item": item} for item in ITEMS]
 LINES = {
@@ -44,15 +44,15 @@ LINES = {
 }
 
 
-def reader(kind: str, encoding: str = "", **options: Any) -> Reader:
-    return Reader(kind, RULES, CsvOptions(["id"], {"n": "N"}, **options), Encoding(encoding))
+def reader(kind: str, encoding: str = "", **options: Any) -> FileReader:
+    return FileReader(kind, RULES, CsvOptions(["id"], {"n": "N"}, **options), Encoding(encoding))
 
 
 def read(kind: str, data: str | bytes, **options: Any) -> tuple[list[Any], list[str]]:
     content = io.BytesIO(data.encode(errors="surrogateescape") if isinstance(data, str) else data)
     found = list(reader(kind, **options).read(content))
     items = [json.loads(record_json(one.record)) for one in found if isinstance(one, Put)]
-    return items, [f"{one.place}: {one.reason}" for one in found if isinstance(one, Fault)]
+    return items, [f"{one.place}: {one.reason}" for one in found if isinstance(one, RecordError)]
 
 
 def binary(text: str) -> bytes:
@@ -206,7 +206,7 @@ def test_an_endless_line_is_not_held(kind: str, begun: str) -> None:
     content = zstd.ZstdFile(io.BytesIO(b"".join(pieces) + zstd.compress(f"\n{last}".encode())))
     tracemalloc.start()
     try:
-        assert [type(one) for one in reader(kind).read(content)] == [Put, Fault, Put]
+        assert [type(one) for one in reader(kind).read(content)] == [Put, RecordError, Put]
         assert tracemalloc.get_traced_memory()[1] < 40 << 20
     finally:
         tracemalloc.stop()
@@ -254,7 +254,7 @@ def test_reading_goes_on_from_every_position_in_the_same_bytes(tmp_path: Path) -
     with pytest.raises(Stopped):
         batches(store, Position(), is_stopped=True)
     store.put("a", data.replace(b"a", b"z"))
-    with pytest.raises(Failed, match="a changed"):
+    with pytest.raises(ImportFailed, match="a changed"):
         batches(store, whole[0].end)
 
 

@@ -7,28 +7,28 @@ import re
 import pytest
 
 from dynamo.errors import DynamoError
-from services.jobs.listing import TOKEN_MS, Claim, page_of
+from services.jobs.listing import TOKEN_MS, TokenClaim, page_of
 from services.jobs.table import Job
 
 pytestmark = pytest.mark.unit
 
 
-def claim(now_ms: int = 0, region: str = "here", **request: str) -> Claim:
-    return Claim.of(request, region, now_ms, "Conflict")
+def claim(now_ms: int = 0, region: str = "here", **request: str) -> TokenClaim:
+    return TokenClaim.of(request, region, now_ms, "Conflict")
 
 
 def test_a_token_names_one_request_in_one_region_for_eight_hours() -> None:
     jobs = [Job("", "1", claim(a="1").mark), Job("", "2", claim(ClientToken="t", a="1").mark)]
-    assert claim(TOKEN_MS - 1, a="1", ClientToken="t").earlier(jobs) is jobs[1]
+    assert claim(TOKEN_MS - 1, a="1", ClientToken="t").existing_job(jobs) is jobs[1]
     with pytest.raises(DynamoError, match="Conflict"):
-        claim(ClientToken="t", a="2").earlier(jobs)
+        claim(ClientToken="t", a="2").existing_job(jobs)
     for other in (
         claim(a="1"),
         claim(ClientToken="u"),
         claim(TOKEN_MS, ClientToken="t"),
         claim(0, "", ClientToken="t"),
     ):
-        assert other.earlier(jobs) is None
+        assert other.existing_job(jobs) is None
 
 
 def test_a_page_goes_on_behind_a_job_that_is_gone() -> None:

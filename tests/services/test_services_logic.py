@@ -14,10 +14,10 @@ from dynamo.streams.names import sequence_number
 from runtime.clock import ManualClock
 from services.jobs.leases import LeaseWatch
 from services.jobs.table import LEASE_S, Job
-from services.triggers.batches import Failure, Lane, Policy, Record, reported_failure
-from services.triggers.lineage import ENDED, advanced
+from services.triggers.batches import DeliveryFailure, DeliveryPolicy, Lane, Record, reported_failure
+from services.triggers.lineage import ENDED, advance_checkpoints
 from services.triggers.specs import status_row
-from services.triggers.status import WITHHELD, Status
+from services.triggers.status import WITHHELD, TriggerStatus
 
 pytestmark = pytest.mark.unit
 
@@ -27,7 +27,7 @@ def record(second: int) -> Record:
 
 
 def lane_of(records: int, **policy: Any) -> Lane:
-    lane = Lane(Policy(**policy))
+    lane = Lane(DeliveryPolicy(**policy))
     for second in range(records):
         lane.add(record(second))
     return lane
@@ -52,7 +52,7 @@ def test_a_failed_batch_comes_again_unchanged_after_growing_pauses() -> None:
     lane, pauses = lane_of(2), []
     for second in range(2, 13):
         assert lane.batch() == [record(0), record(1)]
-        lane.fail(Failure("no"), 0)
+        lane.fail(DeliveryFailure("no"), 0)
         lane.add(record(second))
         pauses.append(lane.wait_s(0, may_grow=True))
     assert (pauses[:3], pauses[-2:]) == ([0.1, 0.2, 0.4], [30, 30])
@@ -63,13 +63,13 @@ def test_a_failed_batch_comes_again_unchanged_after_growing_pauses() -> None:
 def test_bisecting_finds_the_bad_record_and_uses_no_attempt() -> None:
     lane, calls, given_up = lane_of(4, bisects=True, retries_max=1), [], []
     while lane.records:
-        if hopeless := lane.hopeless(0, 0)[0]:
-            given_up += hopeless
-            lane.finish(len(hopeless))
+        if records_to_discard := lane.records_to_discard(0, 0)[0]:
+            given_up += records_to_discard
+            lane.finish(len(records_to_discard))
             continue
         calls.append([one.read_s for one in lane.batch()])
         if 2 in calls[-1]:
-            lane.fail(Failure("no"), 0)
+            lane.fail(DeliveryFailure("no"), 0)
         else:
             lane.finish(len(calls[-1]))
     assert (calls, given_up) == ([[0, 1, 2, 3], [0, 1], [2, 3], [2], [2], [3]], [record(2)])
@@ -78,16 +78,16 @@ def test_bisecting_finds_the_bad_record_and_uses_no_attempt() -> None:
 def test_a_busy_function_costs_no_attempt_and_splits_nothing() -> None:
     lane = lane_of(4, bisects=True, retries_max=0)
     batch = lane.batch()
-    lane.fail(Failure("busy", is_attempt=False), 0)
-    assert (lane.batch(), lane.hopeless(0, 0)[0], lane.wait_s(0, may_grow=True)) == (batch, [], 0.1)
+    lane.fail(DeliveryFailure("busy", is_attempt=False), 0)
+    assert (lane.batch(), lane.records_to_discard(0, 0)[0], lane.wait_s(0, may_grow=True)) == (batch, [], 0.1)
 
 
 def test_old_records_are_given_up_and_trimmed_ones_after_a_failure() -> None:
-    assert lane_of(4, age_s_max=60).hopeless(61_500, 0) == ([record(0), record(1)], "RecordAgeExceeded")
+    assert lane_of(4, age_s_max=60).records_to_discard(61_500, 0) == ([record(0), record(1)], "RecordAgeExceeded")
     lane = lane_of(4)
-    assert lane.hopeless(10**12, record(1).number)[0] == []
-    lane.fail(Failure("no"), 0)
-    assert lane.hopeless(10**12, record(1).number)[0] == [record(0)]
+    assert lane.records_to_discard(10**12, record(1).number)[0] == []
+    lane.fail(DeliveryFailure("no"), 0)
+    assert lane.records_to_discard(10**12, record(1).number)[0] == [record(0)]
 
 
 def failed(*identifiers: object) -> str:
@@ -178,7 +178,7 @@ def test_wrong_patterns_are_refused(inner: str) -> None:
 def test_parents_come_before_children(listed: str, before: dict[str, str], after: dict[str, str]) -> None:
     numbers = {"SequenceNumberRange": {"StartingSequenceNumber": "0"}}
     shards = [{"ShardId": one[0], "ParentShardId": one[1:] or None, **numbers} for one in listed.split()]
-    assert advanced(before, shards) == after
+    assert advance_checkpoints(before, shards) == after
 
 
 def test_the_lease_of_another_is_free_when_it_was_seen_unrenewed_for_long() -> None:
@@ -192,8 +192,8 @@ def test_the_lease_of_another_is_free_when_it_was_seen_unrenewed_for_long() -> N
 def test_who_comes_from_a_parent_begins_before_what_was_trimmed_of_its_child() -> None:
     horizon = str(sequence_number(5, 3))
     shards = [{"ShardId": "b", "ParentShardId": "a", "SequenceNumberRange": {"StartingSequenceNumber": horizon}}]
-    assert advanced({}, shards) == {"b": horizon}
-    assert advanced({"a": ENDED}, shards) == {"b": str(sequence_number(5))}
+    assert advance_checkpoints({}, shards) == {"b": horizon}
+    assert advance_checkpoints({"a": ENDED}, shards) == {"b": str(sequence_number(5))}
 
 
 def test_a_deeply_nested_comparison_is_refused() -> None:
@@ -202,7 +202,7 @@ def test_a_deeply_nested_comparison_is_refused() -> None:
 
 
 def test_a_problem_with_reading_is_shown_until_reading_works_again() -> None:
-    status = Status(Job("kind", "a", {}), ManualClock())
+    status = TriggerStatus(Job("kind", "a", {}), ManualClock())
     status.error("no leader", "reader")
     status.recovered("another")
     assert status.fields["result"] == "PROBLEM: no leader"
@@ -211,7 +211,7 @@ def test_a_problem_with_reading_is_shown_until_reading_works_again() -> None:
 
 
 def test_the_log_gets_no_output_or_error_of_an_encrypted_table() -> None:
-    status = Status(Job("kind", "a", {}), ManualClock(), is_encrypted=lambda: True)
+    status = TriggerStatus(Job("kind", "a", {}), ManualClock(), is_encrypted=lambda: True)
     with capture_logs() as events:
         status.printed(b"secret one\nsecret two\n")
         status.error("KeyError: secret")
@@ -222,7 +222,7 @@ def test_the_log_gets_no_output_or_error_of_an_encrypted_table() -> None:
 def test_a_repaired_function_does_not_show_its_traceback_and_its_error_has_an_age() -> None:
     spec = {"EventSourceArn": "arn:aws:dynamodb:r:0:table/t/stream/s", "FunctionArn": "arn:aws:lambda:r:0:function:f"}
     job, clock = Job("mapping", "a", spec), ManualClock()
-    status = Status(job, clock)
+    status = TriggerStatus(job, clock)
     assert status_row(job, clock.wall_ms())["last_error_age_ms"] is None
     status.printed(b"Traceback\nKeyError: 1\n")
     status.error("KeyError: 1", "lane")
@@ -236,6 +236,6 @@ def test_a_repaired_function_does_not_show_its_traceback_and_its_error_has_an_ag
 
 def test_the_problem_of_a_worker_that_declined_ends_when_another_starts() -> None:
     job = Job("kind", "a", {})
-    Status(job, ManualClock()).declined("unknown function")
+    TriggerStatus(job, ManualClock()).declined("unknown function")
     assert job.progress["status"]["result"] == "PROBLEM: unknown function"
-    assert Status(job, ManualClock()).fields["result"] == "No records processed"
+    assert TriggerStatus(job, ManualClock()).fields["result"] == "No records processed"

@@ -19,7 +19,7 @@ from packaging.requirements import Requirement
 from access.accounts import load_accounts
 from access.sessions import identify
 from runtime.clock import ManualClock, SystemClock
-from services.triggers.batches import Failure
+from services.triggers.batches import DeliveryFailure
 from services.triggers.names import Names
 from services.triggers.processes import CREDENTIALS_MS, IDLE_S_MAX, ProcessLimit, ProcessPool
 from services.triggers.programs import program_of
@@ -57,7 +57,7 @@ def call_once(folder, target="f.py:handler", event="", **settings):
     async def run():
         async with pool_of(folder, target, **settings) as pool:
             result = await pool.invoke(json.dumps(event).encode())
-        return result.reason if isinstance(result, Failure) else json.loads(result)
+        return result.reason if isinstance(result, DeliveryFailure) else json.loads(result)
 
     return uvloop.run(run())
 
@@ -90,7 +90,7 @@ def test_a_process_stays_warm_until_one_of_its_files_changes(tmp_path: Path) -> 
     async def run() -> None:
         async with pool_of(tmp_path) as pool:
 
-            async def call_with(name: str, text: str) -> bytes | Failure:
+            async def call_with(name: str, text: str) -> bytes | DeliveryFailure:
                 await asyncio.to_thread(write, tmp_path, {name: text})
                 return await pool.invoke(b"0")
 

@@ -14,10 +14,10 @@ import pytest
 
 from runtime.clock import ManualClock
 from services.jobs.table import Job
-from services.triggers.batches import Failure, Lane, Policy, Record
+from services.triggers.batches import DeliveryFailure, DeliveryPolicy, Lane, Record
 from services.triggers.kinesis import _Kinesis
 from services.triggers.kinesis_entries import EntrySender, encode_binaries_again
-from services.triggers.status import Status
+from services.triggers.status import TriggerStatus
 from services.triggers.urls import EMULATOR_PATH, UrlFunction, error_of
 from topology.settings.functions import FunctionSettings, KinesisSettings
 from wire.http_client import Response
@@ -75,7 +75,7 @@ def test_the_address_of_an_emulator_works_with_any_function_name(emulator) -> No
     async def run() -> None:
         function = function_at(emulator, "audit", {})
         assert await function.invoke(b"7") == b"7"
-        assert await function.invoke(b'{"errorType": "E", "errorMessage": "no"}') == Failure("E: no")
+        assert await function.invoke(b'{"errorType": "E", "errorMessage": "no"}') == DeliveryFailure("E: no")
         assert "HTTP 404" in (await function_at(emulator, "missing", {}, qualifier="PROD").invoke(b"7")).reason
 
     asyncio.run(run())
@@ -101,7 +101,7 @@ def test_an_emulator_gets_one_call_at_a_time_from_all_triggers(emulator) -> None
 @pytest.mark.unit
 @pytest.mark.parametrize(("items", "copies_max"), [(1000, 1000), (50, 1500), (1, 1500)])
 def test_kinesis_gets_only_refused_entries_and_later_ones_of_their_items_again(items, copies_max) -> None:
-    rng, accepted, lane = random.Random(1), [], Lane(Policy(batch_size=500))
+    rng, accepted, lane = random.Random(1), [], Lane(DeliveryPolicy(batch_size=500))
     for number in range(1000):
         lane.add(Record(number, b"", 0, b"%d" % (number % items)))
 
@@ -144,6 +144,6 @@ def test_the_size_limit_of_kinesis_records_can_be_raised(limit, discarded) -> No
     context = SimpleNamespace(copy=SimpleNamespace(tables=SimpleNamespace(by_id={})), settings=settings, clock=clock)
     change = {name: {"blob": {"B": "A" * 400_000}} for name in ("NewImage", "OldImage")}
     change |= {"Keys": {}, "SequenceNumber": "1", "StreamViewType": "", "ApproximateCreationDateTime": 1}
-    receiver = _Kinesis(context, SimpleNamespace(job=job), status := Status(job, clock))
+    receiver = _Kinesis(context, SimpleNamespace(job=job), status := TriggerStatus(job, clock))
     is_left_out = receiver.encode({"dynamodb": change, "eventVersion": "1.1"}) is None
     assert is_left_out == status.fields["discarded"] == discarded

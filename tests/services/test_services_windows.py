@@ -13,8 +13,8 @@ from dynamo.errors import service_unavailable
 from dynamo.streams.names import sequence_number
 from runtime.clock import ManualClock
 from services.jobs.table import Job
-from services.triggers.batches import Failure, Policy, Record
-from services.triggers.status import Status
+from services.triggers.batches import DeliveryFailure, DeliveryPolicy, Record
+from services.triggers.status import TriggerStatus
 from services.triggers.windows import STATE_BYTES_MAX, ShardWindow, Windows
 
 pytestmark = pytest.mark.unit
@@ -50,14 +50,16 @@ class Worker:
     def __init__(self, states, progress=None, lease_counter=1, **policy):
         self.job = replace(JOB, progress=copy.deepcopy(progress or {}), lease_counter=lease_counter)
         self.events, self.discarded, clock = [], [], ManualClock()
-        policy = Policy(**{"tumbling_ms": 60_000} | policy)
-        self.windows = Windows(self.job, policy, states, Status(self.job, clock), clock, self._invoke, self._report)
+        policy = DeliveryPolicy(**{"tumbling_ms": 60_000} | policy)
+        self.windows = Windows(
+            self.job, policy, states, TriggerStatus(self.job, clock), clock, self._invoke, self._report
+        )
         self.window = ShardWindow(self.windows, "shard")
         asyncio.run(self.window.load())
 
     async def _invoke(self, event):
         self.events.append(json.loads(event))
-        return self._result if isinstance(self._result, Failure) else json.dumps(self._result).encode()
+        return self._result if isinstance(self._result, DeliveryFailure) else json.dumps(self._result).encode()
 
     async def _report(self, discarded):
         self.discarded.append(discarded)
@@ -105,7 +107,7 @@ def test_a_failed_call_leaves_the_state_as_it_was() -> None:
     states = States()
     worker = Worker(states)
     worker.send({"state": {"n": 1}}, 0)
-    for result in (None, [], {"n": 2}, Failure("no"), {"state": {"n": 2}, "batchItemFailures": [{}]}):
+    for result in (None, [], {"n": 2}, DeliveryFailure("no"), {"state": {"n": 2}, "batchItemFailures": [{}]}):
         assert worker.send(result, 1).taken == 0
     states.is_down = True
     assert not worker.send({"state": {"n": 2}}, 1).is_attempt
@@ -151,7 +153,7 @@ def test_a_large_state_or_another_window_length_ends_the_window() -> None:
 def test_the_final_call_is_retried_and_then_reported_with_its_state() -> None:
     worker = Worker(States(), retries_max=1)
     worker.send({"state": {"n": 1}}, 0)
-    for failure in (Failure("busy", is_attempt=False), Failure("no"), Failure("no")):
+    for failure in (DeliveryFailure("busy", is_attempt=False), DeliveryFailure("no"), DeliveryFailure("no")):
         worker.close(failure)
         assert (worker.window.is_open, worker.discarded) == (True, [])
     worker.close()

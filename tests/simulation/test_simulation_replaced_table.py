@@ -19,7 +19,7 @@ from dynamo.records import encode_record
 from router.operations.registry import target_of
 from server.features import TASKS
 from services.backups.backup_api import begin_backup
-from services.imports.batches import Batch, Failed, Position
+from services.imports.batches import Batch, ImportFailed, Position
 from services.imports.bulk_writes import BatchWriter
 from services.imports.checks import Put
 from services.jobs.client import AwaitedCall
@@ -135,6 +135,6 @@ def test_a_bulk_put_with_an_outdated_catalog_does_not_write_to_the_new_table(rep
         finally:
             await replaced.cluster.confirm()
 
-    with pytest.raises(Failed, match="Requested resource not found"):
+    with pytest.raises(ImportFailed, match="Requested resource not found"):
         replaced.run(write())
     assert replaced.database.request("Scan", TableName=TABLE, ConsistentRead=True)["Items"] == []

@@ -124,7 +124,7 @@ class SplittingCluster(Cluster):
         self.taken = dict.fromkeys(KEYS, 0)
         self._left = operations_before_split
 
-    async def ask(self, kind, partition, _table_id, item=b"", *, splits=0, **_options) -> bytes:
+    async def submit(self, kind, partition, _table_id, item=b"", *, splits=0, **_options) -> bytes:
         self._left -= 1
         real = map_of(2 if self._left >= 0 else 3)
         if splits < real.splits[partition]:

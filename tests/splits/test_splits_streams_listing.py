@@ -7,7 +7,7 @@ from trizone.positions import Shard, leaves, locate, without_latecomers
 
 from dynamo.streams.names import shard_id
 from router.operations.streams.shards import listed_shards
-from services.triggers.lineage import ENDED, advanced, missed_shards
+from services.triggers.lineage import ENDED, advance_checkpoints, missed_shards
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit
@@ -58,7 +58,9 @@ def test_a_shard_is_listed_with_all_its_children_or_not_as_a_parent(trimmed: dic
 def test_a_function_notices_the_shards_that_it_skips(trimmed: dict[int, int], ended: str, missed: str) -> None:
     shards = listed_shards({partition: stored(partition, trimmed.get(partition, 0)) for partition in STARTS})
     before = {shard: ENDED for shard, name in NAMES.items() if name == ended}
-    assert [NAMES[shard] for shard in missed_shards(before, advanced(before, shards), shards)] == missed.split()
+    assert [
+        NAMES[shard] for shard in missed_shards(before, advance_checkpoints(before, shards), shards)
+    ] == missed.split()
 
 
 def test_the_sdk_moves_a_position_into_every_branch() -> None:

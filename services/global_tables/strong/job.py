@@ -76,7 +76,7 @@ async def _end_of_direct_writes(cluster: Cluster, outbox_id: int) -> int:
     """A time behind every write that did not go through the journal, when all of them are applied."""
 
     async def marked_states() -> dict[int, data_pb2.RecordingState]:
-        await cluster.ask_all(data_pb2.RECORDING_MARK, outbox_id)
+        await cluster.submit_to_all(data_pb2.RECORDING_MARK, outbox_id)
         return await cluster.recording_states(outbox_id)
 
     while True:
