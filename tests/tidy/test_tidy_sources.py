@@ -10,9 +10,11 @@ import ast
 import gc
 import re
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache, cached_property
+from graphlib import CycleError, TopologicalSorter
+from importlib.util import resolve_name
 from pathlib import Path
 
 import pytest
@@ -21,14 +23,17 @@ from syntax_trees import parse_source
 pytestmark = pytest.mark.unit
 
 ROOT = Path(__file__).parents[2]
-# Top-level packages: those that may use no banned call, and the others.
+# Packages: those that may use no banned call, and the others.
 PRODUCT = ("cli", "client", "dynamo", "local", "node", "replication", "router", "runtime")
-PRODUCT += ("access", "dax", "server", "services", "topology", "wire")
-PACKAGES = (*PRODUCT, "chaos", "deploy", "load", "plugins", "scripts", "testbed", "simulation", "trizone_server")
+PRODUCT += ("access", "dax", "server", "services", "testbed/harness", "testbed/histories", "topology", "wire")
+PACKAGES = (*PRODUCT, "chaos", "deploy", "load", "plugins", "scripts", "simulation", "testbed", "trizone_server")
+# The packages that need an overview. `load` only forwards to testbed/load.
+DESCRIBED = (*(name for name in PACKAGES if name not in ("load", "testbed/harness")), "testbed/load", "testbed/reports")
 MODULE_LINES_MAX = 500
 FUNCTION_LINES_MAX = 70
 # A class or a short function needs no docstring if its name and its module's docstring say everything.
 UNDOCUMENTED_LINES_MAX = 20
+OVERVIEW_WORDS_MAX = 600
 
 # Path -> lines. Only to shrink; a new entry needs a reason here.
 LONG_MODULES: dict[str, int] = {}
@@ -123,8 +128,9 @@ def module_of(name: str) -> Module:
 
 def modules(*folders: str) -> Iterator[Module]:
     """All hand-written Python modules in these folders."""
+    prefixes = tuple(f"{folder}/" for folder in folders)
     for name in sources():
-        if name.endswith(".py") and not name.endswith("_pb2.py") and name.split("/", 1)[0] in folders:
+        if name.endswith(".py") and not name.endswith("_pb2.py") and name.startswith(prefixes):
             yield module_of(name)
 
 
@@ -240,6 +246,58 @@ def test_a_use_of_the_operating_system_is_found(text: str) -> None:
     assert system_specifics(Module("any.py", text, parse_source(text, "any.py")))
 
 
+def runtime_imports(node: ast.AST) -> Iterator[ast.Import | ast.ImportFrom]:
+    """The import statements that can run. Those in functions count, and those under `if TYPE_CHECKING:` do not."""
+    if isinstance(node, ast.Import | ast.ImportFrom):
+        yield node
+        return
+    is_for_types = isinstance(node, ast.If) and dotted(node.test, {}).endswith("TYPE_CHECKING")
+    for child in node.orelse if is_for_types else ast.iter_child_nodes(node):
+        if not isinstance(child, ast.expr):
+            yield from runtime_imports(child)
+
+
+def import_cycle(files: Iterable[Module]) -> list[str]:
+    """The names of some modules that import each other in a circle at run time, if there are any."""
+    by_name = {re.sub(r"^(client|plugins/pytest)/|\.py$", "", one.path).replace("/", "."): one for one in files}
+    known = {name.removesuffix(".__init__") for name in by_name}
+    graph = TopologicalSorter()
+    for name, module in by_name.items():
+        imported = set()
+        for node in runtime_imports(module.tree):
+            if isinstance(node, ast.Import):
+                imported |= {alias.name for alias in node.names}
+            else:
+                source = resolve_name("." * node.level + (node.module or ""), name.rpartition(".")[0])
+                imported |= {full if (full := f"{source}.{alias.name}") in known else source for alias in node.names}
+        graph.add(name.removesuffix(".__init__"), *(imported & known))
+    try:
+        graph.prepare()
+    except CycleError as error:
+        return error.args[1]
+    return []
+
+
+def test_no_modules_import_each_other_in_a_circle() -> None:
+    assert import_cycle(modules(*PACKAGES)) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "is_cycle"),
+    [
+        ("import p.a", True),
+        ("from p import a", True),
+        ("from .a import name", True),
+        ("def f():\n    from p.a import name", True),
+        ("if TYPE_CHECKING:\n    import p.a", False),
+        ("if TYPE_CHECKING:\n    pass\nelse:\n    import p.a", True),
+    ],
+)
+def test_a_circle_of_imports_is_found(text: str, is_cycle: bool) -> None:
+    texts = {"p/a.py": "import p.b", "p/b.py": text}
+    assert bool(import_cycle(Module(path, one, parse_source(one, path)) for path, one in texts.items())) is is_cycle
+
+
 def check_lengths(found: dict[str, int], exceptions: dict[str, int]) -> None:
     """Only the exceptions are too long, none of them longer than it was, and none without need."""
     unexpected = {name: lines for name, lines in found.items() if lines > exceptions.get(name, 0)}
@@ -326,13 +384,19 @@ def test_nothing_is_left_over() -> None:
     assert not found, "\n".join(found)
 
 
-@pytest.mark.parametrize("package", [name for name in PACKAGES if (ROOT / name / "__init__.py").exists()])
+@pytest.mark.parametrize("package", [name for name in DESCRIBED if (ROOT / name / "__init__.py").exists()])
 def test_every_package_has_an_overview(package: str) -> None:
     overview = ROOT / package / "OVERVIEW.md"
     assert overview.exists()
     text = overview.read_text(encoding="utf-8").lower()
     missing = [word for word in ("purpose", "boundary", "invariants", "failure modes") if word not in text]
     assert not missing, f"{overview}: says nothing of {missing}"
+
+
+def test_overviews_are_short() -> None:
+    overviews = (name for name in sources() if name.endswith("OVERVIEW.md"))
+    words = {name: len((ROOT / name).read_text(encoding="utf-8").split()) for name in overviews}
+    assert {name: count for name, count in words.items() if count > OVERVIEW_WORDS_MAX} == {}
 
 
 def test_tests_have_unique_names_and_no_packages() -> None:
