@@ -1,1 +1,1 @@
-"""Disposable clusters and low-level clients for tests, chaos runs and load tests. See local/OVERVIEW.md."""
+"""Disposable clusters and low-level clients for tests, chaos runs and load tests. See testbed/OVERVIEW.md."""
