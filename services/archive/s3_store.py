@@ -203,11 +203,11 @@ class _Download:
 
     def __init__(self, get_object: Callable[..., Any]) -> None:
         self._get_object = get_object
-        answer = get_object()
-        self._body = answer["Body"]
-        self._etag = answer.get("ETag")
+        response = get_object()
+        self._body = response["Body"]
+        self._etag = response.get("ETag")
         self._offset = 0
-        self.is_object = bool(self._etag) and not _is_web_page(answer)
+        self.is_object = bool(self._etag) and not _is_web_page(response)
 
     def read(self, size: int, /) -> bytes:
         from botocore import exceptions
@@ -217,11 +217,11 @@ class _Download:
             data: bytes = self._body.read(size)
         except (exceptions.BotoCoreError, HTTPError):
             self._body.close()
-            answer = self._get_object(Range=f"bytes={self._offset}-")
-            if not self._etag or answer.get("ETag") != self._etag or "ContentRange" not in answer:
-                answer["Body"].close()
+            response = self._get_object(Range=f"bytes={self._offset}-")
+            if not self._etag or response.get("ETag") != self._etag or "ContentRange" not in response:
+                response["Body"].close()
                 raise
-            self._body = answer["Body"]
+            self._body = response["Body"]
             data = self._body.read(size)
         self._offset += len(data)
         return data

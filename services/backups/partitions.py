@@ -100,8 +100,8 @@ class Partitions:
 
         async def read(*, needs_snapshot: bool) -> data_pb2.BasePage:
             item = data_pb2.BaseRead(after=after, time_min=time_min, needs_snapshot=needs_snapshot).SerializeToString()
-            answer = await self._cluster.submit(data_pb2.BASE_READ, partition, self._stream_id, item, splits=splits)
-            return data_pb2.BasePage.FromString(answer)
+            response = await self._cluster.submit(data_pb2.BASE_READ, partition, self._stream_id, item, splits=splits)
+            return data_pb2.BasePage.FromString(response)
 
         for _ in range(SNAPSHOT_ATTEMPTS if from_snapshot else 0):
             try:

@@ -107,7 +107,7 @@ class _BulkPut:
 
     async def _write(self, batch: Batch, output: BulkOutput) -> None:
         now_s = self._context.clock.monotonic
-        writer = BatchWriter(self._context, self._lease, output, batch, is_repeat=self._in_doubt)
+        writer = BatchWriter(self._context, self._lease, output, batch, is_retry=self._in_doubt)
         began_s, self._in_doubt = now_s(), True
         await writer.write()
         changes = await output.close_batch(batch)

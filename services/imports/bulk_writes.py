@@ -43,9 +43,9 @@ def target_table(context: Context, spec: Json) -> TableInfo:
 
 
 class BatchWriter:
-    """Records that are refused become faults of the batch. `is_repeat`: some may have been written before."""
+    """Records that are refused become faults of the batch. `is_retry`: some may have been written before."""
 
-    def __init__(self, context: Context, lease: Lease, output: BulkOutput, batch: Batch, *, is_repeat: bool) -> None:
+    def __init__(self, context: Context, lease: Lease, output: BulkOutput, batch: Batch, *, is_retry: bool) -> None:
         self.written = 0
         # By "Table", or by the kind of an index, a slash and its name.
         self.units: Counter[str] = Counter()
@@ -53,7 +53,7 @@ class BatchWriter:
         self._lease = lease
         self._output = output
         self._batch = batch
-        self._is_retry = is_repeat
+        self._is_retry = is_retry
         by_key: dict[bytes, list[tuple[int, Put]]] = {}
         for number, one in enumerate(batch.records):
             if isinstance(one, Put):
@@ -75,10 +75,10 @@ class BatchWriter:
                 await self._write_one(number, put)
 
     async def _write_one(self, number: int, put: Put) -> None:
-        is_repeat, pause_s = self._is_retry, RETRY_S_MIN
+        is_retry, pause_s = self._is_retry, RETRY_S_MIN
         while (error := await self._try(put)) is not None:
             if error.code == "ConditionalCheckFailedException":
-                await self._handle_condition_failure(number, put, error, is_repeat=is_repeat)
+                await self._handle_condition_failure(number, put, error, is_retry=is_retry)
                 return
             if error.code in _INVALID:
                 self._batch.records[number] = RecordError(
@@ -91,14 +91,14 @@ class BatchWriter:
             if self._lease.stopping.is_set():
                 raise Stopped
             await asyncio.sleep(pause_s)
-            is_repeat, pause_s = is_repeat or error.code == "InternalServerError", min(2 * pause_s, RETRY_S_MAX)
+            is_retry, pause_s = is_retry or error.code == "InternalServerError", min(2 * pause_s, RETRY_S_MAX)
 
     async def _try(self, put: Put) -> DynamoError | None:
         spec = self._lease.job.spec
         self._lease.check()
         target_table(self._context, spec)
         try:
-            answer = await self._context.client.call_now(
+            response = await self._context.client.call_now(
                 "PutItem",
                 TableName=spec["table_arn"],
                 Item=orjson.Fragment(record_json(put.record)),
@@ -109,7 +109,7 @@ class BatchWriter:
         except DynamoError as error:
             # Its traceback would keep the item in it until the collector comes.
             return error.with_traceback(None)
-        consumed = answer["ConsumedCapacity"]
+        consumed = response["ConsumedCapacity"]
         self.written += 1
         self.units["Table"] += int(consumed["Table"]["CapacityUnits"])
         for kind in ("LocalSecondaryIndexes", "GlobalSecondaryIndexes"):
@@ -117,11 +117,11 @@ class BatchWriter:
                 self.units[f"{kind}/{name}"] += int(index["CapacityUnits"])
         return None
 
-    async def _handle_condition_failure(self, number: int, put: Put, error: DynamoError, *, is_repeat: bool) -> None:
+    async def _handle_condition_failure(self, number: int, put: Put, error: DynamoError, *, is_retry: bool) -> None:
         old_json = error.members.get("Item", b"")
         old = encode_record(orjson.loads(old_json or b"{}"))
         self.units["Table"] += int(write_units(record_size(old), 0))
-        if is_repeat and same_item(old, put.record):
+        if is_retry and same_item(old, put.record):
             self.written += 1
         else:
             await self._output.add_condition_failure(self._batch, number, put, old_json)

@@ -22,7 +22,7 @@ class JobList:
         self.jobs: list[Job] = []
         self._polled = asyncio.Event()
 
-    def show(self, jobs: list[Job]) -> None:
+    def update(self, jobs: list[Job]) -> None:
         """Replace the list with the result of a poll."""
         self.jobs = jobs
         self._polled.set()

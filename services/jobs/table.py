@@ -214,16 +214,16 @@ class JobTable:
         below: Json = {}
         if rising:
             below[rising] = {"ComparisonOperator": "LT", "AttributeValueList": [_value(changes[rising])]}
-        answer: Json = {}
+        response: Json = {}
         with ignoring("ConditionalCheckFailedException"):
-            answer = await self._call(
+            response = await self._call(
                 "UpdateItem",
                 Key=_item(kind=job.kind, id=job.id),
                 AttributeUpdates={name: {"Value": one} for name, one in _item(**changes).items()},
                 Expected=expected | below,
                 ReturnValues="ALL_NEW",
             )
-        return _job(answer["Attributes"]) if answer else None
+        return _job(response["Attributes"]) if response else None
 
     async def remove(self, job: Job) -> None:
         """Delete a job."""

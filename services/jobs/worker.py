@@ -98,7 +98,7 @@ class Worker:
         except DynamoError as error:
             log.warning("jobs_not_read", reason=error.message)
             return True
-        context.job_list.show(jobs)
+        context.job_list.update(jobs)
         revisions = {(job.kind, job.id): job.revision for job in jobs}
         for key, (lease, _) in self._running.items():
             if revisions.get(key) != lease.job.revision:

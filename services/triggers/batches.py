@@ -78,11 +78,11 @@ def pause_s(failures: int) -> float:
     return min(PAUSE_S_MAX, PAUSE_S_MIN * (1 << min(failures - 1, 16)))
 
 
-def reported_failure(answer: bytes, batch: Sequence[Record]) -> DeliveryFailure | None:
+def reported_failure(response: bytes, batch: Sequence[Record]) -> DeliveryFailure | None:
     """What a function's answer means under ReportBatchItemFailures."""
     places = {str(record.number): place for place, record in enumerate(batch)}
     try:
-        parsed = orjson.loads(answer.strip() or b"null")
+        parsed = orjson.loads(response.strip() or b"null")
         listed = None if parsed in (None, []) else parsed.get("batchItemFailures")
         if listed in (None, []):
             return None

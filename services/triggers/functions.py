@@ -146,10 +146,10 @@ class _Function:
         return orjson.dumps(record)
 
     async def send(self, batch: list[Record]) -> DeliveryFailure | None:
-        answer = await self._invoke(event_of(batch))
-        if isinstance(answer, DeliveryFailure):
-            return answer
-        return reported_failure(answer, batch) if self._job.spec["FunctionResponseTypes"] else None
+        response = await self._invoke(event_of(batch))
+        if isinstance(response, DeliveryFailure):
+            return response
+        return reported_failure(response, batch) if self._job.spec["FunctionResponseTypes"] else None
 
     async def report(self, discarded: failures.Discarded) -> None:
         if arn := specs.destination_of(self._job.spec):

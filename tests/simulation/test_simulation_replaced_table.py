@@ -126,7 +126,7 @@ def test_a_bulk_put_with_an_outdated_catalog_does_not_write_to_the_new_table(rep
     place: Any = "line 1"
     batch = Batch("input", Position(), [Put(place, b"a", encode_record({"k": {"S": "a"}}), b"{}")])
     no_output: Any = None
-    writer = BatchWriter(Context(replaced.cluster, Path(), "r2"), lease, no_output, batch, is_repeat=False)
+    writer = BatchWriter(Context(replaced.cluster, Path(), "r2"), lease, no_output, batch, is_retry=False)
 
     async def write() -> None:
         replaced.cluster.copy.tables = replaced.old_tables
