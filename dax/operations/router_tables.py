@@ -194,7 +194,7 @@ class RouterTables:
 
     async def _response(self, made: AwaitedCall, began_s: float, claim: Claim | None = None) -> Json:
         try:
-            body = await made.answer
+            body = await made.response
         except DynamoError as error:
             self._count(made, error.code, began_s)
             raise

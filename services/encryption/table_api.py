@@ -36,7 +36,7 @@ async def create_table(cluster: Cluster, call: Call, request: Json) -> Json:
     command = create_command(cluster.services, creation, wanted, cluster.services.new_uuid())
     command.MergeFrom(encryption)
     submit_creation(cluster.services, creation, command)
-    response: Json = orjson.loads(await creation.answer)
+    response: Json = orjson.loads(await creation.response)
     if (table := cluster.copy.tables.find(call.region, wanted.name)) is not None:
         await check_again(cluster, table.table_id)
     return response

@@ -75,7 +75,7 @@ async def has_items(cluster: Cluster, table: TableInfo) -> bool:
     while True:
         call = confirmed_call(table.region)
         scan(services, call, request)
-        page = orjson.loads(await call.answer)
+        page = orjson.loads(await call.response)
         if page["Count"] or "LastEvaluatedKey" not in page:
             return bool(page["Count"])
         request["ExclusiveStartKey"] = page["LastEvaluatedKey"]

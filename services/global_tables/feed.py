@@ -148,7 +148,7 @@ class Feed:
             shard_ms=state.opened_time >> 16, position=cursor.position + 1, until=until, limit=STREAM_RECORDS_MAX
         )
         page = data_pb2.StreamPage.FromString(
-            await self._cluster.ask(
+            await self._cluster.submit(
                 data_pb2.STREAM_READ, self.partition, sender.outbox_id, read.SerializeToString(), prefers_leader=True
             )
         )

@@ -68,7 +68,7 @@ async def merge_into(cluster: Cluster, outbox_id: int, partition: int, splits: i
     """Merge into one partition."""
     item, deadline_s = merged.SerializeToString(), cluster.clock.monotonic() + WAIT_S_MAX
     while not data_pb2.MergeAnswer.FromString(
-        await cluster.ask(data_pb2.MERGE, partition, outbox_id, item, splits=splits)
+        await cluster.submit(data_pb2.MERGE, partition, outbox_id, item, splits=splits)
     ).is_complete:
         if cluster.clock.monotonic() > deadline_s:
             raise service_unavailable("Replicated writes wait for items that are in use")
@@ -77,7 +77,7 @@ async def merge_into(cluster: Cluster, outbox_id: int, partition: int, splits: i
 
 async def outbox_state(cluster: Cluster, outbox_id: int, partition: int, splits: int) -> data_pb2.RecordingState:
     """As the partition's leader says it."""
-    answer = await cluster.ask(data_pb2.RECORDING_STATE, partition, outbox_id, splits=splits)
+    answer = await cluster.submit(data_pb2.RECORDING_STATE, partition, outbox_id, splits=splits)
     return data_pb2.RecordingState.FromString(answer)
 
 
@@ -86,7 +86,7 @@ async def read_versions(
 ) -> data_pb2.VersionedRows:
     """Items and tombstones behind a key, from a replica that has applied the entry of `time_min`; none at the end."""
     read = data_pb2.BaseRead(after=after, time_min=time_min).SerializeToString()
-    answer = await cluster.ask(data_pb2.VERSIONS_READ, partition, outbox_id, read, splits=splits)
+    answer = await cluster.submit(data_pb2.VERSIONS_READ, partition, outbox_id, read, splits=splits)
     return data_pb2.VersionedPage.FromString(answer).rows
 
 
@@ -113,6 +113,6 @@ async def forget_versions(cluster: Cluster, outbox_id: int, horizon: int) -> Non
             splits = cluster.partition_map.splits[partition]
             with suppress(PartitionMoved):
                 while partition not in done:
-                    await cluster.ask(data_pb2.RECORDING_MARK, partition, outbox_id, mark, splits=splits)
+                    await cluster.submit(data_pb2.RECORDING_MARK, partition, outbox_id, mark, splits=splits)
                     if not (await outbox_state(cluster, outbox_id, partition, splits)).is_forgetting:
                         done.add(partition)

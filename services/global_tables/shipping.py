@@ -142,7 +142,7 @@ class Shipper:
                     # A child has none of these rows, so any map will do.
                     splits = self._cluster.partition_map.splits[partition]
                     with suppress(DynamoError):
-                        await self._cluster.ask(
+                        await self._cluster.submit(
                             data_pb2.RECORDING_MARK, partition, sender.outbox_id, mark, splits=splits
                         )
                         trimmed[partition] = position

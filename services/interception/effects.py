@@ -50,7 +50,7 @@ class Effects:
         operations = self._operations if detour is None else self._operations.variant(detour.change)
         reject_remote_regions(operations, self._cluster.settings.regions).dispatch(call.target, relay)
         try:
-            return await relay.answer
+            return await relay.response
         except DynamoError as error:
             return error
         finally:

@@ -217,7 +217,9 @@ class Injector:
 
         try:
             keys = (await self._effects.computed(len(call.body), find_keys))[:100]
-            reads = [cluster.ask(GET_STRONG, cluster.partition_map.locate(key[:16]), one, key=key) for one, key in keys]
+            reads = [
+                cluster.submit(GET_STRONG, cluster.partition_map.locate(key[:16]), one, key=key) for one, key in keys
+            ]
             return list(await asyncio.gather(*reads)) or None
         except DynamoError:
             return None

@@ -38,17 +38,17 @@ class AwaitedCall:
         self.body = body
         self.region = region
         self.subject = Subject()
-        self.answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        self.response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
     def succeed(self, body: bytes) -> None:
         """Answer, unless the coroutine was cancelled."""
-        if not self.answer.done():
-            self.answer.set_result(body)
+        if not self.response.done():
+            self.response.set_result(body)
 
     def fail(self, error: DynamoError) -> None:
         """The same with an error."""
-        if not self.answer.done():
-            self.answer.set_exception(error)
+        if not self.response.done():
+            self.response.set_exception(error)
 
 
 class LocalClient:
@@ -62,16 +62,16 @@ class LocalClient:
         """The answer. Raises DynamoError; nothing is tried again here."""
         call = AwaitedCall(target_of(operation), orjson.dumps(request), self._region)
         self._operations.dispatch(call.target, call)
-        answer: Json = orjson.loads(await call.answer or b"{}")
-        return answer
+        response: Json = orjson.loads(await call.response or b"{}")
+        return response
 
     async def call_now(self, operation: str, **request: Any) -> Json:
         """Like `call`, but on the table that the copy of the catalog has now, and on no later one of its name."""
         call = AwaitedCall(target_of(operation), orjson.dumps(request), self._region)
         call.catalog_confirmed = True
         self._operations.run_native(operation, call, validator_for(operation).validate(orjson.loads(call.body)))
-        answer: Json = orjson.loads(await call.answer)
-        return answer
+        response: Json = orjson.loads(await call.response)
+        return response
 
     async def next_sequence_number(self, stream_arn: str, shard_id: str, now_ms: int) -> int:
         """A number above all records that the shard's leader has now, and below all later ones. Raises DynamoError."""

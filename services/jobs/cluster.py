@@ -114,7 +114,7 @@ class Cluster:
         """Return when `copy` has all that the catalog had at the call."""
         call = confirmed_call()
         self._reader.confirm(lambda error: call.succeed(b"") if error is None else call.fail(error))
-        await call.answer
+        await call.response
 
     def authorize_again(self, call: Call, request: Json) -> None:
         """A table can be replaced while a task waits. Call this before a lookup, with no await in between."""
@@ -132,7 +132,7 @@ class Cluster:
         """The verdict on a command that may be repeated."""
         call = confirmed_call()
         submit_command(self.services, call, command, lambda one: call.succeed(one.SerializeToString()), idempotent=True)
-        result = catalog_pb2.CatalogResult.FromString(await call.answer)
+        result = catalog_pb2.CatalogResult.FromString(await call.response)
         await self.wait_for(lambda: self.copy.version >= result.version, self.services.table_activation_ms)
         return result
 
@@ -146,7 +146,7 @@ class Cluster:
 
         call = confirmed_call(table.region)
         change_table(self.services, call, table.name, plan_for_same, lambda _before, _after: b"")
-        await call.answer
+        await call.response
 
     def submit(
         self,
@@ -169,7 +169,7 @@ class Cluster:
         operation.avoids_leader, operation.splits = not prefers_leader, splits
         operation.call = confirmed_call()
         self.services.port.submit(operation)
-        return operation.call.answer
+        return operation.call.response
 
     @property
     def partition_map(self) -> PartitionMap:
@@ -194,7 +194,7 @@ class Cluster:
     async def recording_states(self, stream_id: int) -> dict[int, data_pb2.RecordingState]:
         """By partition, as their leaders say it."""
         responses = await self.submit_to_all(data_pb2.RECORDING_STATE, stream_id)
-        return {partition: data_pb2.RecordingState.FromString(answer) for partition, answer in responses.items()}
+        return {partition: data_pb2.RecordingState.FromString(response) for partition, response in responses.items()}
 
 
 # An operation that a feature implements as a coroutine; returns the response.

@@ -109,7 +109,7 @@ class Table:
         """Asks the partition directly, which knows nothing of KMS keys."""
         table = seen.copy.tables.find(self.region, self.name)
         key = table.key_schema.item_key_of_key(ITEM)
-        return await seen.ask(
+        return await seen.submit(
             data_pb2.GET_STRONG, partition_of(seen, key), table.table_id, key=key, prefers_leader=True
         )
 

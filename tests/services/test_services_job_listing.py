@@ -18,7 +18,7 @@ def claim(now_ms: int = 0, region: str = "here", **request: str) -> TokenClaim:
 
 
 def test_a_token_names_one_request_in_one_region_for_eight_hours() -> None:
-    jobs = [Job("", "1", claim(a="1").mark), Job("", "2", claim(ClientToken="t", a="1").mark)]
+    jobs = [Job("", "1", claim(a="1").spec_members), Job("", "2", claim(ClientToken="t", a="1").spec_members)]
     assert claim(TOKEN_MS - 1, a="1", ClientToken="t").existing_job(jobs) is jobs[1]
     with pytest.raises(DynamoError, match="Conflict"):
         claim(ClientToken="t", a="2").existing_job(jobs)

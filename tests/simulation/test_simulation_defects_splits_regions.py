@@ -100,7 +100,7 @@ class Script(run.RegionsRun):
 
     def write_and_split(self, region: str, kind: int, split_region: str, first_hash: bytes) -> None:
         """Partition 1 splits while operations of this kind, grouped by the old map, are on their way to it."""
-        ask, held, children = Cluster.ask, [], self.regions[split_region].cluster.checks.ranges.children
+        ask, held, children = Cluster.submit, [], self.regions[split_region].cluster.checks.ranges.children
 
         async def ask_after_the_split(*arguments: Any, **options: Any) -> bytes:
             held.append(arguments)
@@ -111,7 +111,7 @@ class Script(run.RegionsRun):
             return (ask_after_the_split if asked == kind else ask)(cluster, asked, *arguments, **options)
 
         with Patch.context() as patch:
-            patch.setattr(Cluster, "ask", hold)
+            patch.setattr(Cluster, "submit", hold)
             writing = self._begin(self.regions[region], self._write_all(region))
             self.world.run_until(self.world.now + 60, lambda: bool(held))
             assert held, "the writes have caused no such operation"
@@ -251,7 +251,7 @@ def merge_is_not_regrouped(patch: Patch) -> None:
 
 def trial_is_not_regrouped(patch: Patch) -> None:
     """After MOVED, the same writes go to the same partition again."""
-    ask = Cluster.ask
+    ask = Cluster.submit
 
     async def insist(*arguments: Any) -> bytes:
         while True:
@@ -262,12 +262,12 @@ def trial_is_not_regrouped(patch: Patch) -> None:
     def ask_or_insist(cluster: Cluster, kind: int, *arguments: Any, **options: Any) -> Awaitable[bytes]:
         return (insist if kind == data_pb2.TRY_WRITES else ask)(cluster, kind, *arguments, **options)
 
-    patch.setattr(Cluster, "ask", ask_or_insist)
+    patch.setattr(Cluster, "submit", ask_or_insist)
 
 
 def journal_has_no_key(patch: Patch) -> None:
-    ask = Cluster.ask
-    patch.setattr(Cluster, "ask", lambda *arguments, key=b"", **options: ask(*arguments, **options))
+    ask = Cluster.submit
+    patch.setattr(Cluster, "submit", lambda *arguments, key=b"", **options: ask(*arguments, **options))
 
 
 def copy_numbers_the_partitions(patch: Patch) -> None:

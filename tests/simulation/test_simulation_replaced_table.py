@@ -101,7 +101,7 @@ def test_a_task_is_authorized_when_it_starts(replaced: Replaced) -> None:
     async def start() -> None:
         call = replaced.calls["CreateBackup"]
         replaced.cluster.services.run_task("CreateBackup", call, dict(REQUESTS["CreateBackup"]))
-        await call.answer
+        await call.response
 
     with pytest.raises(DynamoError, match="not authorized to perform: dynamodb:CreateBackup"):
         replaced.run(start())

@@ -97,7 +97,7 @@ class Router:
         self.last = LoggedCall(call, lambda *_: None)
         self.injector.dispatch(call.target, self.last)
         try:
-            return orjson.loads(await call.answer)
+            return orjson.loads(await call.response)
         except DynamoError as error:
             return error
 

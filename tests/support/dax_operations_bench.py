@@ -184,7 +184,7 @@ class Bench:
             call = AwaitedCall(target_of(operation), orjson.dumps(_with_table(operation, request)), REGION)
             call.caller = caller
             process.core.operations.dispatch(call.target, call)
-            return orjson.loads(await call.answer)
+            return orjson.loads(await call.response)
 
         if operation in _EVENTUAL_READS:
             await self.replicated()

@@ -36,7 +36,7 @@ async def ask_here(cluster: Cluster, member_id: int, request: bytes, issued_at: 
     # All rows of an acceptor have this key's hash. Without it, a parent would go on answering after a split.
     key = SCHEMA.item_key_of_key(row_key(member_id, HEAD))
     partition = partition_of(cluster, key)
-    return await cluster.ask(data_pb2.JOURNAL, partition, jobs.table_id, request, key=key, issued_at=issued_at)
+    return await cluster.submit(data_pb2.JOURNAL, partition, jobs.table_id, request, key=key, issued_at=issued_at)
 
 
 async def ask_member(

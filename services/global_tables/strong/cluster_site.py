@@ -129,7 +129,7 @@ class ClusterSite:
         asked = []
         for partition, some in by_partition.items():
             trial = pb.Trial(writes=some, bytes_max=BATCH_BYTES_MAX * len(some) // len(writes))
-            asked.append(cluster.ask(data_pb2.TRY_WRITES, partition, table.table_id, trial.SerializeToString()))
+            asked.append(cluster.submit(data_pb2.TRY_WRITES, partition, table.table_id, trial.SerializeToString()))
         tried = [one for answer in await asyncio.gather(*asked) for one in pb.TrialAnswer.FromString(answer).writes]
         shared_ids = _shared_index_ids(table)
         for one in tried:
