@@ -16,7 +16,7 @@ from local.base.errors import CommandError
 from local.seed.nodes import JsonNodes, Node, Tolerates, refusal, yaml_node
 from runtime.files import format_extension
 from runtime.texts import encoding_of
-from services.imports.entries import RecordError
+from services.imports.entries import InputFault
 from services.imports.files import DECOMPRESSION_ERRORS, Metered, unpacked
 from services.imports.json_items import read_objects
 from services.imports.text import (
@@ -133,7 +133,7 @@ def opened(file: SeedFile) -> Iterator[IO[bytes]]:
         yield unpacked(stored, "")
 
 
-def refusal_of(file: str, fault: RecordError) -> CommandError:
+def refusal_of(file: str, fault: InputFault) -> CommandError:
     """The error for what a reader of `trizone import` has found."""
     reason = _IMPORT_ADVICE.sub("", fault.reason)
     if "no header:" in reason:
@@ -184,13 +184,13 @@ def json_records(file: SeedFile, tolerates: Tolerates | None = None) -> Generato
         # A Scan is read in pieces only if it must be: in pieces, it looks like an item whose first attribute is Items.
         is_large = len(text.peek(RECORD_CHARACTERS_MAX)) == RECORD_CHARACTERS_MAX
         for entry, _ in read_objects(text, nodes.decoder, _NO_OBJECT, opens_scans=is_large):
-            if isinstance(entry, RecordError):
+            if isinstance(entry, InputFault):
                 raise refusal_of(str(file), entry._replace(reason=_json_reason(entry)))
             metered.bytes_left = SKIPPED_BYTES_MAX
             yield nodes.node(entry, tolerates)
 
 
-def _json_reason(fault: RecordError) -> str:
+def _json_reason(fault: InputFault) -> str:
     if not fault.reason.startswith(_NO_OBJECT):
         return fault.reason.replace(TOO_LONG, _RECORD_TOO_LONG)
     found = fault.text.splitlines()[0][:40]

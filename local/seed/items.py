@@ -16,7 +16,7 @@ from local.seed.model import SeedTable
 from local.seed.nodes import Node, Number, refusal
 from services.imports.checks import ItemRules, Put
 from services.imports.csv_items import CsvOptions
-from services.imports.entries import Entry, Place, RecordError
+from services.imports.entries import Entry, InputFault, Place
 
 # A seed is held in memory, so that it can be loaded again quickly.
 ITEMS_MAX: Final = 200_000
@@ -76,7 +76,7 @@ class TableItems:
             missing = f"the item has no key attribute {self.rules.schema.partition.name!r}"
             raise node.refuse(f"table {self.definition.table.name!r}: {missing}; it has {', '.join(item) or 'nothing'}")
         checked = self.rules.check(Entry(Place(), {"Item": item}))
-        if isinstance(checked, RecordError):
+        if isinstance(checked, InputFault):
             name = next((name for name in item if checked.reason.startswith(f"attribute {name!r}:")), None)
             where = node.where if name is None else node[name].where
             raise refusal(where, f"table {self.definition.table.name!r}: {checked.reason}")

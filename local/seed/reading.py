@@ -38,7 +38,7 @@ from local.seed.serverless import is_service, read_service
 from local.seed.templates import is_template, read_template
 from local.seed.workbench import is_model, read_model
 from runtime.spelling import did_you_mean
-from services.imports.entries import RecordError
+from services.imports.entries import InputFault
 from services.imports.files import FileReader
 
 TABLES_MAX: Final = 2500
@@ -243,7 +243,7 @@ class _SeedReader:
         title = str(file)
         with opened(file) as content:
             for one in FileReader("CSV", table.rules, table.csv).read(content):
-                if isinstance(one, RecordError):
+                if isinstance(one, InputFault):
                     raise refusal_of(title, one._replace(reason=f"table {table.definition.table.name!r}: {one.reason}"))
                 table.add(one, title, partial("{}:{}".format, title, one.place.line))
 

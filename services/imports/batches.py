@@ -17,7 +17,7 @@ from typing import IO, Final, NamedTuple, cast
 
 from services.archive.stores import ObjectInfo, ObjectMissing, ObjectStore, check_name, stream_of
 from services.imports.checks import Put
-from services.imports.entries import Place, RecordError
+from services.imports.entries import InputFault, Place
 from services.imports.files import DECOMPRESSION_ERRORS, FileReader, unpacked
 from services.imports.text import SKIPPED_BYTES_MAX, Unreadable
 
@@ -68,7 +68,7 @@ class Batch:
 
     name: str
     start: Position
-    records: list[Put | RecordError] = field(default_factory=list)
+    records: list[Put | InputFault] = field(default_factory=list)
     # As stored, of all objects so far.
     read_bytes: int = 0
     is_last: bool = False
@@ -80,10 +80,10 @@ class Batch:
         return Position(objects + 1) if self.is_last else Position(objects, records + len(self.records), etag)
 
     @property
-    def faults(self) -> list[tuple[int, RecordError]]:
+    def faults(self) -> list[tuple[int, InputFault]]:
         """Each with its index in the object."""
         return [
-            (index, one) for index, one in enumerate(self.records, self.start.records) if isinstance(one, RecordError)
+            (index, one) for index, one in enumerate(self.records, self.start.records) if isinstance(one, InputFault)
         ]
 
 
@@ -157,7 +157,7 @@ class Batcher:
         etag = yield from self._verify(name)
         if start.etag not in ("", etag):
             raise modified_error(name)
-        if isinstance(etag, RecordError):
+        if isinstance(etag, InputFault):
             yield Batch(name, start, [etag], is_last=True)
             return
         batch, size_bytes, tally, shown_bytes = Batch(name, start._replace(etag=etag)), 0, _Tally(), 0
@@ -183,7 +183,7 @@ class Batcher:
         batch.is_last = True
         yield batch
 
-    def _verify(self, name: str) -> Generator[int, None, str | RecordError]:
+    def _verify(self, name: str) -> Generator[int, None, str | InputFault]:
         tally = _Tally()
         try:
             with self._content(name, tally) as content, closing(self._parse_ahead(name)) as lookahead:
@@ -195,7 +195,7 @@ class Batcher:
             return error.fault
         except DECOMPRESSION_ERRORS as error:
             reason = f"the compressed file is damaged or truncated, so none of it was imported: {error}"
-            return RecordError(Place(0, tally.size_bytes), reason, ends_file=True)
+            return InputFault(Place(0, tally.size_bytes), reason, ends_file=True)
         return tally.md5.hexdigest()
 
     def _parse_ahead(self, name: str) -> Generator[bool]:
@@ -207,7 +207,7 @@ class Batcher:
         with self._content(name, _Tally()) as content:
             records = self.reader.read(content)
             while some := list(islice(records, _PARSE_AHEAD_RECORDS)):
-                yield any(isinstance(one, RecordError) and one.ends_file for one in some)
+                yield any(isinstance(one, InputFault) and one.ends_file for one in some)
 
     @contextmanager
     def _content(self, name: str, tally: _Tally) -> Iterator[IO[bytes]]:

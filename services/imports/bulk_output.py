@@ -18,7 +18,7 @@ from runtime.json_type import Json
 from services.archive.stores import ObjectInfo, ObjectMissing, ObjectStore, StoreUnavailable
 from services.imports.batches import Batch, Position, modified_error
 from services.imports.checks import Put
-from services.imports.entries import RecordError
+from services.imports.entries import InputFault
 from services.imports.reports import error_rows, json_lines, manifest_row, report_row
 from services.jobs.cluster import Cluster
 from services.jobs.leases import Lease
@@ -49,7 +49,7 @@ class BulkOutput:
 
     async def add_condition_failure(self, batch: Batch, number: int, put: Put, old_json: bytes) -> None:
         """Report a record of the batch whose condition was false."""
-        fault = RecordError(put.place, "The conditional request failed")
+        fault = InputFault(put.place, "The conditional request failed")
         images = {"newImage": record_json(put.record), "oldImage": old_json}
         row = report_row(self._source, batch.name, batch.start.records + number, fault)
         row |= {name: orjson.Fragment(image) for name, image in images.items() if image}

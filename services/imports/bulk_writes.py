@@ -19,7 +19,7 @@ from runtime.json_type import Json
 from services.imports.batches import Batch, ImportFailed, Stopped
 from services.imports.bulk_output import BulkOutput
 from services.imports.checks import Put
-from services.imports.entries import RecordError, excerpt
+from services.imports.entries import InputFault, excerpt
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 from topology.catalog.tables import TableInfo
@@ -81,7 +81,7 @@ class BatchWriter:
                 await self._handle_condition_failure(number, put, error, is_retry=is_retry)
                 return
             if error.code in _INVALID:
-                self._batch.records[number] = RecordError(
+                self._batch.records[number] = InputFault(
                     put.place, excerpt(error.message), excerpt(put.condition.decode())
                 )
                 return

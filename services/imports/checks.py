@@ -18,7 +18,7 @@ from dynamo.limits import ITEM_BYTES_MAX, PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTE
 from dynamo.records import encode_record
 from dynamo.requests.index_keys import check_index_keys
 from dynamo.values import Item, canonical_item, value_size
-from services.imports.entries import Entry, Place, RecordError
+from services.imports.entries import Entry, InputFault, Place
 
 CONDITION_MEMBERS: Final = ("ConditionExpression", "ExpressionAttributeNames", "ExpressionAttributeValues")
 _UNTYPED: Final = 'expected a DynamoDB JSON value such as {"S":"text"}, {"N":"1.5"} or {"B":"base64"}'
@@ -40,7 +40,7 @@ class ItemRules(NamedTuple):
     indexes: Sequence[IndexDefinition] = ()
     members: Sequence[str] = ()
 
-    def check(self, entry: Entry) -> Put | RecordError:
+    def check(self, entry: Entry) -> Put | InputFault:
         """The item is made canonical in place."""
         others = dict(entry.members)
         raw = others.pop("Item", None)
@@ -56,7 +56,7 @@ class ItemRules(NamedTuple):
         except (UnicodeEncodeError, orjson.JSONEncodeError) as error:
             return entry.fault(f"the record cannot be stored: {error}")
 
-    def _check_item(self, entry: Entry, raw: dict[str, Any], condition: bytes) -> Put | RecordError:
+    def _check_item(self, entry: Entry, raw: dict[str, Any], condition: bytes) -> Put | InputFault:
         try:
             item, size_bytes = measured_item(raw)
         except DynamoError as error:
@@ -83,7 +83,7 @@ def _is_change(raw: dict[str, Any]) -> bool:
     return isinstance(metadata := raw.get("Metadata"), dict) and "WriteTimestampMicros" in metadata
 
 
-def _invalid_value(entry: Entry, raw: dict[str, Any]) -> RecordError | None:
+def _invalid_value(entry: Entry, raw: dict[str, Any]) -> InputFault | None:
     for name, value in raw.items():
         try:
             canonical_item({name: value})

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from runtime.spelling import did_you_mean
 from services.imports.csv_header import HEAD_CHARACTERS_MAX, Header, find_header, rows_above
-from services.imports.entries import Entry, Place, RecordError
+from services.imports.entries import Entry, InputFault, Place
 from services.imports.text import Text, Unreadable
 
 # Files that were joined have byte-order marks within; DOS ends a file with Ctrl-Z.
@@ -31,14 +31,14 @@ class CsvOptions(NamedTuple):
     required: Sequence[str] = ()
 
 
-def read_csv(text: Text, options: CsvOptions) -> Iterator[Entry | RecordError]:
+def read_csv(text: Text, options: CsvOptions) -> Iterator[Entry | InputFault]:
     """One for each row that is not empty. Raises Unreadable."""
     head = text.peek(HEAD_CHARACTERS_MAX)
     if len(head) < HEAD_CHARACTERS_MAX and not head.strip():
         return
     header = _header_of(text, head, options)
     for place, above in rows_above(head, header):
-        yield RecordError(place, "this row comes before the header, which is the first row that names the keys", above)
+        yield InputFault(place, "this row comes before the header, which is the first row that names the keys", above)
     text.take(header.end)
     columns = _Columns(header, options)
     while True:
@@ -46,7 +46,7 @@ def read_csv(text: Text, options: CsvOptions) -> Iterator[Entry | RecordError]:
         if not text.peek(1):
             return
         line, row = text.place.line, header.dialect.take_row(text)
-        if isinstance(row, RecordError):
+        if isinstance(row, InputFault):
             yield row
         elif columns.is_data(row[0]):
             yield _garbled(text, line, *row) or _total(text, line, *row) or columns.entry(line, *row)
@@ -72,21 +72,21 @@ def _header_of(text: Text, head: str, options: CsvOptions) -> Header:
     return header
 
 
-def _garbled(text: Text, line: int, fields: list[str], row: str) -> RecordError | None:
+def _garbled(text: Text, line: int, fields: list[str], row: str) -> InputFault | None:
     if "\0" in row or text.undecoded(row):
         for column, field in enumerate(fields, 1):
             if undecoded := text.undecoded(field):
-                return RecordError(Place(line, column), undecoded[1], row)
+                return InputFault(Place(line, column), undecoded[1], row)
             if "\0" in field:
-                return RecordError(
+                return InputFault(
                     Place(line, column), "unexpected NUL byte: the file is damaged or mixes encodings", row
                 )
     return None
 
 
-def _total(text: Text, line: int, fields: list[str], row: str) -> RecordError | None:
+def _total(text: Text, line: int, fields: list[str], row: str) -> InputFault | None:
     if "" in fields and _TOTAL.fullmatch(row) and not re.search(r"\w", text.peek(_TAIL_CHARACTERS)):
-        return RecordError(
+        return InputFault(
             Place(line), "the last row looks like a spreadsheet's total; if it is an item, move it up", row
         )
     return None
@@ -105,24 +105,24 @@ class _Columns:
         stripped = list(map(str.strip, fields))
         return any(stripped) and (stripped != self._names or len(fields) == 1)
 
-    def entry(self, line: int, fields: list[str], row: str) -> Entry | RecordError:
+    def entry(self, line: int, fields: list[str], row: str) -> Entry | InputFault:
         """The item of a row."""
         count, wanted = len(fields), len(self._names)
         if not self._fields_min <= count <= wanted:
             advice = "quote values that contain the delimiter" if count > wanted else "empty fields must be included"
             reason = f"the header has {wanted} fields but this row has {count}; {advice}"
-            return RecordError(Place(line, min(count, wanted) + 1), reason, row)
+            return InputFault(Place(line, min(count, wanted) + 1), reason, row)
         item = {}
         for column, (name, kind, field) in enumerate(zip(self._names, self._types, fields, strict=False), 1):
             if not (value := field if name and kind == "S" else field.strip()):
                 continue
             if not name:
-                return RecordError(Place(line, column), "this column has a value but no name in the header", row)
+                return InputFault(Place(line, column), "this column has a value but no name in the header", row)
             if kind == "N" and self._is_period_ambiguous and _MAYBE_THOUSANDS.fullmatch(value):
                 reason = (
                     f"the period in {value} may be a thousands separator; "
                     "remove it, or specify the Delimiter if it is a decimal point"
                 )
-                return RecordError(Place(line, column), reason, row)
+                return InputFault(Place(line, column), reason, row)
             item[name] = {kind: value}
         return Entry(Place(line), {"Item": item}, row, self._names)

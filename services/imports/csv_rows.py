@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from services.imports.entries import Place, RecordError
+from services.imports.entries import InputFault, Place
 from services.imports.text import LINE_END, TOO_LONG, Text
 
 _UNCLOSED: Final = "a quoted field does not end with a closing quote (a quote inside a quoted field must be doubled)"
@@ -50,7 +50,7 @@ class Dialect:
                 return Row(fields, at)
             at += 1
 
-    def take_row(self, text: Text) -> tuple[list[str], str] | RecordError:
+    def take_row(self, text: Text) -> tuple[list[str], str] | InputFault:
         """The next row's fields and its text. Of a broken row one line is passed."""
         line = text.place.line
         for window, is_all in text.windows():
@@ -61,4 +61,4 @@ class Dialect:
             return row.fields, text.take(row.length + 1)
         place = Place(line, len(row.fields) + row.is_broken)
         reason = f"{_UNCLOSED if row.is_broken else TOO_LONG}; line {line + 1} was read as a new row"
-        return RecordError(place, reason, text.skip_to(LINE_END))
+        return InputFault(place, reason, text.skip_to(LINE_END))

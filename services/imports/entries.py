@@ -28,7 +28,7 @@ class Place(NamedTuple):
         return Place(self.line + text.count("\n") + text.count("\r") - text.count("\r\n"), len(text) - last)
 
 
-class RecordError(NamedTuple):
+class InputFault(NamedTuple):
     """Why a piece of a file is no item."""
 
     place: Place
@@ -45,10 +45,10 @@ class Entry(NamedTuple):
     text: str = ""
     header: Sequence[str] = ()
 
-    def fault(self, reason: str, attribute: str | None = None) -> RecordError:
+    def fault(self, reason: str, attribute: str | None = None) -> InputFault:
         """Its refusal, which points at the attribute if that can be told."""
         if attribute is None:
-            return RecordError(self.place, reason, self.text)
+            return InputFault(self.place, reason, self.text)
         place = self.place
         if attribute in self.header:
             place = Place(place.line, self.header.index(attribute) + 1)
@@ -56,7 +56,7 @@ class Entry(NamedTuple):
             found = re.finditer(rf"""(?<=[{{,\s])["']?{re.escape(attribute)}["']?\s*:""", self.text)
             if (first := next(found, None)) and not next(found, None):
                 place = place.after(self.text[: first.start()])
-        return RecordError(place, f"attribute {attribute[:100]!r}: {reason}", self.text)
+        return InputFault(place, f"attribute {attribute[:100]!r}: {reason}", self.text)
 
 
 def excerpt(text: str) -> str:

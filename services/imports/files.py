@@ -12,7 +12,7 @@ from typing import IO, Final, NamedTuple, cast
 from services.archive.zstd import zstd
 from services.imports.checks import ItemRules, Put
 from services.imports.csv_items import CsvOptions, read_csv
-from services.imports.entries import BINARY_MARK, Entry, Place, RecordError, excerpt
+from services.imports.entries import BINARY_MARK, Entry, InputFault, Place, excerpt
 from services.imports.json_items import read_json
 from services.imports.text import SKIPPED_BYTES_MAX, Encoding, NoRecordEnd, Text, Unreadable
 
@@ -62,7 +62,7 @@ class FileReader(NamedTuple):
     csv: CsvOptions | None = None
     encoding: Encoding = Encoding()
 
-    def read(self, content: IO[bytes]) -> Iterator[Put | RecordError]:
+    def read(self, content: IO[bytes]) -> Iterator[Put | InputFault]:
         """One for each record; the same ones whenever the same bytes are read."""
         metered = Metered(content)
         for entry in self._entries(cast("IO[bytes]", metered)):
@@ -70,7 +70,7 @@ class FileReader(NamedTuple):
             one = self.rules.check(entry) if isinstance(entry, Entry) else entry
             yield one if isinstance(one, Put) else one._replace(reason=excerpt(one.reason), text=excerpt(one.text))
 
-    def _entries(self, content: IO[bytes]) -> Iterator[Entry | RecordError]:
+    def _entries(self, content: IO[bytes]) -> Iterator[Entry | InputFault]:
         head = content.read(len(BINARY_MARK))
         try:
             if self.input_format == "ION" and head == BINARY_MARK:
@@ -79,13 +79,13 @@ class FileReader(NamedTuple):
 
                 yield from read_ion_binary(content)
             elif foreign := next((what for mark, what in _UNSUPPORTED_FORMATS.items() if head.startswith(mark)), None):
-                yield RecordError(Place(), f"the file is {foreign}; save it as {self.input_format}", ends_file=True)
+                yield InputFault(Place(), f"the file is {foreign}; save it as {self.input_format}", ends_file=True)
             else:
                 yield from self._text_entries(Text(head, content, self.encoding))
         except Unreadable as error:
             yield error.fault
 
-    def _text_entries(self, text: Text) -> Iterator[Entry | RecordError]:
+    def _text_entries(self, text: Text) -> Iterator[Entry | InputFault]:
         try:
             if self.input_format == "CSV":
                 assert self.csv is not None
@@ -97,4 +97,4 @@ class FileReader(NamedTuple):
             else:
                 yield from read_json(text)
         except NoRecordEnd as error:
-            yield RecordError(Place(text.place.line), str(error), ends_file=True)
+            yield InputFault(Place(text.place.line), str(error), ends_file=True)

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import IO, Final
 
 from dynamo.limits import ITEM_BYTES_MAX
-from services.imports.entries import BINARY_MARK, Entry, Place, RecordError
+from services.imports.entries import BINARY_MARK, Entry, InputFault, Place
 from services.imports.ion_values import NotIon, entry_of, parse_binary, parse_text
 from services.imports.text import TOO_LONG, NoRecordEnd, Text, Unreadable
 
@@ -41,7 +41,7 @@ _REFUSALS: Final = {"next": _UNCLOSED, "sexp": "DynamoDB has no type for an Ion 
 _LEFT_OVER: Final = re.compile(r"[ \t]*[,}]")
 
 
-def read_ion_text(text: Text) -> Iterator[Entry | RecordError]:
+def read_ion_text(text: Text) -> Iterator[Entry | InputFault]:
     """One for each record. Raises Unreadable."""
     while True:
         text.skip_to(_CONTENT)
@@ -51,7 +51,7 @@ def read_ion_text(text: Text) -> Iterator[Entry | RecordError]:
             yield entry
 
 
-def _take_text(text: Text) -> Entry | RecordError | None:
+def _take_text(text: Text) -> Entry | InputFault | None:
     place = text.place
     for window, is_all in text.windows():
         other = _NO_RECORD.match(window)
@@ -70,11 +70,11 @@ def _take_text(text: Text) -> Entry | RecordError | None:
         if other:
             return None
         if undecoded := text.undecoded(taken):
-            return RecordError(place.after(taken[: undecoded[0]]), undecoded[1], taken)
+            return InputFault(place.after(taken[: undecoded[0]]), undecoded[1], taken)
         try:
             values = parse_text(taken)
         except NotIon as error:
-            return RecordError(place.after(taken[: error.offset]), str(error), taken)
+            return InputFault(place.after(taken[: error.offset]), str(error), taken)
         return entry_of(values[0] if len(values) == 1 else values, place, taken)
     return text.skip_broken(place, TOO_LONG, _NEXT_RECORD)
 
@@ -95,7 +95,7 @@ def _struct_end(window: str) -> tuple[int, str]:
     return len(window), _UNCLOSED
 
 
-def read_ion_binary(stream: IO[bytes]) -> Iterator[Entry | RecordError]:
+def read_ion_binary(stream: IO[bytes]) -> Iterator[Entry | InputFault]:
     """One for each record behind the mark, which has been read. Raises Unreadable."""
     symbols = BINARY_MARK
     # Parsed together, or a large table of symbols would be parsed again for each.
@@ -105,7 +105,7 @@ def read_ion_binary(stream: IO[bytes]) -> Iterator[Entry | RecordError]:
         if group and (not is_record or place.column - group[0][0].column > _GROUP_BYTES):
             yield from _parse_group(symbols, group)
             group = []
-        if isinstance(value, RecordError):
+        if isinstance(value, InputFault):
             yield value
         elif is_record:
             group.append((place, value))
@@ -116,17 +116,17 @@ def read_ion_binary(stream: IO[bytes]) -> Iterator[Entry | RecordError]:
     yield from _parse_group(symbols, group)
 
 
-def _parse_group(symbols: bytes, group: list[tuple[Place, bytes]]) -> list[Entry | RecordError]:
+def _parse_group(symbols: bytes, group: list[tuple[Place, bytes]]) -> list[Entry | InputFault]:
     with suppress(NotIon):
         values = parse_binary(symbols + b"".join(value for _, value in group))
         if len(values) == len(group):
             return [entry_of(value, place) for value, (place, _) in zip(values, group, strict=True)]
     if len(group) <= 1:
-        return [RecordError(place, "not valid binary Ion") for place, _ in group]
+        return [InputFault(place, "not valid binary Ion") for place, _ in group]
     return _parse_group(symbols, group[: len(group) // 2]) + _parse_group(symbols, group[len(group) // 2 :])
 
 
-def _binary_values(stream: IO[bytes]) -> Iterator[tuple[Place, bytes | RecordError]]:
+def _binary_values(stream: IO[bytes]) -> Iterator[tuple[Place, bytes | InputFault]]:
     place = Place(0, len(BINARY_MARK) + 1)
     while True:
         try:
@@ -138,12 +138,12 @@ def _binary_values(stream: IO[bytes]) -> Iterator[tuple[Place, bytes | RecordErr
             while left and (passed := stream.read(min(left, _GROUP_BYTES))):
                 left -= len(passed)
         except NoRecordEnd as error:
-            yield place, RecordError(place, str(error), ends_file=True)
+            yield place, InputFault(place, str(error), ends_file=True)
             return
         if left:
-            yield place, RecordError(place, "the file ends in the middle of this binary Ion value", ends_file=True)
+            yield place, InputFault(place, "the file ends in the middle of this binary Ion value", ends_file=True)
         elif length > VALUE_BYTES_MAX and not _SYMBOL_TABLE.match(value):
-            yield place, RecordError(place, f"the record is {length} bytes; the maximum item size is 400 KB")
+            yield place, InputFault(place, f"the record is {length} bytes; the maximum item size is 400 KB")
         elif first[0] >> 4 != _PADDING or first[0] == _NULL:
             yield place, value
         place = Place(0, place.column + len(head) + length)

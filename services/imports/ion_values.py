@@ -16,7 +16,7 @@ from amazon.ion import simpleion  # type: ignore[import-untyped]
 
 from dynamo.limits import NESTING_LEVELS_MAX
 from dynamo.values import AttributeValue
-from services.imports.entries import Entry, Place, RecordError
+from services.imports.entries import Entry, InputFault, Place
 
 _SETS: Final = {f"$dynamodb_{kind}": kind for kind in ("SS", "NS", "BS")}
 _BARE_TYPES: Final = {str: "STRING", bool: "BOOL", int: "INT", float: "FLOAT", Decimal: "DECIMAL", bytes: "BLOB"}
@@ -82,7 +82,7 @@ def parse_text(text: str) -> list[Any]:
     return values
 
 
-def entry_of(value: Any, place: Place, text: str = "") -> Entry | RecordError:
+def entry_of(value: Any, place: Place, text: str = "") -> Entry | InputFault:
     """The record that a top-level value is."""
     entry = Entry(place, {}, text)
     try:

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final
 
-from services.imports.entries import Entry, Place, RecordError
+from services.imports.entries import Entry, InputFault, Place
 from services.imports.text import TOO_LONG, Text
 
 _CONTENT: Final = re.compile(r"[^\s,\ufeff\x1a]")
@@ -37,7 +37,7 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 _DECODER: Final = json.JSONDecoder(object_pairs_hook=_unique, parse_int=float)
 
 
-def read_json(text: Text) -> Iterator[Entry | RecordError]:
+def read_json(text: Text) -> Iterator[Entry | InputFault]:
     """One for each record. Raises Unreadable."""
     for entry, is_scanned in read_objects(text, _DECODER, _NO_RECORD):
         if isinstance(entry, Entry) and (is_scanned or "Item" not in entry.members):
@@ -47,7 +47,7 @@ def read_json(text: Text) -> Iterator[Entry | RecordError]:
 
 def read_objects(
     text: Text, decoder: json.JSONDecoder, no_object: str, *, opens_scans: bool = True
-) -> Iterator[tuple[Entry | RecordError, bool]]:
+) -> Iterator[tuple[Entry | InputFault, bool]]:
     """Each object as it is written, and whether it is one of the `Items` of a Scan. Raises Unreadable.
 
     `no_object` is the reason given for other text. Without `opens_scans`, a saved Scan is a single object.
@@ -65,7 +65,7 @@ def read_objects(
         elif opened and ahead[0] == "]":
             if not is_scan:
                 text.take(1)
-            elif isinstance(rest := _take_object(text, decoder, '{"Items":['), RecordError):
+            elif isinstance(rest := _take_object(text, decoder, '{"Items":['), InputFault):
                 yield rest, False
             opened, is_scan = None, False
         elif ahead[0] != "{":
@@ -74,12 +74,12 @@ def read_objects(
             yield _take_object(text, decoder), is_scan
     if opened:
         yield (
-            RecordError(text.place, f"the array that begins at {opened} is not closed; the file may be truncated"),
+            InputFault(text.place, f"the array that begins at {opened} is not closed; the file may be truncated"),
             False,
         )
 
 
-def _take_object(text: Text, decoder: json.JSONDecoder, begun: str = "") -> Entry | RecordError:
+def _take_object(text: Text, decoder: json.JSONDecoder, begun: str = "") -> Entry | InputFault:
     """`begun` stands for the part of it that has been passed."""
     for window, is_all in text.windows():
         safe_end = len(window) + 1 if is_all else len(window) - _AHEAD_CHARACTERS
@@ -99,12 +99,12 @@ def _take_object(text: Text, decoder: json.JSONDecoder, begun: str = "") -> Entr
                 return _broken(text, window[:end], "not valid JSON: unexpected text after the record's closing brace")
             place, taken = text.place, text.take(end)
             if undecoded := text.undecoded(taken):
-                return RecordError(place.after(taken[: undecoded[0]]), undecoded[1], taken)
+                return InputFault(place.after(taken[: undecoded[0]]), undecoded[1], taken)
             return Entry(place, members, taken)
     return _broken(text, "", TOO_LONG)
 
 
-def _malformed(text: Text, window: str, at: int, message: str) -> RecordError:
+def _malformed(text: Text, window: str, at: int, message: str) -> InputFault:
     if undecoded := text.undecoded(window[: at + 1]):
         return _broken(text, window[: undecoded[0]], undecoded[1])
     # The parser misses the end of a record only in the next one, which is not to blame.
@@ -113,7 +113,7 @@ def _malformed(text: Text, window: str, at: int, message: str) -> RecordError:
     return _broken(text, window[:at], f"not valid JSON: {message.removesuffix(' at').removesuffix(' starting')}")
 
 
-def _broken(text: Text, before: str, reason: str) -> RecordError:
+def _broken(text: Text, before: str, reason: str) -> InputFault:
     indent = min(text.place.column - 1, _INDENT_MAX)
     closing = rf"|[ \t]{{0,{indent - 1}}}\]" if indent else ""
     next_record = re.compile(rf'\{{\s*"Item"\s*:|[\r\n](?:[ \t]{{0,{indent}}}\{{|[^\s}}"]{closing})')

@@ -8,14 +8,14 @@ import orjson
 
 from runtime.json_type import Json
 from services.imports.batches import Batch
-from services.imports.entries import RecordError
+from services.imports.entries import InputFault
 
 
 def json_lines(rows: Iterable[Json]) -> bytes:
     return b"".join(orjson.dumps(row, option=orjson.OPT_APPEND_NEWLINE) for row in rows)
 
 
-def report_row(bucket: str, name: str, index: int, fault: RecordError) -> Json:
+def report_row(bucket: str, name: str, index: int, fault: InputFault) -> Json:
     """Why a record was not written."""
     line, column = fault.place
     location: Json = {"inputSourceArn": _arn(bucket, name), **({} if fault.ends_file else {"itemIndex": index})}

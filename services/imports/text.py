@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import IO, Final, NamedTuple
 
 from runtime.texts import codec_name, encoding_of, undecoded_reason
-from services.imports.entries import EXCERPT_CHARACTERS_MAX, Place, RecordError
+from services.imports.entries import EXCERPT_CHARACTERS_MAX, InputFault, Place
 
 # The largest item takes 3 million as DynamoDB JSON, as a list of booleans.
 RECORD_CHARACTERS_MAX: Final = 1 << 22
@@ -46,7 +46,7 @@ class Unreadable(Exception):
 
     def __init__(self, place: Place, reason: str) -> None:
         super().__init__(reason)
-        self.fault = RecordError(place, reason, ends_file=True)
+        self.fault = InputFault(place, reason, ends_file=True)
 
 
 class NoRecordEnd(Exception):
@@ -135,10 +135,10 @@ class Text:
                 break
         return passed
 
-    def skip_broken(self, place: Place, reason: str, next_record: re.Pattern[str]) -> RecordError:
+    def skip_broken(self, place: Place, reason: str, next_record: re.Pattern[str]) -> InputFault:
         """Pass a record whose end is not known."""
         passed = self.take(1) + self.skip_to(next_record)
-        return RecordError(place, f"{reason}; skipped up to {self.place}", passed)
+        return InputFault(place, f"{reason}; skipped up to {self.place}", passed)
 
     def undecoded(self, piece: str) -> tuple[int, str] | None:
         """Where a piece of this text has a byte of another encoding, and the words for it."""

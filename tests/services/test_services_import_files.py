@@ -27,7 +27,7 @@ from services.archive.zstd import zstd
 from services.imports.batches import Batch, Batcher, ImportFailed, Position, Stopped, list_input
 from services.imports.checks import CONDITION_MEMBERS, ItemRules, Put
 from services.imports.csv_items import CsvOptions
-from services.imports.entries import RecordError
+from services.imports.entries import InputFault
 from services.imports.files import FileReader
 from services.imports.text import Encoding
 
@@ -52,7 +52,7 @@ def read(kind: str, data: str | bytes, **options: Any) -> tuple[list[Any], list[
     content = io.BytesIO(data.encode(errors="surrogateescape") if isinstance(data, str) else data)
     found = list(reader(kind, **options).read(content))
     items = [json.loads(record_json(one.record)) for one in found if isinstance(one, Put)]
-    return items, [f"{one.place}: {one.reason}" for one in found if isinstance(one, RecordError)]
+    return items, [f"{one.place}: {one.reason}" for one in found if isinstance(one, InputFault)]
 
 
 def binary(text: str) -> bytes:
@@ -206,7 +206,7 @@ def test_an_endless_line_is_not_held(kind: str, begun: str) -> None:
     content = zstd.ZstdFile(io.BytesIO(b"".join(pieces) + zstd.compress(f"\n{last}".encode())))
     tracemalloc.start()
     try:
-        assert [type(one) for one in reader(kind).read(content)] == [Put, RecordError, Put]
+        assert [type(one) for one in reader(kind).read(content)] == [Put, InputFault, Put]
         assert tracemalloc.get_traced_memory()[1] < 40 << 20
     finally:
         tracemalloc.stop()
