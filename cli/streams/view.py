@@ -17,7 +17,7 @@ from rich.markup import escape
 from dynamo.streams.names import partition_of
 from local.base.text_tables import FittedTable
 from topology.placement.assignment import CATALOG_PARTITION
-from topology.status.health import best_informed
+from topology.status.health import most_current_replica
 from wire import data_pb2 as pb
 
 
@@ -109,7 +109,9 @@ def best_replicas(nodes: Iterable[pb.NodeStatus]) -> list[pb.ReplicaStatus]:
     for node in nodes:
         for replica in node.replicas:
             by_partition.setdefault(replica.partition, {})[node.node_id] = replica
-    best = [best_informed(by_partition[number]) for number in sorted(by_partition) if number != CATALOG_PARTITION]
+    best = [
+        most_current_replica(by_partition[number]) for number in sorted(by_partition) if number != CATALOG_PARTITION
+    ]
     return [replica for replica in best if replica is not None]
 
 

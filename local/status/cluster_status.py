@@ -18,7 +18,7 @@ from topology.placement import balance
 from topology.placement.partition_tree import Member, family_of
 from topology.settings.cluster import ClusterSettings
 from topology.status import node_progress
-from topology.status.health import Figures, best_informed, leader_of, role_of
+from topology.status.health import ClusterHealth, leader_of, most_current_replica, role_of
 from wire import catalog_pb2
 from wire import data_pb2 as pb
 from wire.channels import TIMED_OUT
@@ -136,9 +136,9 @@ class ClusterStatus:
     layout: catalog_pb2.Catalog | None = None
 
     @property
-    def figures(self) -> Figures:
+    def figures(self) -> ClusterHealth:
         """What is counted of it, as the console does."""
-        return Figures(
+        return ClusterHealth(
             nodes=sum(node.up or not node.retired for node in self.nodes),
             nodes_up=sum(node.up for node in self.nodes),
             routers=len(self.routers),
@@ -274,7 +274,7 @@ def _partition_row(
     leader = leader_of(replicas)
     known = replicas.get(leader)
     last_index = known.last_index if known is not None else None
-    told = best_informed(replicas)
+    told = most_current_replica(replicas)
     members = {*told.voters, *told.learners} if told is not None else set(placed)
     return PartitionRow(
         id=number,

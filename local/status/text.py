@@ -16,7 +16,7 @@ from local.status.cluster_status import CacheNodeRow, ClusterStatus, NodeRow, Ro
 from runtime.compiled import COMPILED, INTERPRETED
 from topology.placement.partition_tree import CAUSES, branches
 from topology.status import node_progress
-from topology.status.health import named
+from topology.status.health import describe_partitions
 from wire.channels import TIMED_OUT
 from wire.router_health import OWN_REASONS
 
@@ -268,7 +268,7 @@ def trouble_lines(status: ClusterStatus) -> list[str]:
     if len(leaderless) == len(status.partitions):
         return ["clients cannot write: no partition has a leader"]
     if leaderless:
-        return [f"clients cannot write to some partitions: no leader for {named(leaderless)}"]
+        return [f"clients cannot write to some partitions: no leader for {describe_partitions(leaderless)}"]
     return [f"clients cannot write: {_listed([f'{router.id} {_state(router)}' for router in status.routers])}"]
 
 

@@ -20,7 +20,7 @@ from node.machine.entries import STREAM_ENTRY_VERSION
 from node.machine.history import History
 from runtime.clock import Clock
 from runtime.steady_clock import SteadyClock
-from topology.base.tunables import in_force
+from topology.base.tunables import effective_value
 from topology.catalog.stream_changes import UNSETTLED
 from topology.placement.assignment import CATALOG_PARTITION
 from topology.settings.cluster import DAY_MS, StreamSettings
@@ -69,7 +69,7 @@ class StreamUpkeep:
 
     @property
     def _retention_ms(self) -> int:
-        return in_force(self._catalog, "stream_retention_ms", self._settings.retention_ms)
+        return effective_value(self._catalog, "stream_retention_ms", self._settings.retention_ms)
 
     def _aged_position(self, partition: int, stream_id: int, position: int) -> int:
         now_s, steady_ms = self._clock.monotonic(), self._steady_clock.wall_ms()

@@ -12,7 +12,7 @@ from collections.abc import Set as AbstractSet
 
 from replication.membership import Membership, first_membership
 from replication.messages import Kind
-from topology.placement.moves import names
+from topology.placement.moves import is_assigned_to
 from wire import catalog_pb2
 
 # The messages that a leader sends to the members of its group.
@@ -34,7 +34,7 @@ class Placement:
 
     def take(self, catalog: catalog_pb2.Catalog) -> None:
         """Base all further decisions on `catalog`."""
-        self._named = frozenset(one.id for one in catalog.partitions if names(one, self._node_id))
+        self._named = frozenset(one.id for one in catalog.partitions if is_assigned_to(one, self._node_id))
         self.memberships = {
             one.id: first_membership(one.replicas).at(one.generation) for one in catalog.partitions if one.replicas
         }

@@ -12,7 +12,7 @@ from node.hosting.known_catalog import KnownCatalog
 from node.hosting.replica import Replica
 from node.sessions.router import RouterSession, mark_outdated
 from replication.raft.replica import RaftReplica
-from topology.base.tunables import in_force
+from topology.base.tunables import effective_value
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2
 
@@ -66,7 +66,7 @@ class Routers:
         """
         settings = self._settings
         is_read = any(session.az == settings.az for session in self.sessions)
-        delay_s = in_force(self._catalog.newest(), "replica_delay_ms", settings.replica_delay_ms) / 1000
+        delay_s = effective_value(self._catalog.newest(), "replica_delay_ms", settings.replica_delay_ms) / 1000
         for group in groups:
             # Every node acts on the catalog, so it needs each change at once.
             is_catalog = group.group_id == CATALOG_PARTITION

@@ -12,7 +12,7 @@ from typing import Protocol
 from node.base.disk_space import DiskSpace
 from node.indexing.backfill_pace import backfill_rates
 from topology.base.ring import PartitionRing
-from topology.base.tunables import in_force
+from topology.base.tunables import effective_value
 from topology.placement.moves import holders
 from topology.placement.splits import founding_ring, ring_of
 from topology.settings.capacity import CapacitySettings
@@ -137,7 +137,7 @@ class CatalogCluster:
             return
         self._version = catalog.version
         self._index_delay_ms = catalog.index_delay_ms
-        self._index_wait_ms = in_force(catalog, "index_wait_ms", self._index_wait_setting_ms)
+        self._index_wait_ms = effective_value(catalog, "index_wait_ms", self._index_wait_setting_ms)
         self._ring, self._founding_ring = ring_of(catalog), founding_ring(catalog)
         self._loading = None
         self._backfill_rates = None

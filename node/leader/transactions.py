@@ -17,7 +17,7 @@ from node.leader.proposals import Proposal
 from node.machine.state import PartitionState
 from node.sessions.router import RouterSession
 from node.storage import keyspace
-from topology.base.transaction_outcome import begun_of
+from topology.base.transaction_outcome import start_time_of
 from wire import data_pb2, log_pb2
 
 # Limits per partition. Further transactions are rejected as OVERLOADED until others have ended.
@@ -103,7 +103,7 @@ class Transactions:
 
     def is_forgotten(self, transaction_id: bytes) -> bool:
         """Whether the transaction is so old that this partition may have voted on it and deleted the record."""
-        return begun_of(transaction_id) < self._state.transactions.forgotten_time
+        return start_time_of(transaction_id) < self._state.transactions.forgotten_time
 
     def token_rejection(self, request: data_pb2.Transaction, hybrid_time: int) -> data_pb2.TransactionAnswer | None:
         """Return a no vote if another transaction has used the token. None if it is free or not stored here."""

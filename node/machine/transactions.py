@@ -18,7 +18,7 @@ from node.storage import keyspace
 from node.storage.shared_rows import heads_in, tokens_section
 from replication.ports import Family, Store
 from topology.base.request_ids import REQUEST_MEMORY_MS
-from topology.base.transaction_outcome import TOKEN_MS, begun_of
+from topology.base.transaction_outcome import TOKEN_MS, start_time_of
 from wire import data_pb2, log_pb2
 from wire.fields import framed
 
@@ -180,7 +180,7 @@ class TransactionRecords:
             for transaction_id in self._closed.popleft()[1]:
                 self.known.remove(transaction_id)
                 self._store.delete(_OUTBOX, prefix + keyspace.transaction_key(transaction_id))
-                self.forgotten_time = max(self.forgotten_time, begun_of(transaction_id) + 1)
+                self.forgotten_time = max(self.forgotten_time, start_time_of(transaction_id) + 1)
         self._store.put(_OUTBOX, prefix + keyspace.FORGOTTEN_TRANSACTIONS, self.forgotten_time.to_bytes(8, "big"))
 
     # ------------------------------------------------------------------ tokens

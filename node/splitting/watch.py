@@ -23,7 +23,7 @@ from runtime.clock import Clock
 from runtime.machine import Machine
 from topology.placement import splits
 from topology.placement.moves import find
-from topology.placement.spare_cpu import nodes_with_room
+from topology.placement.spare_cpu import nodes_with_spare_cpu
 from topology.placement.split_policy import Sample, may_split, plan_split
 from wire import catalog_pb2 as pb
 from wire import data_pb2
@@ -205,5 +205,5 @@ def granted_splits(catalog: pb.Catalog, reports: Sequence[data_pb2.NodeReport]) 
         if partition is None or partition.split.child or splits.refusal(catalog, command):
             continue
         is_new = not splits.child_at(catalog, plan.partition, plan.first_hash)
-        if is_new and (plan.reason != pb.SPLIT_BY_LOAD or nodes_with_room(catalog, partition, loads_of(reports))):
+        if is_new and (plan.reason != pb.SPLIT_BY_LOAD or nodes_with_spare_cpu(catalog, partition, loads_of(reports))):
             yield command

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from router import limits
 from router.routing.partition_map import PartitionMap
-from topology.base.tunables import in_force
+from topology.base.tunables import effective_value
 from topology.catalog.streams import StreamInfo, streams_of
 from topology.catalog.tables import NO_TABLES, TableInfo, TablesByName, tables_of
 from wire import catalog_pb2 as pb
@@ -79,7 +79,7 @@ class CatalogCopy:
         self.region_links = list(catalog.region_links)
         self.streams = streams_of(catalog, self.streams)
         self.recordings = {stream.consumer: stream for stream in catalog.streams if stream.job_json}
-        self.stream_delay_ms = in_force(catalog, "stream_delay_ms", self._stream_delay_setting_ms)
+        self.stream_delay_ms = effective_value(catalog, "stream_delay_ms", self._stream_delay_setting_ms)
         self._settle([watch for watch in self._watches if watch.is_met(self.tables)], met=True)
         for listener in self.listeners:
             listener()

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from topology.base.tunables import HELD_MS, told
+from topology.base.tunables import HELD_MS, override_of
 from topology.placement.splits import ring_of
 from wire import catalog_pb2 as pb
 
@@ -57,7 +57,7 @@ class PartitionMap:
         children = Counter(self.parents.values())
         self.splits: Mapping[int, int] = {partition: children[partition] for partition in sorted(ring.ids)}
         # The delay set by `trizone replica delay`, or None if the value in cluster.yaml applies.
-        self._replica_delay_ms = told(catalog, "replica_delay_ms")
+        self._replica_delay_ms = override_of(catalog, "replica_delay_ms")
         self.replicas: Mapping[int, tuple[str, ...]] = {one.id: tuple(one.replicas) for one in catalog.partitions}
         self.preferred_leaders: Mapping[int, str] = {one.id: one.preferred_leader for one in catalog.partitions}
         self.azs: Mapping[str, str] = {node.id: node.az for node in catalog.nodes}

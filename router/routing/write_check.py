@@ -14,7 +14,7 @@ from typing import Protocol
 from router import limits
 from router.routing.pending import Failure, Pending
 from topology.placement.assignment import CATALOG_PARTITION
-from topology.status.health import named
+from topology.status.health import describe_partitions
 from wire import data_pb2
 
 ReasonCallback = Callable[[str], None]
@@ -94,4 +94,4 @@ def reason_of(unreachable: Collection[int], probed: Collection[int]) -> str:
         return ""
     if len(unreachable) == len(probed):
         return "cannot reach a majority"
-    return f"cannot reach a majority for {named(unreachable)}"
+    return f"cannot reach a majority for {describe_partitions(unreachable)}"

@@ -18,7 +18,7 @@ from router.routing.pending import Failure, Pending
 from router.routing.port import SubmitPort
 from router.transactions.outcome import Ending, TransactionOutcome
 from router.transactions.parts import Locate, partitions_of, parts_of, regroup
-from topology.base.transaction_outcome import TOKEN_MS, begun_of, commit_time, new_id
+from topology.base.transaction_outcome import TOKEN_MS, commit_time, new_id, start_time_of
 from wire import data_pb2
 
 Ended = Callable[[TransactionOutcome], None]
@@ -240,7 +240,7 @@ class _WriteTransaction:
             vote.item = item
             # This advances the clock of a partition that lags. The IDs that it evicts are then older than the time that
             # it reports, so it never rejects a router's next transaction as too old.
-            vote.issued_at = begun_of(self._id)
+            vote.issued_at = start_time_of(self._id)
             vote.deadline_s = self._deadline_s
             vote.transaction = self
             self._writer.port.submit(vote)

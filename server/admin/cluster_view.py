@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from server.admin import limits
-from topology.status.health import best_informed, leader_of, role_of
+from topology.status.health import leader_of, most_current_replica, role_of
 from topology.status.problems import Problem
 from wire import data_pb2 as pb
 
@@ -74,7 +74,7 @@ def _partition(
     number: int, replicas: Mapping[str, pb.ReplicaStatus], leader: str, placed: tuple[str, ...], memory: LagMemory
 ) -> dict[str, Any]:
     known = replicas.get(leader)
-    told = best_informed(replicas)
+    told = most_current_replica(replicas)
     members = {*told.voters, *told.learners} if told is not None else set(placed)
     return {
         "id": number,

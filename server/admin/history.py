@@ -17,7 +17,7 @@ from server.admin.cluster_view import UP
 from topology.base.ring import PARTITIONS_MAX
 from topology.placement.partition_tree import CAUSES, REASONS
 from topology.status import node_progress
-from topology.status.health import named
+from topology.status.health import describe_partitions
 from topology.status.problems import Problem
 from wire.catalog_pb2 import Catalog
 
@@ -173,7 +173,10 @@ def _moves(before: Catalog, now: Catalog) -> Iterator[Change]:
             ("stopped moving", [route for route in was_moving if route not in (*moved, *moving)]),
             ("started moving", [route for route in moving if route not in was_moving]),
         ):
-            yield from (Change(GOOD, f"{named([partition.id])} {verb} from {one} to {other}") for one, other in found)
+            yield from (
+                Change(GOOD, f"{describe_partitions([partition.id])} {verb} from {one} to {other}")
+                for one, other in found
+            )
 
 
 def _splits(before: Catalog, now: Catalog) -> Iterator[Change]:
@@ -223,8 +226,8 @@ def _leader_changes(before: Observation, now: Observation) -> Iterator[Change]:
             moves.setdefault((old, new), {})[partition["id"]] = partition["term"]
     for (old, new), terms in moves.items():
         if not new:
-            yield Change(BAD, f"no leader for {named(terms)}")
+            yield Change(BAD, f"no leader for {describe_partitions(terms)}")
             continue
         previous = f" from {old}" if old else ""
         term = f" (term {max(terms.values())})" if len(set(terms.values())) == 1 else ""
-        yield Change(LEADER, f"{new} took over {named(terms)}{previous}{term}")
+        yield Change(LEADER, f"{new} took over {describe_partitions(terms)}{previous}{term}")

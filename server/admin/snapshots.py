@@ -31,7 +31,7 @@ from server.core import RouterCore
 from topology.placement import balance
 from topology.settings.cluster import ClusterSettings
 from topology.status import node_progress
-from topology.status.health import Figures, full_disks
+from topology.status.health import ClusterHealth, full_disks
 from topology.status.problems import Problem, by_kind, node_key_problems, space_problems
 from wire import data_pb2 as pb
 from wire.catalog_pb2 import Catalog
@@ -153,7 +153,7 @@ class ClusterSnapshots:
         seen, heard, problems = self._observe(limits.SNAPSHOT_WAIT_S, limits.PROBLEM_INTERVAL_S)
         full = full_disks(heard)
         health = {name: replace(said, reason=said.reason or full) for name, said in self._health.read().items()}
-        figures = Figures(
+        figures = ClusterHealth(
             nodes=sum(node["state"] == UP or not node["retired"] for node in seen.nodes),
             nodes_up=sum(node["state"] == UP for node in seen.nodes),
             routers=len(health),

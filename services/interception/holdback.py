@@ -17,7 +17,7 @@ from router.routing.dispatcher import Dispatcher
 from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from services.jobs.cluster import Cluster
-from topology.base.tunables import HELD_MS, in_force, told
+from topology.base.tunables import HELD_MS, effective_value, override_of
 from topology.status.snapshot import Snapshot
 from wire import catalog_pb2
 from wire.data_pb2 import NodeStatus, StatusRequest
@@ -128,7 +128,7 @@ class Holdback:
     @property
     def _is_delayed(self) -> bool:
         setting_ms = self._cluster.settings.replication.replica_delay_ms
-        return in_force(self._cluster.copy.catalog, "replica_delay_ms", setting_ms) > 0
+        return effective_value(self._cluster.copy.catalog, "replica_delay_ms", setting_ms) > 0
 
     async def _await_indexes(self) -> Snapshot:
         snapshot = await self._snapshot()
@@ -141,7 +141,7 @@ class Holdback:
             return
         await self._catch_up(snapshot)
         if not self._is_delayed:
-            self._before = told(self._cluster.copy.catalog, "replica_delay_ms")
+            self._before = override_of(self._cluster.copy.catalog, "replica_delay_ms")
             await self._tune(HELD_MS)
 
     async def _release(self) -> None:

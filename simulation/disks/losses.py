@@ -13,7 +13,7 @@ from simulation.network import Network
 from simulation.process import Machine
 from simulation.world import World
 from topology.placement.assignment import REPLICAS
-from topology.placement.moves import names
+from topology.placement.moves import is_assigned_to
 from topology.placement.nodes import held_by
 
 # How often, and how many times at most, somebody looks whether an isolated leader has a successor.
@@ -110,7 +110,7 @@ class LostDisks:
                 if machine.node_id == node_id or any(node_id in one.members for one in memberships):
                     groups.add(group_id)
             if host.catalog is not None:
-                groups.update(one.id for one in host.catalog.partitions if names(one, node_id))
+                groups.update(one.id for one in host.catalog.partitions if is_assigned_to(one, node_id))
         return groups
 
     def lose_voter(self) -> None:

@@ -12,7 +12,7 @@ from router.transactions.outcome import Ending, TransactionOutcome
 from router.transactions.parts import serialized
 from router.transactions.reading import TransactionReader
 from router.transactions.writing import TransactionWriter
-from topology.base.transaction_outcome import begun_of
+from topology.base.transaction_outcome import start_time_of
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit
@@ -119,7 +119,7 @@ def test_a_partition_is_told_when_a_transaction_began(port: Port) -> None:
     # Else a partition whose clock is behind would forget by a time that routers have not heard of, and call every new
     # transaction too old.
     write(port)
-    assert [begun_of(vote.key) for vote in port.waiting] == [vote.issued_at for vote in port.waiting] == [NOW, NOW]
+    assert [start_time_of(vote.key) for vote in port.waiting] == [vote.issued_at for vote in port.waiting] == [NOW, NOW]
 
 
 def test_a_no_waits_for_the_other_reasons_and_frees_who_has_not_said_no(port: Port) -> None:

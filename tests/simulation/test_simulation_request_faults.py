@@ -20,7 +20,7 @@ from services.interception.holdback import Holdback
 from services.interception.injector import RULES_MAX, Injector
 from services.interception.rules import parse_rule
 from services.jobs.client import AwaitedCall
-from topology.base.tunables import HELD_MS, told
+from topology.base.tunables import HELD_MS, override_of
 from topology.placement.nodes import layout_of
 from topology.status.snapshot import Snapshot
 from wire import catalog_pb2, data_pb2
@@ -122,7 +122,7 @@ class Router:
 
     @property
     def replica_delay_ms(self):
-        return told(self.cluster.copy.catalog, "replica_delay_ms")
+        return override_of(self.cluster.copy.catalog, "replica_delay_ms")
 
 
 ALL = {"Projection": {"ProjectionType": "ALL"}}

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from property_tests import examples
 
-from topology.base.tunables import Name, in_force
+from topology.base.tunables import Name, effective_value
 from topology.catalog.state_machine import CatalogState, bootstrap_catalog
 from topology.placement.splits import ring_of
 from topology.settings.cluster import ClusterSettings, load_settings
@@ -574,17 +574,17 @@ def test_the_level_only_rises() -> None:
 )
 def test_a_command_replaces_a_setting_until_it_gives_it_the_word_back(tunable: pb.Tunable, name: Name) -> None:
     state = made_with_indexes()
-    assert in_force(state.catalog, name, 7) == 7
+    assert effective_value(state.catalog, name, 7) == 7
     for value in (250, 0):
         state.apply(pb.CatalogCommand(tune=pb.Tuning(tunable=tunable, value=value)))
         other = CatalogState()
         other.restore(state.snapshot())
-        assert in_force(other.catalog, name, 7) == value
+        assert effective_value(other.catalog, name, 7) == value
     version = state.version
     state.apply(pb.CatalogCommand(tune=pb.Tuning(tunable=tunable, value=0)))
     assert state.version == version, "nothing changed"
     state.apply(pb.CatalogCommand(tune=pb.Tuning(tunable=tunable)))
-    assert in_force(state.catalog, name, 7) == 7
+    assert effective_value(state.catalog, name, 7) == 7
 
 
 def test_a_setting_that_this_version_does_not_know_changes_nothing() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from topology.status.health import Figures, full_disks, leader_of, named
+from topology.status.health import ClusterHealth, describe_partitions, full_disks, leader_of
 from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit
@@ -41,7 +41,7 @@ def test_a_majority_of_full_disks_takes_no_write(full: str, silent: str, reason:
 
 
 def test_the_catalog_is_no_partition_of_the_figures() -> None:
-    figures = Figures(nodes=3, nodes_up=2, routers=2, routers_serving=1, leaders={0: "n1", 1: "n2", 2: ""})
+    figures = ClusterHealth(nodes=3, nodes_up=2, routers=2, routers_serving=1, leaders={0: "n1", 1: "n2", 2: ""})
     assert figures.summary == (
         "2 of 3 nodes up, 1 of 2 routers serving, 1 of 2 partitions have a leader, catalog led by n1"
     )
@@ -49,5 +49,5 @@ def test_the_catalog_is_no_partition_of_the_figures() -> None:
 
 
 def test_partitions_in_words() -> None:
-    assert named([0]) == "the catalog"
-    assert named([4, 0, 1]) == "the catalog and partitions 1, 4"
+    assert describe_partitions([0]) == "the catalog"
+    assert describe_partitions([4, 0, 1]) == "the catalog and partitions 1, 4"

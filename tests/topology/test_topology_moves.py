@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from topology.catalog.state_machine import CatalogState, bootstrap_catalog
-from topology.placement.moves import names, wanted_replicas
+from topology.placement.moves import is_assigned_to, wanted_replicas
 from topology.settings.cluster import load_settings
 from wire import catalog_pb2 as pb
 
@@ -57,7 +57,12 @@ def test_a_move_sets_a_target_and_changes_nothing_else(state: CatalogState) -> N
     assert of(state, partition=3) == (("n1", "n2", "n3"), (), 1)
     partition = next(one for one in state.catalog.partitions if one.id == 2)
     assert wanted_replicas(partition) == ("n1", "n2", "n4")
-    assert [node for node in ("n1", "n2", "n3", "n4", "n5") if names(partition, node)] == ["n1", "n2", "n3", "n4"]
+    assert [node for node in ("n1", "n2", "n3", "n4", "n5") if is_assigned_to(partition, node)] == [
+        "n1",
+        "n2",
+        "n3",
+        "n4",
+    ]
     assert move(state, "n1", "n2", "n4").outcome == OK, "asked again"
     assert state.version == before + 1
 

@@ -9,7 +9,7 @@ import pytest
 from chaos import scenario
 from testbed.load import workload
 from topology.settings.cluster import load_settings
-from topology.settings.values import Section, meant
+from topology.settings.values import Section, coerce
 
 pytestmark = pytest.mark.unit
 
@@ -117,5 +117,5 @@ def test_what_can_be_read_in_two_ways_is_refused_with_its_line(
     ],
 )
 def test_a_value_is_taken_as_its_key_wants_it(value: object, kind: object, expected: object) -> None:
-    found = meant(value, kind)
+    found = coerce(value, kind)
     assert (found, type(found)) == (expected, type(expected))

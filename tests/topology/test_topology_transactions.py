@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from topology.base.transaction_outcome import begun_of, commit_time, new_id
+from topology.base.transaction_outcome import commit_time, new_id, start_time_of
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit
@@ -37,6 +37,6 @@ def test_everybody_who_asks_finds_the_same_time(votes: list[data_pb2.Transaction
 
 
 def test_an_id_tells_when_its_transaction_began() -> None:
-    assert begun_of(new_id(77, b"12345678")) == 77
+    assert start_time_of(new_id(77, b"12345678")) == 77
     with pytest.raises(ValueError, match="8 bytes"):
         new_id(77, b"123")

@@ -14,7 +14,7 @@ HEAD: Final = "head"
 BASE_SLOT: Final = 1
 
 
-def seated(group: pb.GlobalTable) -> list[pb.Member]:
+def ordered_members(group: pb.GlobalTable) -> list[pb.Member]:
     """The three members, in an order that all of them agree on."""
     return sorted(group.members, key=lambda member: member.id)
 

@@ -19,14 +19,14 @@ _TIME_BYTES: Final = 8
 TOKEN_MS: Final = 10 * 60 * 1000
 
 
-def new_id(begun: int, random_bytes: bytes) -> bytes:
-    """The id of a transaction that begins when its router has heard of the hybrid time `begun`."""
+def new_id(start_time: int, random_bytes: bytes) -> bytes:
+    """The id of a transaction that begins when its router has heard of the hybrid time `start_time`."""
     if len(random_bytes) != ID_BYTES - _TIME_BYTES:
         raise ValueError(f"the random part of a transaction id must be {ID_BYTES - _TIME_BYTES} bytes")
-    return begun.to_bytes(_TIME_BYTES, "big") + random_bytes
+    return start_time.to_bytes(_TIME_BYTES, "big") + random_bytes
 
 
-def begun_of(transaction_id: bytes) -> int:
+def start_time_of(transaction_id: bytes) -> int:
     """The hybrid time in an id: no partition voted on the transaction at or before it."""
     return int.from_bytes(transaction_id[:_TIME_BYTES], "big")
 
@@ -34,11 +34,11 @@ def begun_of(transaction_id: bytes) -> int:
 def commit_time(votes: Mapping[int, data_pb2.TransactionAnswer], partitions: Sequence[int]) -> int | None:
     """The hybrid time of a transaction by the votes so far; 0: it is cancelled, None: not decided yet."""
     latest = 0
-    for answer in votes.values():
-        if answer.vote == data_pb2.VOTE_NO:
+    for response in votes.values():
+        if response.vote == data_pb2.VOTE_NO:
             return 0
-        if answer.vote == data_pb2.VOTE_APPLIED:
-            return answer.time
-        latest = max(latest, answer.time)
+        if response.vote == data_pb2.VOTE_APPLIED:
+            return response.time
+        latest = max(latest, response.time)
     # Later than everything that was in the logs when the items were locked.
     return latest + 1 if len(votes) == len(partitions) else None

@@ -24,7 +24,7 @@ FIELDS: Final[dict[int, Name]] = {
 }
 
 
-def told(catalog: pb.Catalog, name: Name) -> int | None:
+def override_of(catalog: pb.Catalog, name: Name) -> int | None:
     """What a command said; None: nothing."""
     value: int | None = getattr(catalog, name) if catalog.HasField(name) else None
     return value
@@ -32,14 +32,14 @@ def told(catalog: pb.Catalog, name: Name) -> int | None:
 
 def tune(catalog: pb.Catalog, name: Name, command: pb.Tuning) -> bool:
     """Apply a command to the field `name`. Returns whether that changed the catalog."""
-    before = told(catalog, name)
+    before = override_of(catalog, name)
     catalog.ClearField(name)
     if command.HasField("value"):
         setattr(catalog, name, command.value)
-    return told(catalog, name) != before
+    return override_of(catalog, name) != before
 
 
-def in_force(catalog: pb.Catalog | None, name: Name, setting: int) -> int:
+def effective_value(catalog: pb.Catalog | None, name: Name, setting: int) -> int:
     """The value that holds, given what cluster.yaml says."""
-    value = told(catalog, name) if catalog is not None else None
+    value = override_of(catalog, name) if catalog is not None else None
     return setting if value is None else value

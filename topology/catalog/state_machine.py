@@ -24,7 +24,7 @@ from wire import catalog_pb2 as pb
 from wire.levels import LEVEL, MEMBERSHIP_LEVEL
 
 # More changes than any catalog sees between two moments at which its files reach the disk.
-FORGOTTEN_MAX = 1 << 20
+LOST_CHANGES_MAX = 1 << 20
 
 
 class CatalogState:
@@ -32,27 +32,27 @@ class CatalogState:
 
     def __init__(self) -> None:
         # Everything but the tables; those live in the look-ups and join in `catalog`.
-        self._frame = pb.Catalog()
+        self._base = pb.Catalog()
         self._by_id: dict[int, pb.Table] = {}
         self._by_name: dict[tuple[str, str], pb.Table] = {}
         self._count_by_region: dict[str, int] = {}
-        self._whole: pb.Catalog | None = None
+        self._assembled: pb.Catalog | None = None
 
     @property
     def version(self) -> int:
         """0 before bootstrap, then grows with every change."""
-        return self._frame.version
+        return self._base.version
 
     @property
     def catalog(self) -> pb.Catalog:
         """The whole catalog, tables in order of id. Shared and cached until the next change: do not modify it."""
-        if self._whole is None:
-            whole = pb.Catalog()
-            whole.CopyFrom(self._frame)
+        if self._assembled is None:
+            assembled = pb.Catalog()
+            assembled.CopyFrom(self._base)
             # Ids ascend and are never reused, so insertion order is id order; sorted only to not depend on that.
-            whole.tables.extend(table for _, table in sorted(self._by_id.items()))
-            self._whole = whole
-        return self._whole
+            assembled.tables.extend(table for _, table in sorted(self._by_id.items()))
+            self._assembled = assembled
+        return self._assembled
 
     def table_by_name(self, region: str, name: str) -> pb.Table | None:
         """The table in any state, or None. Do not modify it."""
@@ -90,7 +90,7 @@ class CatalogState:
                 return self._tune(command.tune)
             case "move_partition":
                 move = command.move_partition
-                return self._place(move.partition, lambda one: moves.with_target(one, move, self._frame.nodes))
+                return self._place(move.partition, lambda one: moves.with_target(one, move, self._base.nodes))
             case "advance_stream":
                 return self._advance_stream(command.advance_stream)
             case "roll_over_stream":
@@ -106,14 +106,14 @@ class CatalogState:
             case "set_level":
                 return self._set_level(command.set_level)
             case "set_replicas":
-                said = command.set_replicas
-                return self._place(said.partition, lambda one: moves.with_replicas(one, said, self._frame.nodes))
+                report = command.set_replicas
+                return self._place(report.partition, lambda one: moves.with_replicas(one, report, self._base.nodes))
             case "add_node" | "change_node" | "set_preferred_leaders":
                 return self._change_nodes(command)
             case "split_partition" | "set_split":
                 return self._split(command)
             case "request_encryption":
-                self._frame.encryption.request.CopyFrom(command.request_encryption)
+                self._base.encryption.request.CopyFrom(command.request_encryption)
                 return self._done(has_changed=True)
             case "confirm_encryption":
                 return self._confirm_encryption(command.confirm_encryption)
@@ -126,7 +126,7 @@ class CatalogState:
             case "reset":
                 return self._reset(command.reset)
             case "forget_retired":
-                return self._done(has_changed=reset.forget_retired(self._frame, command.forget_retired))
+                return self._done(has_changed=reset.forget_retired(self._base, command.forget_retired))
             case "set_throttling":
                 return self._set_throttling(command.set_throttling)
         return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
@@ -146,21 +146,21 @@ class CatalogState:
     def skip_forgotten(self) -> None:
         """Go on behind every version and id that changes which were forgotten may have given out."""
         if self.version != 0:
-            self._frame.version += FORGOTTEN_MAX
-        self._frame.next_table_id += FORGOTTEN_MAX
-        splits.skip_forgotten_ids(self._frame)
-        self._whole = None
+            self._base.version += LOST_CHANGES_MAX
+        self._base.next_table_id += LOST_CHANGES_MAX
+        splits.skip_forgotten_ids(self._base)
+        self._assembled = None
 
     def _load(self, catalog: pb.Catalog) -> None:
-        self._frame = pb.Catalog()
-        self._frame.CopyFrom(catalog)
-        del self._frame.tables[:]
+        self._base = pb.Catalog()
+        self._base.CopyFrom(catalog)
+        del self._base.tables[:]
         self._by_id = {}
         self._by_name = {}
         self._count_by_region = {}
         for table in catalog.tables:
             self._add(table)
-        self._whole = None
+        self._assembled = None
 
     def _add(self, source: pb.Table) -> pb.Table:
         # A copy: an element of a repeated field must not outlive its container's changes.
@@ -172,8 +172,8 @@ class CatalogState:
         return table
 
     def _changed(self) -> None:
-        self._frame.version += 1
-        self._whole = None
+        self._base.version += 1
+        self._assembled = None
 
     def _result(self, outcome: pb.CatalogOutcome, table: pb.Table | None = None, reason: str = "") -> pb.CatalogResult:
         return pb.CatalogResult(outcome=outcome, table=table, version=self.version, reason=reason)
@@ -188,18 +188,18 @@ class CatalogState:
             return self._result(pb.CATALOG_ALREADY_BOOTSTRAPPED)
         if not is_complete(catalog):
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
-        forgotten_id = self._frame.next_table_id
+        forgotten_id = self._base.next_table_id
         self._load(catalog)
         ids = [*self._by_id, *(index.index_id for table in self._by_id.values() for index in table.indexes)]
         highest = max(ids, default=0)
-        self._frame.next_table_id = max(catalog.next_table_id, highest + 1, forgotten_id)
+        self._base.next_table_id = max(catalog.next_table_id, highest + 1, forgotten_id)
         if forgotten_id:
-            splits.skip_forgotten_ids(self._frame)
-        self._frame.version = 0
+            splits.skip_forgotten_ids(self._base)
+        self._base.version = 0
         return self._done(has_changed=True)
 
     def _create(self, command: pb.CreateTable) -> pb.CatalogResult:
-        lacks_root_key = (command.is_encrypted or command.key.arn) and not self._frame.encryption.root_key_id
+        lacks_root_key = (command.is_encrypted or command.key.arn) and not self._base.encryption.root_key_id
         if lacks_root_key or not table_changes.is_valid_create(command):
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
         if self._has_departed(command.global_table):
@@ -209,11 +209,11 @@ class CatalogState:
             return self._result(pb.CATALOG_TABLE_EXISTS, existing)
         if self._count_by_region.get(command.region, 0) >= command.tables_max:
             return self._result(pb.CATALOG_LIMIT_EXCEEDED)
-        table = table_changes.new_table(command, self._frame.next_table_id)
-        if command.is_encrypted or encryption.must_encrypt(self._frame.encryption, table):
-            encryption.start_new(self._frame.encryption, table)
-        self._frame.next_table_id += 1 + len(table.indexes)
-        stream_changes.enable(self._frame, table, command.streams)
+        table = table_changes.new_table(command, self._base.next_table_id)
+        if command.is_encrypted or encryption.must_encrypt(self._base.encryption, table):
+            encryption.start_new(self._base.encryption, table)
+        self._base.next_table_id += 1 + len(table.indexes)
+        stream_changes.enable(self._base, table, command.streams)
         self._add(table)
         self._changed()
         return self._result(pb.CATALOG_OK, table)
@@ -249,11 +249,11 @@ class CatalogState:
             # Forgetting a table that still serves would orphan its items.
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED, table)
         # Not before: a partition records until it has dropped the table, so every acknowledged write is in the stream.
-        stream_changes.outlive(self._frame, table)
+        stream_changes.disable_for_deleted_table(self._base, table)
         del self._by_id[table.table_id]
         del self._by_name[table.region, table.name]
         self._count_by_region[table.region] -= 1
-        throttling.follow_tables(self._frame, self._by_id)
+        throttling.remove_stale_switches(self._base, self._by_id)
         self._changed()
         return self._result(pb.CATALOG_OK, table)
 
@@ -265,23 +265,23 @@ class CatalogState:
             return self._result(pb.CATALOG_TABLE_NOT_ACTIVE, table)
         if table.revision != command.if_revision or self._has_departed(command.global_table):
             return self._result(pb.CATALOG_CONFLICT, table)
-        changed = table_changes.changed(table, command, self._frame.next_table_id)
-        recording = stream_changes.recording_ids(self._frame, table.table_id)
-        lacks_root_key = (command.is_encrypted or command.key.arn) and not self._frame.encryption.root_key_id
+        changed = table_changes.changed(table, command, self._base.next_table_id)
+        recording = stream_changes.recording_ids(self._base, table.table_id)
+        lacks_root_key = (command.is_encrypted or command.key.arn) and not self._base.encryption.root_key_id
         if changed is None or lacks_root_key or not recording.issuperset(command.disable_streams):
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED, table)
-        if (command.is_encrypted and not table.encryption) or encryption.must_encrypt(self._frame.encryption, changed):
+        if (command.is_encrypted and not table.encryption) or encryption.must_encrypt(self._base.encryption, changed):
             self._start_encryption(changed)
-        encryption.give_hash_keys(self._frame.encryption, changed, self._frame.next_table_id)
-        self._frame.next_table_id += len(command.add_indexes)
-        stream_changes.disable(self._frame, command.disable_streams)
-        stream_changes.enable(self._frame, table, command.enable_streams)
+        encryption.give_hash_keys(self._base.encryption, changed, self._base.next_table_id)
+        self._base.next_table_id += len(command.add_indexes)
+        stream_changes.disable(self._base, command.disable_streams)
+        stream_changes.enable(self._base, table, command.enable_streams)
         return self._replace(table, changed)
 
     def _confirm_encryption(self, command: pb.ConfirmEncryption) -> pb.CatalogResult:
-        if encryption.confirm(self._frame.encryption, command):
+        if encryption.confirm(self._base.encryption, command):
             for table in list(self._by_id.values()):
-                if encryption.must_encrypt(self._frame.encryption, table):
+                if encryption.must_encrypt(self._base.encryption, table):
                     changed = self._by_id[table.table_id] = table_changes.next_revision(table)
                     self._start_encryption(changed)
                     self._by_name[table.region, table.name] = changed
@@ -289,7 +289,7 @@ class CatalogState:
         return self._result(pb.CATALOG_OK)
 
     def _start_encryption(self, table: pb.Table) -> None:
-        encryption.start_existing(self._frame.encryption, table, has_jobs=(SYSTEM_REGION, JOBS_TABLE) in self._by_name)
+        encryption.start_existing(self._base.encryption, table, has_jobs=(SYSTEM_REGION, JOBS_TABLE) in self._by_name)
 
     def _end_plaintext_archive(self, command: pb.EndPlaintextArchive) -> pb.CatalogResult:
         table = self._by_id.get(command.table_id)
@@ -302,8 +302,8 @@ class CatalogState:
         if table is None or table.revision != command.if_revision or not encryption.is_encrypting(table):
             return self._result(pb.CATALOG_CONFLICT, table)
         changed = table_changes.next_revision(table)
-        encryption.advance(self._frame.encryption, changed, self._frame.next_table_id)
-        self._frame.next_table_id += len(changed.indexes) - len(table.indexes)
+        encryption.advance(self._base.encryption, changed, self._base.next_table_id)
+        self._base.next_table_id += len(changed.indexes) - len(table.indexes)
         return self._replace(table, changed)
 
     def _set_key_problem(self, command: pb.SetKeyProblem) -> pb.CatalogResult:
@@ -313,14 +313,14 @@ class CatalogState:
         return self._replace(table, changed)
 
     def _advance_stream(self, command: pb.AdvanceStream) -> pb.CatalogResult:
-        table_id = stream_changes.advance(self._frame, command)
+        table_id = stream_changes.advance(self._base, command)
         table = self._by_id.get(table_id)
-        if table is not None and table.has_unsettled_stream and stream_changes.are_settled(self._frame, table_id):
+        if table is not None and table.has_unsettled_stream and stream_changes.are_settled(self._base, table_id):
             return self._replace(table, table_changes.with_settled_streams(table))
         return self._done(has_changed=bool(table_id))
 
     def _end_recording(self, command: pb.EndRecording) -> pb.CatalogResult:
-        stream = stream_changes.remove_recording(self._frame, command.stream_id)
+        stream = stream_changes.remove_recording(self._base, command.stream_id)
         if stream is None:
             return self._result(pb.CATALOG_OK)
         # A table outlives its recordings: see `_forget`.
@@ -334,7 +334,7 @@ class CatalogState:
         return self._replace(table, table_changes.loaded(table))
 
     def _has_departed(self, group: pb.GlobalTable) -> bool:
-        return bool(group.own_id) and global_tables.find_departure(self._frame.departures, group.own_id) is not None
+        return bool(group.own_id) and global_tables.find_departure(self._base.departures, group.own_id) is not None
 
     def _set_membership(self, command: pb.SetMembership) -> pb.CatalogResult:
         group = command.group
@@ -343,24 +343,24 @@ class CatalogState:
         if own is None or not own.id or not (departs or command.table_id):
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
         name = global_tables.outbox_name(group)
-        outbox = next((stream for stream in self._frame.streams if stream.consumer == name), None)
+        outbox = next((stream for stream in self._base.streams if stream.consumer == name), None)
         if outbox is None:
             if command.table_id:
                 return self._result(pb.CATALOG_TABLE_NOT_FOUND)
             if not self._has_departed(group):
-                global_tables.add_departure(self._frame, group)
+                global_tables.add_departure(self._base, group)
                 self._changed()
             return self._result(pb.CATALOG_OK)
         table = self._by_id.get(outbox.table_id)
         if table is None or (table.table_id, table.revision) != (command.table_id, command.if_revision):
             return self._result(pb.CATALOG_CONFLICT, table)
         if departs:
-            global_tables.add_departure(self._frame, group)
-            stream_changes.remove_recording(self._frame, outbox.stream_id)
+            global_tables.add_departure(self._base, group)
+            stream_changes.remove_recording(self._base, outbox.stream_id)
         return self._replace(table, table_changes.with_membership(table, command, departs=departs))
 
     def _roll_over(self, command: pb.RollOverStream) -> pb.CatalogResult:
-        if not stream_changes.roll_over(self._frame, command):
+        if not stream_changes.roll_over(self._base, command):
             return self._result(pb.CATALOG_TABLE_NOT_FOUND)
         return self._done(has_changed=True)
 
@@ -384,47 +384,47 @@ class CatalogState:
         return self._replace(table, changed)
 
     def _set_index_delay(self, command: pb.SetIndexDelay) -> pb.CatalogResult:
-        before, self._frame.index_delay_ms = self._frame.index_delay_ms, command.index_delay_ms
+        before, self._base.index_delay_ms = self._base.index_delay_ms, command.index_delay_ms
         return self._done(has_changed=before != command.index_delay_ms)
 
     def _set_region_link(self, link: pb.RegionLink) -> pb.CatalogResult:
-        links = with_link(self._frame.region_links, link)
+        links = with_link(self._base.region_links, link)
         if links is None:
             return self._result(pb.CATALOG_LIMIT_EXCEEDED)
-        if links != list(self._frame.region_links):
-            self._frame.ClearField("region_links")
-            self._frame.region_links.extend(links)
+        if links != list(self._base.region_links):
+            self._base.ClearField("region_links")
+            self._base.region_links.extend(links)
             self._changed()
         return self._result(pb.CATALOG_OK)
 
     def _set_level(self, command: pb.SetLevel) -> pb.CatalogResult:
-        if command.level < self._frame.level:
+        if command.level < self._base.level:
             return self._result(pb.CATALOG_CONFLICT)
-        before, self._frame.level = self._frame.level, command.level
+        before, self._base.level = self._base.level, command.level
         return self._done(has_changed=before != command.level)
 
     def _tune(self, command: pb.Tuning) -> pb.CatalogResult:
         name = tunables.FIELDS.get(command.tunable)
         if name is None:
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
-        return self._done(has_changed=tunables.tune(self._frame, name, command))
+        return self._done(has_changed=tunables.tune(self._base, name, command))
 
     def _set_throttling(self, command: pb.SetThrottling) -> pb.CatalogResult:
         if not throttling.is_for_existing(command.entry, self._by_id):
             return self._result(pb.CATALOG_TABLE_NOT_FOUND)
-        return self._done(has_changed=throttling.apply(self._frame, command))
+        return self._done(has_changed=throttling.apply(self._base, command))
 
     def _reset(self, command: pb.Reset) -> pb.CatalogResult:
-        if command.number == self._frame.resets + 1:
+        if command.number == self._base.resets + 1:
             self._load(reset.after_reset(self.catalog, command))
             self._changed()
         return self._result(pb.CATALOG_OK)
 
-    def _place(self, partition_id: int, change: Callable[[pb.Partition], moves.Placed]) -> pb.CatalogResult:
-        partition = moves.find(self._frame, partition_id)
+    def _place(self, partition_id: int, change: Callable[[pb.Partition], moves.MoveResult]) -> pb.CatalogResult:
+        partition = moves.find(self._base, partition_id)
         if partition is None:
             return self._result(pb.CATALOG_PARTITION_NOT_FOUND, reason=f"there is no partition {partition_id}")
-        if partition_id == CATALOG_PARTITION and self._frame.level < MEMBERSHIP_LEVEL:
+        if partition_id == CATALOG_PARTITION and self._base.level < MEMBERSHIP_LEVEL:
             # Older programs refuse this, and all replicas must reach the same result.
             return self._result(pb.CATALOG_REPLICAS_REFUSED)
         placed = change(partition)
@@ -435,13 +435,13 @@ class CatalogState:
 
     def _change_nodes(self, command: pb.CatalogCommand) -> pb.CatalogResult:
         try:
-            return self._done(has_changed=nodes.apply(self._frame, command))
+            return self._done(has_changed=nodes.apply(self._base, command))
         except nodes.Refused as refusal:
             return self._result(pb.CATALOG_NODE_REFUSED, reason=str(refusal))
 
     def _split(self, command: pb.CatalogCommand) -> pb.CatalogResult:
         try:
-            return self._done(has_changed=splits.apply(self._frame, command))
+            return self._done(has_changed=splits.apply(self._base, command))
         except splits.Refused as refusal:
             return self._result(pb.CATALOG_SPLIT_REFUSED, reason=str(refusal))
 
@@ -450,7 +450,7 @@ class CatalogState:
         if changed is not table:
             self._by_id[table.table_id] = changed
             self._by_name[table.region, table.name] = changed
-            throttling.follow_tables(self._frame, self._by_id)
+            throttling.remove_stale_switches(self._base, self._by_id)
             self._changed()
         return self._result(pb.CATALOG_OK, changed)
 

@@ -51,7 +51,7 @@ def disable(catalog: pb.Catalog, stream_ids: Collection[int]) -> None:
             stream.state = pb.STREAM_DISABLING
 
 
-def outlive(catalog: pb.Catalog, table: pb.Table) -> None:
+def disable_for_deleted_table(catalog: pb.Catalog, table: pb.Table) -> None:
     """Disable the streams of a table that is gone. They stay readable, unless the table's KMS key was unusable."""
     disable(catalog, recording_ids(catalog, table.table_id))
     if table.HasField("key_problem"):
@@ -89,8 +89,8 @@ def remove_recording(catalog: pb.Catalog, stream_id: int) -> pb.Stream | None:
 def roll_over(catalog: pb.Catalog, command: pb.RollOverStream) -> bool:
     """Ask for new shards of a table's own stream; false: it has none."""
     for stream in catalog.streams:
-        is_meant = (stream.region, stream.table_name) == (command.region, command.table_name)
-        if is_meant and stream.state in RECORDING and not stream.consumer:
+        is_of_table = (stream.region, stream.table_name) == (command.region, command.table_name)
+        if is_of_table and stream.state in RECORDING and not stream.consumer:
             stream.rollovers += 1
             return True
     return False

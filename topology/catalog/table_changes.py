@@ -15,7 +15,7 @@ from wire import catalog_pb2 as pb
 _KEY_TYPES = frozenset((pb.KEY_S, pb.KEY_N, pb.KEY_B))
 _PROJECTIONS = frozenset((pb.PROJECT_ALL, pb.PROJECT_KEYS_ONLY, pb.PROJECT_INCLUDE))
 # The order in which an index comes to life; a state further back never returns.
-_LIFE = {pb.INDEX_CREATING: 0, pb.INDEX_BACKFILLING: 1, pb.INDEX_ACTIVE: 2}
+_STATE_ORDER = {pb.INDEX_CREATING: 0, pb.INDEX_BACKFILLING: 1, pb.INDEX_ACTIVE: 2}
 _DELETABLE = frozenset((pb.INDEX_BACKFILLING, pb.INDEX_ACTIVE))
 _ATTRIBUTES_MAX = 4  # of each role in a global index's key
 
@@ -190,9 +190,9 @@ def loaded(table: pb.Table) -> pb.Table:
 def with_index_state(table: pb.Table, index_id: int, state: pb.IndexState) -> pb.Table | None:
     """The table with an index further on; one that is there or beyond stays. None: no such index, or it is going."""
     index = _index(table, index_id)
-    if index is None or index.state not in _LIFE or state not in _LIFE:
+    if index is None or index.state not in _STATE_ORDER or state not in _STATE_ORDER:
         return None
-    if _LIFE[state] <= _LIFE[index.state]:
+    if _STATE_ORDER[state] <= _STATE_ORDER[index.state]:
         return table
     result = next_revision(table)
     found = _index(result, index_id)

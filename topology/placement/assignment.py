@@ -133,9 +133,9 @@ class _Planner:
     def _pick_zone(self, partition: int) -> str:
         candidates = [az for az in self.zones if az not in self.chosen[partition]]
         for bound in (math.floor, math.ceil):
-            roomy = [az for az in candidates if self.zone_loads[az] < _bounded(bound, self.zone_shares[az])]
-            if roomy:
-                return max(roomy, key=lambda az: (score(partition, az, self.zone_shares[az]), az))
+            below_share = [az for az in candidates if self.zone_loads[az] < _bounded(bound, self.zone_shares[az])]
+            if below_share:
+                return max(below_share, key=lambda az: (score(partition, az, self.zone_shares[az]), az))
         return min(candidates, key=lambda az: (self.zone_loads[az] / self.zone_shares[az], az))
 
     def _pick_node(self, partition: int, az: str) -> str:
@@ -143,9 +143,9 @@ class _Planner:
         # Everyone's share rounded down first: with only the upper bound the last in line could end a replica short, and
         # filling that gap would move a replica between two nodes that stay.
         for bound in (math.floor, math.ceil):
-            roomy = [node for node in members if self.loads[node.id] < _bounded(bound, self.shares[node.id])]
-            if roomy:
-                return max(roomy, key=lambda node: (score(partition, node.id, node.weight), node.id)).id
+            below_share = [node for node in members if self.loads[node.id] < _bounded(bound, self.shares[node.id])]
+            if below_share:
+                return max(below_share, key=lambda node: (score(partition, node.id, node.weight), node.id)).id
         return min(members, key=lambda node: (self.loads[node.id] / self.shares[node.id], node.id)).id
 
     def rebalance(self) -> None:

@@ -16,7 +16,7 @@ from typing import Final
 from topology.placement.assignment import CATALOG_PARTITION, preferred_leaders
 from topology.placement.moves import wanted_replicas
 from topology.placement.nodes import is_changing, is_serving
-from topology.placement.spare_cpu import NodeLoad, nodes_with_room
+from topology.placement.spare_cpu import NodeLoad, nodes_with_spare_cpu
 from wire import catalog_pb2 as pb
 
 # In the whole cluster. Each node receives one replica at a time. Stalled moves do not count.
@@ -75,7 +75,7 @@ class _Plan:
         """
         stored = sum(size * len(self.replicas[one]) for one, size in self._sizes.items())
         held = sum(size for one, size in self._sizes.items() if receiver in self.replicas[one])
-        room = JOIN_SHARE_MAX * stored / sum(is_serving(node) for node in self.nodes.values()) - held
+        budget_bytes = JOIN_SHARE_MAX * stored / sum(is_serving(node) for node in self.nodes.values()) - held
         # By donor, as (size, partition), smallest last.
         offers: dict[str, list[tuple[int, int]]] = {}
         for size, one in sorted(((size, one) for one, size in self._sizes.items()), reverse=True):
@@ -84,17 +84,17 @@ class _Plan:
         while donors := [one for one, left in offers.items() if left and self.loads[one] - self.loads[receiver] >= 2]:
             donor = min((-self.loads[one], offers[one][-1], one) for one in donors)[2]
             size, partition = offers[donor].pop()
-            if size <= room and donor in self.replicas[partition] and self._fits(partition, donor, receiver):
+            if size <= budget_bytes and donor in self.replicas[partition] and self._fits(partition, donor, receiver):
                 yield partition, donor
                 if receiver in self.replicas[partition]:
-                    room -= size
+                    budget_bytes -= size
 
     def joining(self) -> list[str]:
         """The joining nodes that are alive."""
         found = [node for node in self.nodes.values() if node.state == pb.NODE_JOINING and not node.lost]
         return [node.id for node in found if node.id in self.alive]
 
-    def is_hopeless(self, partition: pb.Partition) -> bool:
+    def must_cancel_move(self, partition: pb.Partition) -> bool:
         """Whether a move in progress goes to a node that cannot take it, or delays the repair of a lost replica."""
         return any(
             self.nodes[node_id].full or not is_serving(self.nodes[node_id])
@@ -132,8 +132,8 @@ def next_commands(
     if is_steady and not _has_unsettled_children(catalog):
         return []
     plan = _Plan(catalog, alive, sizes)
-    if hopeless := [partition for partition in catalog.partitions if plan.is_hopeless(partition)]:
-        return [_move(partition, tuple(partition.replicas)) for partition in hopeless]
+    if cancelled := [partition for partition in catalog.partitions if plan.must_cancel_move(partition)]:
+        return [_move(partition, tuple(partition.replicas)) for partition in cancelled]
     plan.blocked = {
         one.id
         for one in catalog.partitions
@@ -143,8 +143,8 @@ def next_commands(
         return moves
     children = [one for one in catalog.partitions if one.awaits_placement and one.id not in plan.blocked]
     for child in (one for one in children if alive >= set(one.replicas)):
-        rooms = nodes_with_room(catalog, child, cpu_loads) if child.reason == pb.SPLIT_BY_LOAD else []
-        if commands := _placement(plan, child, [node_id for node_id in rooms if node_id in alive], leaders_az):
+        spare_nodes = nodes_with_spare_cpu(catalog, child, cpu_loads) if child.reason == pb.SPLIT_BY_LOAD else []
+        if commands := _placement(plan, child, [node_id for node_id in spare_nodes if node_id in alive], leaders_az):
             return commands
     return _completed_joins(plan, leaders_az)
 
@@ -204,15 +204,15 @@ def _candidates(plan: _Plan) -> Iterator[tuple[int, str, str]]:
             del donations[receiver]
 
 
-def _placement(plan: _Plan, child: pb.Partition, rooms: list[str], leaders_az: str) -> list[pb.CatalogCommand]:
+def _placement(plan: _Plan, child: pb.Partition, spare_nodes: list[str], leaders_az: str) -> list[pb.CatalogCommand]:
     """Move one replica of a new child or else its leadership, or leave it where it is. Empty if that has to wait.
 
-    `rooms` are the nodes with CPU time to spare, if the split was caused by load.
+    `spare_nodes` are the nodes with CPU time to spare, if the split was caused by load.
     """
     replicas, leader = tuple(child.replicas), child.preferred_leader
-    if rooms:
-        outsider = next((node_id for node_id in rooms if node_id not in replicas), "")
-        old, new, next_leader = leader, outsider, outsider or rooms[0]
+    if spare_nodes:
+        outsider = next((node_id for node_id in spare_nodes if node_id not in replicas), "")
+        old, new, next_leader = leader, outsider, outsider or spare_nodes[0]
     else:
         old, new = _emptier_node(plan, child)
         next_leader = _emptier_leader(plan, child, leaders_az)

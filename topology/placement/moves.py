@@ -16,7 +16,7 @@ from wire import catalog_pb2 as pb
 
 
 @dataclass(frozen=True, slots=True)
-class Placed:
+class MoveResult:
     """What becomes of a command; without `partition` nothing changes."""
 
     outcome: pb.CatalogOutcome
@@ -40,20 +40,20 @@ def holders(partition: pb.Partition) -> tuple[str, ...]:
     return (*partition.replicas, *coming)
 
 
-def names(partition: pb.Partition, node_id: str) -> bool:
+def is_assigned_to(partition: pb.Partition, node_id: str) -> bool:
     """Whether a node holds a replica or is to hold one."""
     return node_id in partition.replicas or node_id in partition.target_replicas
 
 
-def with_target(partition: pb.Partition, command: pb.MovePartition, nodes: Iterable[pb.Node]) -> Placed:
+def with_target(partition: pb.Partition, command: pb.MovePartition, nodes: Iterable[pb.Node]) -> MoveResult:
     """`partition` on its way to the target that `command` names.
 
     The way back is always open: a target among the replicas that the catalog knows ends a move that cannot go on.
     """
     if command.HasField("is_stalled"):
-        return _with_mark(partition, command)
+        return _with_stall_mark(partition, command)
     if command.is_placement and not partition.awaits_placement:
-        return Placed(pb.CATALOG_OK)
+        return MoveResult(pb.CATALOG_OK)
     known = {node.id: node for node in nodes}
     az_of = {node.id: node.az for node in known.values()}
     reason = _refusal(command.target_replicas, az_of) or next(
@@ -68,46 +68,46 @@ def with_target(partition: pb.Partition, command: pb.MovePartition, nodes: Itera
         # The child stays where it is. Otherwise the balancer would try again for ever.
         changed = _copy(partition)
         changed.awaits_placement = False
-        return Placed(pb.CATALOG_OK, changed)
+        return MoveResult(pb.CATALOG_OK, changed)
     if reason:
-        return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=reason)
+        return MoveResult(pb.CATALOG_REPLICAS_REFUSED, reason=reason)
     if command.if_generation != partition.generation:
         moved = f"its replicas have changed: they are at generation {partition.generation}, not {command.if_generation}"
-        return Placed(pb.CATALOG_CONFLICT, reason=moved)
+        return MoveResult(pb.CATALOG_CONFLICT, reason=moved)
     target = _by_az(command.target_replicas, az_of)
     if target == wanted_replicas(partition) and not partition.awaits_placement:
-        return Placed(pb.CATALOG_OK)
+        return MoveResult(pb.CATALOG_OK)
     if partition.target_replicas and not set(target) <= set(partition.replicas):
-        under_way = f"it is being moved to {', '.join(partition.target_replicas)}"
-        return Placed(pb.CATALOG_CONFLICT, reason=under_way)
+        in_progress = f"it is being moved to {', '.join(partition.target_replicas)}"
+        return MoveResult(pb.CATALOG_CONFLICT, reason=in_progress)
     changed = _copy(partition)
     changed.awaits_placement = changed.is_move_stalled = False
     del changed.target_replicas[:]
     if set(target) != set(partition.replicas):
         changed.target_replicas.extend(target)
-    return Placed(pb.CATALOG_OK, changed)
+    return MoveResult(pb.CATALOG_OK, changed)
 
 
-def _with_mark(partition: pb.Partition, command: pb.MovePartition) -> Placed:
+def _with_stall_mark(partition: pb.Partition, command: pb.MovePartition) -> MoveResult:
     is_same_move = bool(partition.target_replicas) and command.target_replicas == partition.target_replicas
     if not is_same_move or command.is_stalled == partition.is_move_stalled:
-        return Placed(pb.CATALOG_OK)
+        return MoveResult(pb.CATALOG_OK)
     changed = _copy(partition)
     changed.is_move_stalled = command.is_stalled
-    return Placed(pb.CATALOG_OK, changed)
+    return MoveResult(pb.CATALOG_OK, changed)
 
 
-def with_replicas(partition: pb.Partition, command: pb.SetReplicas, nodes: Iterable[pb.Node]) -> Placed:
+def with_replicas(partition: pb.Partition, command: pb.SetReplicas, nodes: Iterable[pb.Node]) -> MoveResult:
     """`partition` with the replicas that its log says."""
     az_of = {node.id: node.az for node in nodes}
     reported = set(command.replicas)
     if len(reported) != len(command.replicas) or not reported:
-        return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=f"invalid replica set: {', '.join(command.replicas)}")
+        return MoveResult(pb.CATALOG_REPLICAS_REFUSED, reason=f"invalid replica set: {', '.join(command.replicas)}")
     if not reported <= az_of.keys():
-        return Placed(pb.CATALOG_REPLICAS_REFUSED, reason=f"no node {', '.join(sorted(reported - az_of.keys()))}")
+        return MoveResult(pb.CATALOG_REPLICAS_REFUSED, reason=f"no node {', '.join(sorted(reported - az_of.keys()))}")
     if command.generation <= partition.generation:
         # Idempotent: said again, or by a leader that was overtaken.
-        return Placed(pb.CATALOG_OK)
+        return MoveResult(pb.CATALOG_OK)
     # A leader that had not heard of it may have finished a move that was taken back meanwhile: the wish stays.
     wanted = wanted_replicas(partition)
     changed = _copy(partition)
@@ -121,7 +121,7 @@ def with_replicas(partition: pb.Partition, command: pb.SetReplicas, nodes: Itera
         # Who comes in the place of the preferred leader is preferred: leaders stay as spread as they were.
         added = [node_id for node_id in changed.replicas if node_id not in partition.replicas]
         changed.preferred_leader = (added or changed.replicas)[0]
-    return Placed(pb.CATALOG_OK, changed)
+    return MoveResult(pb.CATALOG_OK, changed)
 
 
 def _refusal(target: Sequence[str], az_of: dict[str, str]) -> str:

@@ -72,10 +72,10 @@ def family_of(layout: catalog_pb2.Catalog, statuses: Iterable[data_pb2.NodeStatu
     leaders = {replica.partition: replica for replica in sorted(led, key=lambda replica: replica.term)}
     ordered = sorted(data_partitions(layout), key=lambda partition: partition.first_hash)
     ends = [*(int.from_bytes(partition.first_hash, "big") for partition in ordered[1:]), RING_SIZE]
-    return [_member(one, end, leaders.get(one.id)) for one, end in zip(ordered, ends, strict=False)]
+    return [_row(one, end, leaders.get(one.id)) for one, end in zip(ordered, ends, strict=False)]
 
 
-def _member(partition: catalog_pb2.Partition, end: int, leader: data_pb2.ReplicaStatus | None) -> Member:
+def _row(partition: catalog_pb2.Partition, end: int, leader: data_pb2.ReplicaStatus | None) -> Member:
     plan = partition.split
     return Member(
         id=partition.id,

@@ -18,7 +18,7 @@ class NodeLoad(NamedTuple):
     cpu_percent: int
 
 
-def nodes_with_room(catalog: pb.Catalog, partition: pb.Partition, loads: Mapping[str, NodeLoad]) -> list[str]:
+def nodes_with_spare_cpu(catalog: pb.Catalog, partition: pb.Partition, loads: Mapping[str, NodeLoad]) -> list[str]:
     """The nodes that could relieve the partition's preferred leader, least busy first. `loads` has the live nodes.
 
     Such a node is a follower, or it can take over the leader's replica.

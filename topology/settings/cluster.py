@@ -122,7 +122,7 @@ class RouterSettings(Section):
         return f"http://{join_address(self.http_host, self.metrics_port)}/"
 
 
-def _truth_or_auto(given: object) -> object:
+def _bool_or_auto(given: object) -> object:
     """One complaint about a wrong value, where pydantic has one for each member of the union."""
     if isinstance(given, bool) or given == "auto":
         return given
@@ -141,7 +141,7 @@ class ReplicationSettings(Section):
     log_entries_kept: Annotated[int, Field(ge=16, le=100_000_000)] = 20_000
     log_bytes_kept: Annotated[int, Field(ge=MIB, le=64 * 1024 * MIB)] = 16 * MIB
     snapshot_chunk_bytes: Annotated[int, Field(ge=4096, le=3 * MIB)] = 256 * 1024
-    read_lease: Annotated[bool | Literal["auto"], BeforeValidator(_truth_or_auto)] = "auto"
+    read_lease: Annotated[bool | Literal["auto"], BeforeValidator(_bool_or_auto)] = "auto"
     # Pause between frames of a busy stream, so that more operations share one message and one sync. 0: none.
     pacing_us: Annotated[int, Field(ge=0, le=100_000)] = 0
     # Followers show what is committed so much later, for tests of stale reads. `trizone replica delay` replaces it.
@@ -421,12 +421,14 @@ def load_settings(text: str | bytes, source: str, *, is_resolved: bool = False) 
         settings = ClusterSettings.model_validate(value if is_resolved else _with_built_in_processes(value))
     except ValidationError as error:
         known = {problem.path for problem in problems}
-        found = [_problem(document, details) for details in error.errors(include_url=False) if not _is_echo(details)]
+        found = [
+            _problem(document, details) for details in error.errors(include_url=False) if not _is_redundant(details)
+        ]
         problems += [problem for problem in found if problem.path not in known]
     if settings is not None:
         problems += [
-            Problem(document.line_of(finding.path), finding.path, finding.reason)
-            for finding in cross_checks.check(settings)
+            Problem(document.line_of(violation.path), violation.path, violation.reason)
+            for violation in cross_checks.check(settings)
         ]
     if settings is None or problems:
         raise SettingsError(source, problems)
@@ -452,7 +454,7 @@ def _problem(document: Document, details: ErrorDetails) -> Problem:
     return Problem(document.line_of(path), path, reason)
 
 
-def _is_echo(details: ErrorDetails) -> bool:
+def _is_redundant(details: ErrorDetails) -> bool:
     """Pydantic counts only valid elements: a list whose only element is wrong is also reported as too short."""
     return details["type"] == "too_short" and bool(details["input"])
 

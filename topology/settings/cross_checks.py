@@ -25,14 +25,14 @@ PROCESS_MEMORY_BYTES_MIN = 160 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class SettingsViolation:
     """A relation that does not hold."""
 
     path: Path
     reason: str
 
 
-def check(settings: ClusterSettings) -> list[Finding]:
+def check(settings: ClusterSettings) -> list[SettingsViolation]:
     """Every relation that does not hold, in the order of the file's sections."""
     rules = (
         _unique_ids,
@@ -48,10 +48,10 @@ def check(settings: ClusterSettings) -> list[Finding]:
         _regions,
         _private_links,
     )
-    return [finding for rule in rules for finding in rule(settings)]
+    return [violation for rule in rules for violation in rule(settings)]
 
 
-def _unique_ids(settings: ClusterSettings) -> Iterator[Finding]:
+def _unique_ids(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     seen: dict[str, str] = {}
     members: list[tuple[Path, str]] = [(("nodes", number), node.id) for number, node in enumerate(settings.nodes)]
     members += [(("routers", number), router.id) for number, router in enumerate(settings.routers)]
@@ -59,59 +59,67 @@ def _unique_ids(settings: ClusterSettings) -> Iterator[Finding]:
     for path, name in members:
         if name in seen:
             # Logs, pid files and `trizone stop NAME` have one name space for all kinds of process.
-            yield Finding((*path, "id"), f"{name!r} is already the id of {seen[name]}")
+            yield SettingsViolation((*path, "id"), f"{name!r} is already the id of {seen[name]}")
         else:
             seen[name] = render_path(path)
 
 
-def _unique_names(settings: ClusterSettings) -> Iterator[Finding]:
+def _unique_names(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     for section in ("functions", "failure_destinations", "private_links"):
         names = [one.name for one in getattr(settings, section)]
         for number, name in enumerate(names):
             if (first := names.index(name)) < number:
-                yield Finding((section, number, "name"), f"{name!r} is already the name of {section}[{first}]")
+                yield SettingsViolation(
+                    (section, number, "name"), f"{name!r} is already the name of {section}[{first}]"
+                )
 
 
-def _s3(settings: ClusterSettings) -> Iterator[Finding]:
+def _s3(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     if settings.archive.url.startswith(S3_SCHEME) and not settings.s3.endpoint:
-        yield Finding(("archive", "url"), "an S3 bucket requires s3.endpoint, the URL of the S3 server")
+        yield SettingsViolation(("archive", "url"), "an S3 bucket requires s3.endpoint, the URL of the S3 server")
     if settings.s3.buckets_folder and settings.s3.endpoint:
-        yield Finding(("s3", "buckets_folder"), "cannot be combined with s3.endpoint, whose server holds the buckets")
+        yield SettingsViolation(
+            ("s3", "buckets_folder"), "cannot be combined with s3.endpoint, whose server holds the buckets"
+        )
 
 
-def _credentials(settings: ClusterSettings) -> Iterator[Finding]:
+def _credentials(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     for name in ("s3", "kms"):
         section = getattr(settings, name)
         if section.credential_chain and (section.access_key_id, section.secret_access_key) != ("local", "local"):
-            yield Finding((name, "credential_chain"), "cannot be combined with access_key_id or secret_access_key")
+            yield SettingsViolation(
+                (name, "credential_chain"), "cannot be combined with access_key_id or secret_access_key"
+            )
 
 
-def _regions(settings: ClusterSettings) -> Iterator[Finding]:
+def _regions(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     regions = settings.regions
     if regions.others and not regions.own:
-        yield Finding(("regions", "others"), "requires regions.own, the region name of this cluster")
+        yield SettingsViolation(("regions", "others"), "requires regions.own, the region name of this cluster")
     if regions.others and not regions.token:
-        yield Finding(("regions", "others"), "requires regions.token, a secret shared by all regions")
+        yield SettingsViolation(("regions", "others"), "requires regions.token, a secret shared by all regions")
     names = {regions.own: "this cluster (regions.own)"}
     for number, other in enumerate(regions.others):
         path: Path = ("regions", "others", number)
         if other.name in names:
-            yield Finding((*path, "name"), f"{other.name!r} is already the name of {names[other.name]}")
+            yield SettingsViolation((*path, "name"), f"{other.name!r} is already the name of {names[other.name]}")
         names.setdefault(other.name, render_path(path))
 
 
-def _private_links(settings: ClusterSettings) -> Iterator[Finding]:
+def _private_links(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     """That links need TLS and an access file is checked later, when `--secure` has been applied."""
     routers = [router.id for router in settings.routers]
     for number, link in enumerate(settings.private_links):
         if link.router and link.router not in routers:
-            yield Finding(("private_links", number, "router"), f"{link.router!r} is not one of: {', '.join(routers)}")
+            yield SettingsViolation(
+                ("private_links", number, "router"), f"{link.router!r} is not one of: {', '.join(routers)}"
+            )
         if bool(link.cert_file) != bool(link.key_file):
             given, missing = ("cert_file", "key_file") if link.cert_file else ("key_file", "cert_file")
-            yield Finding(("private_links", number, given), f"requires {missing}")
+            yield SettingsViolation(("private_links", number, given), f"requires {missing}")
 
 
-def _unique_ports(settings: ClusterSettings) -> Iterator[Finding]:
+def _unique_ports(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     uses: list[tuple[Path, str, int]] = []
     for number, node in enumerate(settings.nodes):
         uses.append((("nodes", number, "port"), node.host, node.port))
@@ -132,26 +140,28 @@ def _unique_ports(settings: ClusterSettings) -> Iterator[Finding]:
     for path, host, port in uses:
         first = seen.setdefault((host, port), path)
         if first != path:
-            yield Finding(path, f"port {port} on {host} is already used by {render_path(first)}")
+            yield SettingsViolation(path, f"port {port} on {host} is already used by {render_path(first)}")
 
 
-def _data_folders(settings: ClusterSettings) -> Iterator[Finding]:
+def _data_folders(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     seen: dict[str, str] = {}
     for number, node in enumerate(settings.nodes):
         folder = node.data_folder.rstrip("/")
         # `..` would let one cluster write into another one's folder.
         if ".." in folder.split("/"):
-            yield Finding(("nodes", number, "data"), f"{node.data!r} must not contain '..'")
+            yield SettingsViolation(("nodes", number, "data"), f"{node.data!r} must not contain '..'")
         # Two nodes of one id share a folder as well; that mistake is reported by itself.
         if seen.get(folder, node.id) != node.id:
-            yield Finding(("nodes", number, "data"), f"{folder!r} is already the data directory of {seen[folder]}")
+            yield SettingsViolation(
+                ("nodes", number, "data"), f"{folder!r} is already the data directory of {seen[folder]}"
+            )
         seen.setdefault(folder, node.id)
 
 
-def _zones(settings: ClusterSettings) -> Iterator[Finding]:
+def _zones(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     replicas = settings.partitions.replicas
     if replicas != REPLICAS:
-        yield Finding(
+        yield SettingsViolation(
             ("partitions", "replicas"),
             f"must be {REPLICAS}, not {replicas}: with one replica in each of three AZs, data survives the loss of"
             " any AZ; a single replica would lose data, and more replicas would slow every write",
@@ -161,72 +171,72 @@ def _zones(settings: ClusterSettings) -> Iterator[Finding]:
         counts[node.az] = counts.get(node.az, 0) + 1
     if len(counts) < REPLICAS:
         fullest = max(counts, key=lambda az: counts[az])
-        yield Finding(
+        yield SettingsViolation(
             ("nodes",),
             f"two replicas of a partition would share AZ {fullest}: {REPLICAS} replicas need nodes in {REPLICAS} AZs,"
             f" but the nodes span only {len(counts)} ({', '.join(sorted(counts))})",
         )
 
 
-def _replication(settings: ClusterSettings) -> Iterator[Finding]:
+def _replication(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     timing = settings.replication
     shortest_ms = timing.heartbeat_ms * HEARTBEATS_PER_ELECTION_TIMEOUT_MIN
     if timing.election_timeout_min_ms <= shortest_ms:
-        yield Finding(
+        yield SettingsViolation(
             ("replication", "election_timeout_min_ms"),
             f"{timing.election_timeout_min_ms} ms is too short for heartbeat_ms {timing.heartbeat_ms}: it must be"
             f" more than {shortest_ms} ms ({HEARTBEATS_PER_ELECTION_TIMEOUT_MIN} heartbeats), or one late heartbeat"
             " starts an election",
         )
     if timing.election_timeout_max_ms <= timing.election_timeout_min_ms:
-        yield Finding(
+        yield SettingsViolation(
             ("replication", "election_timeout_max_ms"),
             f"{timing.election_timeout_max_ms} ms must be greater than election_timeout_min_ms"
             f" ({timing.election_timeout_min_ms} ms): a random timeout in this range prevents simultaneous elections",
         )
     if timing.log_entries_kept < timing.append_window_entries:
-        yield Finding(
+        yield SettingsViolation(
             ("replication", "log_entries_kept"),
             f"{timing.log_entries_kept} must be at least append_window_entries ({timing.append_window_entries}): a"
             " follower that is only one window behind would need a whole snapshot",
         )
 
 
-def _timeouts(settings: ClusterSettings) -> Iterator[Finding]:
+def _timeouts(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     operation_ms = settings.timeouts.operation_ms
     election_ms = settings.replication.election_timeout_max_ms
     if operation_ms <= election_ms:
-        yield Finding(
+        yield SettingsViolation(
             ("timeouts", "operation_ms"),
             f"{operation_ms} ms must be greater than replication.election_timeout_max_ms ({election_ms} ms): every"
             " operation during an election would fail instead of waiting for the new leader",
         )
     longest_ms = REQUEST_MEMORY_MS // OPERATIONS_PER_REQUEST_MEMORY_MIN
     if operation_ms > longest_ms:
-        yield Finding(
+        yield SettingsViolation(
             ("timeouts", "operation_ms"),
             f"{operation_ms} ms must not be greater than {longest_ms} ms: a write whose response was lost is"
             f" retried until this timeout, and partitions detect duplicates for only {REQUEST_MEMORY_MS} ms",
         )
     if settings.timeouts.index_wait_ms >= operation_ms:
-        yield Finding(
+        yield SettingsViolation(
             ("timeouts", "index_wait_ms"),
             f"{settings.timeouts.index_wait_ms} ms must be less than operation_ms ({operation_ms} ms): the"
             " write would time out while waiting for its indexes",
         )
     if settings.timeouts.connect_ms > operation_ms:
-        yield Finding(
+        yield SettingsViolation(
             ("timeouts", "connect_ms"),
             f"{settings.timeouts.connect_ms} ms must not be greater than operation_ms ({operation_ms} ms): the"
             " request would time out before the connection attempt does",
         )
 
 
-def _memory(settings: ClusterSettings) -> Iterator[Finding]:
+def _memory(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     for name in ("node_memory_bytes", "router_memory_bytes"):
         given = getattr(settings.limits, name)
         if 0 < given < PROCESS_MEMORY_BYTES_MIN:
-            yield Finding(
+            yield SettingsViolation(
                 ("limits", name),
                 f"{given} bytes is too little: a process needs at least {PROCESS_MEMORY_BYTES_MIN}; set 0 to use"
                 " the machine's limit",

@@ -24,15 +24,15 @@ def reason_of(details: ErrorDetails) -> str:
         return "must have at least one entry"
     if kind == "string_pattern_mismatch" and details["loc"][-1] == "data":
         return f"{given!r} is not a valid directory path"
-    if kind in _WORDS:
+    if kind in _MESSAGES:
         shown = repr(given) if isinstance(given, str | int | float | bool) else f"a {_YAML_NAMES.get(type(given), '?')}"
-        return f"{_WORDS[kind].format(**limits)}, not {shown}"
+        return f"{_MESSAGES[kind].format(**limits)}, not {shown}"
     return details["msg"]
 
 
 # The pattern of a name, here and in the files of load and chaos.
 _NAME_PATTERN = re.compile(r"\^(?P<begin>\[a-z0-9\])?\[a-z0-9-\]\{(?P<least>\d+),(?P<most>\d+)\}\$")
-_WORDS = {
+_MESSAGES = {
     "int_type": "must be a whole number",
     "float_type": "must be a number",
     "bool_type": "must be true or false",

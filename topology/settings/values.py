@@ -16,7 +16,7 @@ from pydantic import BaseModel, ConfigDict, model_validator
 
 # `1,000` and `1.000` are a thousand or one, depending on the country; `010` is eight or ten.
 _NUMBER = re.compile(r"[+-]?(0|[1-9][0-9]*)(\.(?!000$)[0-9]+)?([eE][+-]?[0-9]{1,2})?")
-_TRUTHS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+_BOOLEANS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
 
 
 class Section(BaseModel):
@@ -27,14 +27,14 @@ class Section(BaseModel):
 
     @model_validator(mode="before")
     @classmethod
-    def _meant(cls, given: Any) -> Any:
+    def _coerce_values(cls, given: Any) -> Any:
         if not isinstance(given, dict):
             return given
         kinds = {field.alias or name: field.annotation for name, field in cls.model_fields.items()}
-        return {key: meant(value, kinds[key]) if key in kinds else value for key, value in given.items()}
+        return {key: coerce(value, kinds[key]) if key in kinds else value for key, value in given.items()}
 
 
-def meant(value: object, kind: object) -> object:
+def coerce(value: object, kind: object) -> object:
     """`value` as the type `kind` wants it; itself where there is not one way to read it."""
     kinds = set(_kinds(kind))
     if isinstance(value, list) and any(get_origin(one) is tuple for one in kinds):
@@ -47,10 +47,10 @@ def meant(value: object, kind: object) -> object:
     for option in kinds:
         if isinstance(option, str) and option.casefold() == text.casefold():
             return option
-    if bool in kinds and text.casefold() in _TRUTHS:
-        return _TRUTHS[text.casefold()]
+    if bool in kinds and text.casefold() in _BOOLEANS:
+        return _BOOLEANS[text.casefold()]
     if kinds & {int, float} and _NUMBER.fullmatch(text):
-        return meant(int(text) if text.lstrip("+-").isdigit() else float(text), kind)
+        return coerce(int(text) if text.lstrip("+-").isdigit() else float(text), kind)
     return value
 
 

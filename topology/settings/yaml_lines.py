@@ -25,7 +25,7 @@ VALUES_MAX = 20_000
 _AMBIGUOUS = re.compile(r"[+-]?(0[0-9_]+|[0-9_]+:.*|[1-9][0-9]{0,2}\.000)")
 # An AWS account id with a leading zero is text, although YAML may read it as an octal number.
 _ACCOUNT_ID = re.compile(r"0[0-9]{11}")
-_UNSEEN = re.compile(r"[\u00a0\u2000-\u200f\u202f\u2060\u3000\ufeff]")
+_INVISIBLE = re.compile(r"[\u00a0\u2000-\u200f\u202f\u2060\u3000\ufeff]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +118,7 @@ def parse(
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = mark.line + 1 if mark is not None else 1
-        reason = f"{error.problem or error.context}{_unseen(text, line)}"
+        reason = f"{error.problem or error.context}{_invisible_character_hint(text, line)}"
         document.problems.append(Problem(line, (), f"not valid YAML: {reason}"))
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
@@ -131,10 +131,10 @@ def parse(
     return document
 
 
-def _unseen(text: str, line: int) -> str:
+def _invisible_character_hint(text: str, line: int) -> str:
     """What nobody sees in the lines up to a mistake and YAML takes for letters: copied examples are full of it."""
     for number, one in enumerate(text.splitlines()[:line], start=1):
-        for character in _UNSEEN.findall(one.partition("#")[0]):
+        for character in _INVISIBLE.findall(one.partition("#")[0]):
             return f"; line {number} has the invisible character U+{ord(character):04X}; delete it or use a space"
     return ""
 

@@ -19,7 +19,7 @@ def leader_of(replicas: Mapping[str, pb.ReplicaStatus]) -> str:
     return max(leaders, default=(0, ""))[1]
 
 
-def best_informed(replicas: Mapping[str, pb.ReplicaStatus]) -> pb.ReplicaStatus | None:
+def most_current_replica(replicas: Mapping[str, pb.ReplicaStatus]) -> pb.ReplicaStatus | None:
     """Whose word on the group's members counts: the leader's, without one that of whoever is furthest."""
     known = replicas.get(leader_of(replicas))
     return known or max(replicas.values(), key=lambda replica: (replica.term, replica.last_index), default=None)
@@ -35,21 +35,21 @@ def full_disks(nodes: Iterable[pb.NodeStatus]) -> str:
 
     A full disk shows itself by the write that ends its node: until then such a cluster looks well.
     """
-    told = list(nodes)
-    full = {node.node_id for node in told if node.disk_full}
+    statuses = list(nodes)
+    full = {node.node_id for node in statuses if node.disk_full}
     by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {}
-    for node in told if full else ():
+    for node in statuses if full else ():
         for replica in node.replicas:
             by_partition.setdefault(replica.partition, {})[node.node_id] = replica
     for replicas in by_partition.values():
-        best = best_informed(replicas)
+        best = most_current_replica(replicas)
         voters = set(best.voters) if best is not None else set()
         if voters and 2 * len(voters - full) <= len(voters):
             return f"has no majority with free disk space: disk full on {', '.join(sorted(voters & full))}"
     return ""
 
 
-def named(partitions: Collection[int]) -> str:
+def describe_partitions(partitions: Collection[int]) -> str:
     """Some partitions in words: `the catalog and partitions 1, 4`."""
     numbers = [str(number) for number in sorted(partitions) if number != CATALOG_PARTITION]
     names = ["the catalog"] if CATALOG_PARTITION in partitions else []
@@ -59,7 +59,7 @@ def named(partitions: Collection[int]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Figures:
+class ClusterHealth:
     """What is counted of a cluster. `leaders`: by partition, the catalog's group included; empty for none."""
 
     nodes: int

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from topology.placement import balance, nodes
-from topology.status.health import leader_of, named
+from topology.status.health import describe_partitions, leader_of
 from wire import catalog_pb2, data_pb2
 from wire.levels import MEMBERSHIP_LEVEL
 
@@ -38,7 +38,7 @@ class Move:
     @property
     def route(self) -> str:
         """For example `partition 3 from n1 to n4`."""
-        return f"{named([self.partition])} from {self.source} to {self.destination}"
+        return f"{describe_partitions([self.partition])} from {self.source} to {self.destination}"
 
     @property
     def progress(self) -> str:

@@ -15,7 +15,7 @@ import orjson
 
 from dynamo.keys import key_text
 from dynamo.values import Item
-from topology.base.transaction_outcome import begun_of
+from topology.base.transaction_outcome import start_time_of
 from topology.catalog.tables import SYSTEM_REGION
 from wire import data_pb2 as pb
 
@@ -24,7 +24,7 @@ STALLED_MS = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class ItemLocation:
     # Both empty: the table is deleted.
     region: str
     table: str
@@ -55,7 +55,7 @@ class OpenRow:
     # Those that nobody speaks for: until they can be asked nobody may decide.
     unheard: tuple[int, ...]
     items: int
-    first_items: tuple[Place, ...]
+    first_items: tuple[ItemLocation, ...]
 
     @property
     def is_stalled(self) -> bool:
@@ -82,7 +82,7 @@ class EndedRow:
 class ContendedRow:
     """An item where somebody met the lock of a transaction."""
 
-    item: Place
+    item: ItemLocation
     conflicts: int
 
 
@@ -119,9 +119,9 @@ class TransactionsView:
         return {**asdict(self), "open": rows, "stalled": self.stalled, "summary": self.summary}
 
 
-def view_of(answers: Mapping[str, pb.TransactionsReply | str]) -> TransactionsView:
+def view_of(responses: Mapping[str, pb.TransactionsReply | str]) -> TransactionsView:
     """The view, from each node's answer or the reason why there is none."""
-    replies = [answer for answer in answers.values() if not isinstance(answer, str)]
+    replies = [response for response in responses.values() if not isinstance(response, str)]
     led = {partition for reply in replies for partition in reply.led_partitions}
     internal_conflicts = sum(one.conflicts for reply in replies for one in reply.contended if _is_internal([one.item]))
     return TransactionsView(
@@ -130,7 +130,7 @@ def view_of(answers: Mapping[str, pb.TransactionsReply | str]) -> TransactionsVi
         contended=_contended_rows(replies),
         conflicts=sum(reply.conflicts for reply in replies) - internal_conflicts,
         recovered=sum(reply.recovered for reply in replies),
-        silent={node: answer for node, answer in answers.items() if isinstance(answer, str)},
+        silent={node: response for node, response in responses.items() if isinstance(response, str)},
     )
 
 
@@ -146,18 +146,18 @@ def _open_rows(replies: list[pb.TransactionsReply], led: set[int]) -> tuple[Open
                 by_id.setdefault(one.id, {})[one.partition] = one
     rows = []
     for transaction_id, by_partition in by_id.items():
-        told = list(by_partition.values())
-        partitions = tuple(told[0].partitions)
+        reports = list(by_partition.values())
+        partitions = tuple(reports[0].partitions)
         rows.append(
             OpenRow(
                 id=transaction_id.hex(),
-                began_at_ms=begun_of(transaction_id) >> 16,
-                locked_ms=max(one.locked_ms for one in told),
+                began_at_ms=start_time_of(transaction_id) >> 16,
+                locked_ms=max(one.locked_ms for one in reports),
                 partitions=partitions,
                 locked_in=tuple(sorted(by_partition)),
                 unheard=tuple(sorted(set(partitions) - led)),
-                items=sum(one.items for one in told),
-                first_items=tuple(_place(item) for one in told for item in one.first_items),
+                items=sum(one.items for one in reports),
+                first_items=tuple(_location(item) for one in reports for item in one.first_items),
             )
         )
     return tuple(sorted(rows, key=lambda row: (-row.locked_ms, row.id)))
@@ -172,13 +172,13 @@ def _ended_rows(replies: list[pb.TransactionsReply]) -> tuple[EndedRow, ...]:
     rows = [
         EndedRow(
             id=transaction_id.hex(),
-            ending="committed" if told[0].time else "cancelled",
-            ended_at_ms=max(one.ended_at_ms for one in told),
-            locked_ms=max(one.locked_ms for one in told),
-            partitions=tuple(sorted({one.partition for one in told})),
-            tables=tuple(sorted({_place(table).table_text for one in told for table in one.tables})),
+            ending="committed" if reports[0].time else "cancelled",
+            ended_at_ms=max(one.ended_at_ms for one in reports),
+            locked_ms=max(one.locked_ms for one in reports),
+            partitions=tuple(sorted({one.partition for one in reports})),
+            tables=tuple(sorted({_location(table).table_text for one in reports for table in one.tables})),
         )
-        for transaction_id, told in by_id.items()
+        for transaction_id, reports in by_id.items()
     ]
     return tuple(sorted(rows, key=lambda row: (-row.ended_at_ms, row.id)))
 
@@ -190,10 +190,10 @@ def _contended_rows(replies: list[pb.TransactionsReply]) -> tuple[ContendedRow, 
         for one in reply.contended:
             place = one.item.table_id, one.item.key
             found[place] = one.item, one.conflicts + found.get(place, (one.item, 0))[1]
-    rows = [ContendedRow(_place(item), conflicts) for item, conflicts in found.values() if not _is_internal([item])]
+    rows = [ContendedRow(_location(item), conflicts) for item, conflicts in found.values() if not _is_internal([item])]
     return tuple(sorted(rows, key=lambda row: (-row.conflicts, row.item.table, row.item.key_hex)))
 
 
-def _place(item: pb.ItemPlace) -> Place:
+def _location(item: pb.ItemPlace) -> ItemLocation:
     key: Item | None = orjson.loads(item.key_json) if item.key_json else None
-    return Place(region=item.region, table=item.table, key=key, key_hex=item.key.hex())
+    return ItemLocation(region=item.region, table=item.table, key=key, key_hex=item.key.hex())

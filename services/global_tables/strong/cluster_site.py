@@ -19,7 +19,7 @@ from services.global_tables.merging import merge
 from services.global_tables.strong.calls import COPY, SUBMIT, addressed, ask_here, ask_member, partition_of
 from services.global_tables.strong.site import BATCH_BYTES_MAX
 from services.jobs.cluster import Cluster, PartitionMoved
-from topology.base.journals import seated
+from topology.base.journals import ordered_members
 from topology.catalog.region_links import link_between
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
@@ -58,7 +58,7 @@ class ClusterSite:
         self._table = table
         self._tasks = tasks
         self._own_id = table.global_table.own_id
-        self._members = seated(table.global_table)
+        self._members = ordered_members(table.global_table)
         self.seat = [member.id for member in self._members].index(self._own_id)
         self.replica_seats: Sequence[int] = [seat for seat, one in enumerate(self._members) if not one.is_witness]
         self.rng = rng

@@ -22,7 +22,7 @@ from services.global_tables.strong.trimming import slot_to_trim
 from services.jobs.cluster import Cluster
 from services.jobs.context import Context
 from services.jobs.leases import Lease
-from topology.base.journals import BASE_SLOT, seated
+from topology.base.journals import BASE_SLOT, ordered_members
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
 from wire import journal_pb2 as pb
@@ -102,7 +102,7 @@ class _Follower:
         self._cluster = cluster
         self._lease = lease
         self._table = table
-        self._members = seated(table.global_table)
+        self._members = ordered_members(table.global_table)
         roles = roles_of(cluster, table)
         self._site, self._quorum, self._learner = roles.site, roles.quorum, roles.learner
         # By seat: why it did not answer; a slot that it lacks, and since when that is known.
