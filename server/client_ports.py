@@ -73,7 +73,7 @@ class PortBuilder:
     own: RouterSettings
     core: RouterCore
     rest: RestHandler
-    answering: Callable[[], str]
+    responding_node: Callable[[], str]
     access: AccessFiles | None
     certificates: Certificates | None
     request_log: RequestLog | None
@@ -110,7 +110,7 @@ class PortBuilder:
             connections_max=connections_max,
             memory=core.memory,
             sdk_address=join_address(public, ports.grpc_port) if ports.grpc_port else "",
-            responding_node=self.answering,
+            responding_node=self.responding_node,
             rest=self.rest,
             gate=gate,
             recordings=recordings,

@@ -134,8 +134,8 @@ def _services_maker(
     transactions: Mapping[str, TransactionCounts],
     run_task: Callable[[str, Call, dict[str, Any]], None],
 ) -> Callable[[Operations], Services]:
-    surroundings = AccountContext(draw_shared, clock, dispatcher.call_later, len(settings.routing_zones))
-    gate = Gate(port, copy, meter, Throttle(copy, settings.capacity, surroundings))
+    context = AccountContext(draw_shared, clock, dispatcher.call_later, len(settings.routing_zones))
+    gate = Gate(port, copy, meter, Throttle(copy, settings.capacity, context))
     together = MeteredTransactions(gate, copy, *_coordinators(dispatcher, copy, rng, transactions))
 
     def services_of(operations: Operations) -> Services:

@@ -15,7 +15,7 @@ import uvloop
 from router.access.files import UnusableFile
 from runtime import logs
 from runtime.fault_token import MissingFaultToken, read_token
-from server.admin.console import Identity
+from server.admin.console import RouterIdentity
 from server.cluster_files import add_process_options, load_cluster
 from server.node_file import NodeOptions
 from server.router_process import run
@@ -51,7 +51,7 @@ def main(arguments: list[str] | None = None) -> int:
     logs.configure(component=f"router:{options.id}", level=settings.logging.level)
     folder = options.config.resolve().parent
     fault_token = _fault_token(folder, is_enabled=settings.fault_injection.enabled)
-    identity = Identity(options.id, cluster_id, folder, fault_token)
+    identity = RouterIdentity(options.id, cluster_id, folder, fault_token)
     node_options = NodeOptions(options.state or folder, options.join)
 
     def worker_options(addresses: list[str]) -> list[str]:

@@ -30,7 +30,7 @@ from runtime.stopping import StopRequest
 from runtime.system.memory import process_memory_bytes
 from runtime.tasks import TaskOwner
 from server import features, take_over
-from server.admin.console import Identity, RouterConsole, serve
+from server.admin.console import RouterConsole, RouterIdentity, serve
 from server.client_ports import ClientPorts, PortBuilder, interception_of
 from server.core import RouterCore, build_core
 from services.archive.locations import stores_of
@@ -67,7 +67,9 @@ class RouterParts:
     holdback: Holdback
 
 
-def build(settings: ClusterSettings, identity: Identity, tasks: TaskOwner, node_sources: NodeSources) -> RouterParts:
+def build(
+    settings: ClusterSettings, identity: RouterIdentity, tasks: TaskOwner, node_sources: NodeSources
+) -> RouterParts:
     """Wire a router on the running loop; nothing listens or connects yet. Raises UnusableFile and OSError."""
     clock = SystemClock()
     router_id, cluster_id = identity.router_id, identity.cluster_id
@@ -92,10 +94,10 @@ def build(settings: ClusterSettings, identity: Identity, tasks: TaskOwner, node_
     large = LargeCalls.on_threads(asyncio.get_running_loop())
     core.operations.read_in_threads(large)
     rest = features.rest_api(core.cluster, identity.folder, tasks)
-    answering = partial(_answering, core)
+    responding_node = partial(_responding_node, core)
     own, holdback = settings.router(router_id), Holdback(core.cluster, NodeProbe(core.dispatcher), tasks)
     request_log, injector = interception_of(core, holdback, tasks)
-    ports = PortBuilder(settings, own, core, rest, answering, access, certificates, request_log).build()
+    ports = PortBuilder(settings, own, core, rest, responding_node, access, certificates, request_log).build()
     return RouterParts(core, ports, large, access, request_log, injector, holdback)
 
 
@@ -107,12 +109,12 @@ def _access_files(settings: ClusterSettings, router_id: str) -> AccessFiles | No
     return AccessFiles(security.access_file, links) if security.access_file else None
 
 
-def _answering(core: RouterCore) -> str:
+def _responding_node(core: RouterCore) -> str:
     node, partition_map = core.dispatcher.responding_node, core.copy.partition_map
     return f"{node};{partition_map.azs.get(node, '')}" if node and partition_map is not None else ""
 
 
-def _serve_admin(parts: RouterParts, settings: ClusterSettings, identity: Identity) -> Callable[[], None]:
+def _serve_admin(parts: RouterParts, settings: ClusterSettings, identity: RouterIdentity) -> Callable[[], None]:
     """Start the admin port (metrics and console); returns what stops it. Raises OSError when the port is taken."""
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
@@ -137,7 +139,7 @@ def _serve_admin(parts: RouterParts, settings: ClusterSettings, identity: Identi
         settings,
         identity,
         core,
-        partial(_answering, core),
+        partial(_responding_node, core),
         gate=gate,
         http_servers=servers,
         request_log=parts.request_log,
@@ -146,8 +148,8 @@ def _serve_admin(parts: RouterParts, settings: ClusterSettings, identity: Identi
     return serve(console, registry, own.bind_host, own.metrics_port)
 
 
-async def _begin(
-    parts: RouterParts, settings: ClusterSettings, identity: Identity, ready_descriptor: int | None
+async def _start_serving(
+    parts: RouterParts, settings: ClusterSettings, identity: RouterIdentity, ready_descriptor: int | None
 ) -> Callable[[], None]:
     """Open all ports and connect. Returns what closes the admin port. Raises OSError when a port is taken."""
     starts: list[Callable[[], Awaitable[object]]] = []
@@ -166,16 +168,16 @@ async def _begin(
         parts.core.dispatcher.start()
         return stop_admin
     parts.core.dispatcher.start()
-    await take_over.connected(parts.core.copy, SystemClock.monotonic())
-    take_over.say_ready(ready_descriptor)
+    await take_over.wait_for_catalog(parts.core.copy, SystemClock.monotonic())
+    take_over.report_ready(ready_descriptor)
     for start in starts:
-        await take_over.when_free(start)
+        await take_over.bind_when_free(start)
     # Last: the predecessor keeps this one until it has drained.
-    return await take_over.when_free(serve_admin)
+    return await take_over.bind_when_free(serve_admin)
 
 
 def _supervisor(
-    parts: RouterParts, identity: Identity, worker_options: Callable[[list[str]], list[str]]
+    parts: RouterParts, identity: RouterIdentity, worker_options: Callable[[list[str]], list[str]]
 ) -> WorkerSupervisor:
     core, request_log, injector = parts.core, parts.request_log, parts.injector
     return WorkerSupervisor(
@@ -189,7 +191,7 @@ def _supervisor(
 
 async def run(
     settings: ClusterSettings,
-    identity: Identity,
+    identity: RouterIdentity,
     node_sources: NodeSources,
     worker_options: Callable[[list[str]], list[str]],
     ready_descriptor: int | None = None,
@@ -212,7 +214,7 @@ async def run(
     parts.core.cluster.part(Recorder).start()
     parts.core.cluster.part(Scaler).follow_catalog()
     try:
-        stop_admin = await _begin(parts, settings, identity, ready_descriptor)
+        stop_admin = await _start_serving(parts, settings, identity, ready_descriptor)
         end_start_up(_GC_THRESHOLDS)
         sys.setswitchinterval(limits.THREAD_SWITCH_INTERVAL_S)
         log.info(

@@ -23,7 +23,7 @@ _CATALOG_TIMEOUT_S = 30.0
 Bound = TypeVar("Bound")
 
 
-async def connected(copy: CatalogCopy, now_s: float) -> None:
+async def wait_for_catalog(copy: CatalogCopy, now_s: float) -> None:
     """Until a node has sent the catalog. Raises TimeoutError when none does."""
     known: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
@@ -36,7 +36,7 @@ async def connected(copy: CatalogCopy, now_s: float) -> None:
         raise TimeoutError("no catalog was received from any node")
 
 
-def say_ready(descriptor: int) -> None:
+def report_ready(descriptor: int) -> None:
     """Tell whoever started this process that the predecessor may go."""
     try:
         os.write(descriptor, b"\n")
@@ -44,7 +44,7 @@ def say_ready(descriptor: int) -> None:
         os.close(descriptor)
 
 
-async def when_free(bind: Callable[[], Awaitable[Bound]]) -> Bound:
+async def bind_when_free(bind: Callable[[], Awaitable[Bound]]) -> Bound:
     """Bind as soon as the port is free. Raises what `bind` raises, OSError when the port stays in use."""
     async with asyncio.timeout(_PORT_TIMEOUT_S):
         while True:

@@ -20,7 +20,7 @@ from runtime.clock import SystemClock
 from server.admin import guard, limits, routes
 from server.admin.dax import DaxBridge
 from server.admin.keys import KeysBridge
-from server.admin.peers import End
+from server.admin.peers import SocketAddress
 from server.admin.replies import Refusal, Reply
 from server.admin.request_faults import RequestFaultBridge
 from server.admin.requests import RequestsBridge
@@ -129,7 +129,7 @@ class Console(Protocol):
         """A DynamoDB operation."""
         ...
 
-    def break_something(self, request: dict[str, Any], token: str, ends: tuple[End, End]) -> Reply:
+    def inject_fault(self, request: dict[str, Any], token: str, ends: tuple[SocketAddress, SocketAddress]) -> Reply:
         """A fault button, asked for over a connection with these ends: the peer's, and ours."""
         ...
 
@@ -157,7 +157,7 @@ class Application:
                 return (self._metrics if sees_tables else self._metrics_without_tables)(environ, start_response)
             if environ["PATH_INFO"] == routes.STATE:
                 return self._stream(environ, start_response)
-            reply = self._answer(environ)
+            reply = self._respond(environ)
         except Refusal as refusal:
             reply = Reply(orjson.dumps({"error": refusal.text}), status=refusal.status)
         return self._send(reply, start_response)
@@ -169,7 +169,7 @@ class Application:
         start_response(f"{status.value} {status.phrase}", [*reply.headers, length, *_HEADERS])
         return [reply.body]
 
-    def _answer(self, environ: Environ) -> Reply:
+    def _respond(self, environ: Environ) -> Reply:
         self._require_host(environ)
         path, method = environ["PATH_INFO"], environ["REQUEST_METHOD"]
         if path in self._files:
@@ -191,8 +191,8 @@ class Application:
         body = _body(environ) if method == "POST" else b""
         if name == routes.SIGN_IN:
             return Reply(b"{}", headers=[self._console.sign_in.start_session(str(_object(body).get("code")))])
-        answer = self._run(name, *self._authorize(environ, name, body), environ, body)
-        return answer if isinstance(answer, Reply) else Reply(answer)
+        result = self._run(name, *self._authorize(environ, name, body), environ, body)
+        return result if isinstance(result, Reply) else Reply(result)
 
     def _authorize(self, environ: Environ, name: str, body: bytes) -> tuple[Visitor, Caller]:
         visitor = self._console.sign_in.identify(environ, name, body)
@@ -214,7 +214,7 @@ class Application:
             "/api/dax-flush": lambda: console.dax.flush(),
             "/api/dax-ttls": lambda: console.dax.set_ttls(_object(body)),
             "/api/encryption": console.encryption,
-            "/api/faults": lambda: console.break_something(_object(body), fault_token, environ[CONNECTION_ENDS]),
+            "/api/faults": lambda: console.inject_fault(_object(body), fault_token, environ[CONNECTION_ENDS]),
             "/api/hold-write": lambda: console.write_hold.command(_object(body)),
             "/api/key-hash": lambda: console.splits.key_hash(_object(body), region or console.own_region),
             "/api/keys": lambda: console.keys.report(caller, _object(body), region),
@@ -267,8 +267,8 @@ class Application:
         with closing(snapshots), suppress(Refusal):
             # Something at once, so that the browser knows that the stream is open.
             yield b"retry: 500\n\n"
-            for whole in snapshots:
-                snapshot = visible.apply(self._console.sign_in.caller_of(visitor), whole)
+            for unfiltered in snapshots:
+                snapshot = visible.apply(self._console.sign_in.caller_of(visitor), unfiltered)
                 yield b"data: %b\n\n" % snapshot if snapshot else b": nothing new\n\n"
 
     def _require_host(self, environ: Environ) -> None:

@@ -21,7 +21,7 @@ from router.operations.registry import target_of
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class CallResult:
     """What a client would get, and who served it (`n1;az-a`, or nobody)."""
 
     status: int
@@ -33,8 +33,8 @@ class ConsoleCall:
     """router.operations.call.Call for a thread that waits."""
 
     __slots__ = (
-        "_answer",
-        "_answering",
+        "_responding_node",
+        "_result",
         "body",
         "caller",
         "catalog_confirmed",
@@ -49,7 +49,7 @@ class ConsoleCall:
     client_write = None
 
     def __init__(
-        self, name: str, body: bytes, *, caller: Caller, region: str, host: str, answering: Callable[[], str]
+        self, name: str, body: bytes, *, caller: Caller, region: str, host: str, responding_node: Callable[[], str]
     ) -> None:
         self.target = target_of(name)
         self.body = body
@@ -59,44 +59,48 @@ class ConsoleCall:
         self.metric = 0
         self.subject = Subject()
         self.catalog_confirmed = False
-        self._answering = answering
-        self._answer: concurrent.futures.Future[Answer] = concurrent.futures.Future()
+        self._responding_node = responding_node
+        self._result: concurrent.futures.Future[CallResult] = concurrent.futures.Future()
 
     def succeed(self, body: bytes) -> None:
         """Answer with this JSON."""
-        self._end(200, body)
+        self._complete(200, body)
 
     def fail(self, error: DynamoError) -> None:
         """Answer an error."""
-        self._end(error_status(error), error_body(error))
+        self._complete(error_status(error), error_body(error))
 
-    def _end(self, status: int, body: bytes) -> None:
+    def _complete(self, status: int, body: bytes) -> None:
         # The loop answers, the waiting thread gives up: the first one counts.
         with suppress(concurrent.futures.InvalidStateError):
-            self._answer.set_result(Answer(status, body, self._answering()))
+            self._result.set_result(CallResult(status, body, self._responding_node()))
 
-    def wait(self, timeout_s: float) -> Answer:
+    def wait(self, timeout_s: float) -> CallResult:
         """The answer. Raises TimeoutError."""
-        return self._answer.result(timeout_s)
+        return self._result.result(timeout_s)
 
 
 class LoopCalls:
     """Runs requests on the router's loop."""
 
     def __init__(
-        self, operations: Dispatching, loop: asyncio.AbstractEventLoop, answering: Callable[[], str], wait_s: float
+        self,
+        operations: Dispatching,
+        loop: asyncio.AbstractEventLoop,
+        responding_node: Callable[[], str],
+        wait_s: float,
     ) -> None:
         self._operations = operations
         self._loop = loop
-        self._answering = answering
+        self._responding_node = responding_node
         self._wait_s = wait_s
 
-    def call(self, name: str, body: bytes, *, caller: Caller, region: str, host: str) -> Answer:
+    def call(self, name: str, body: bytes, *, caller: Caller, region: str, host: str) -> CallResult:
         """One operation by its API name, with its JSON body."""
-        made = ConsoleCall(name, body, caller=caller, region=region, host=host, answering=self._answering)
-        self._loop.call_soon_threadsafe(self._operations.dispatch, made.target, made)
+        call = ConsoleCall(name, body, caller=caller, region=region, host=host, responding_node=self._responding_node)
+        self._loop.call_soon_threadsafe(self._operations.dispatch, call.target, call)
         try:
-            return made.wait(self._wait_s)
+            return call.wait(self._wait_s)
         except TimeoutError:
-            made.fail(internal_server_error())
-            return made.wait(0)
+            call.fail(internal_server_error())
+            return call.wait(0)

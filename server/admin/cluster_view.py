@@ -28,7 +28,7 @@ class NodeSnapshot:
     status: pb.NodeStatus | None = None
 
 
-class LagMemory:
+class LagHistory:
     """How long a follower has lacked something: what leaders had applied at the last snapshots."""
 
     def __init__(self) -> None:
@@ -54,7 +54,7 @@ class LagMemory:
 
 
 def partitions_of(
-    snapshots: Mapping[str, NodeSnapshot], placed: Mapping[int, tuple[str, ...]], memory: LagMemory, now_s: float
+    snapshots: Mapping[str, NodeSnapshot], placed: Mapping[int, tuple[str, ...]], lag_history: LagHistory, now_s: float
 ) -> list[dict[str, Any]]:
     """Every partition with its leader and replicas; `placed` says where replicas are of which nobody speaks."""
     by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {number: {} for number in placed}
@@ -63,34 +63,39 @@ def partitions_of(
             by_partition.setdefault(replica.partition, {})[node] = replica
     leaders = {number: leader_of(replicas) for number, replicas in by_partition.items()}
     led = {number: by_partition[number][leader].applied_index for number, leader in leaders.items() if leader}
-    memory.add(now_s, led)
+    lag_history.add(now_s, led)
     return [
-        _partition(number, by_partition[number], leaders[number], placed.get(number, ()), memory)
+        _partition(number, by_partition[number], leaders[number], placed.get(number, ()), lag_history)
         for number in sorted(by_partition)
     ]
 
 
 def _partition(
-    number: int, replicas: Mapping[str, pb.ReplicaStatus], leader: str, placed: tuple[str, ...], memory: LagMemory
+    number: int, replicas: Mapping[str, pb.ReplicaStatus], leader: str, placed: tuple[str, ...], lag_history: LagHistory
 ) -> dict[str, Any]:
     known = replicas.get(leader)
-    told = most_current_replica(replicas)
-    members = {*told.voters, *told.learners} if told is not None else set(placed)
+    best = most_current_replica(replicas)
+    members = {*best.voters, *best.learners} if best is not None else set(placed)
     return {
         "id": number,
         "leader": leader,
         "term": known.term if known is not None else max((replica.term for replica in replicas.values()), default=0),
         "index_lag_ms": known.index_lag_ms if known is not None else 0,
-        "moving_to": list(told.target_replicas) if told is not None else [],
+        "moving_to": list(best.target_replicas) if best is not None else [],
         "replicas": [
-            _replica(node, replicas.get(node), known, memory, is_leader=node == leader)
+            _replica(node, replicas.get(node), known, lag_history, is_leader=node == leader)
             for node in sorted(members | set(replicas))
         ],
     }
 
 
 def _replica(
-    node: str, replica: pb.ReplicaStatus | None, leader: pb.ReplicaStatus | None, memory: LagMemory, *, is_leader: bool
+    node: str,
+    replica: pb.ReplicaStatus | None,
+    leader: pb.ReplicaStatus | None,
+    lag_history: LagHistory,
+    *,
+    is_leader: bool,
 ) -> dict[str, Any]:
     if replica is None:
         return {"node": node, "role": "unknown", "applied": None, "lag": None, "behind_ms": None}
@@ -105,7 +110,7 @@ def _replica(
         "applied": replica.applied_index,
         # Nodes answer one after the other: a replica may be seen later than its leader, and ahead of it.
         "lag": max(0, leader.last_index - replica.applied_index),
-        "behind_ms": memory.behind_ms(replica.partition, replica.applied_index) if can_be_stale else 0,
+        "behind_ms": lag_history.behind_ms(replica.partition, replica.applied_index) if can_be_stale else 0,
     }
 
 

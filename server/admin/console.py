@@ -35,10 +35,10 @@ from server.admin.backups import BackupBridge
 from server.admin.calls import LoopCalls
 from server.admin.dax import DaxBridge
 from server.admin.encryption import EncryptionBridge
-from server.admin.faults import WrongFault, act
+from server.admin.faults import InvalidFault, apply_fault
 from server.admin.keys import KeysBridge
 from server.admin.nodes import WRONG_TOKEN
-from server.admin.peers import End, is_own_user
+from server.admin.peers import SocketAddress, is_own_user
 from server.admin.problems import ProblemReader, checks_of
 from server.admin.regions import RegionBridge
 from server.admin.replies import Refusal, Reply
@@ -46,11 +46,11 @@ from server.admin.request_faults import RequestFaultBridge
 from server.admin.requests import RequestsBridge
 from server.admin.reset import ResetBridge
 from server.admin.rights import Rights
-from server.admin.routers import RouterProof
+from server.admin.routers import RouterCredentials
 from server.admin.routes import backup_needs, schedule_needs
 from server.admin.server import AdminServer
 from server.admin.sign_in import ROUTER_HEADER, SignIn, router_proof
-from server.admin.snapshots import ClusterSnapshots, Surroundings
+from server.admin.snapshots import ClusterSnapshots, RouterContext
 from server.admin.splits import SplitBridge
 from server.admin.throttling import ThrottlingBridge
 from server.admin.traffic import read_counters
@@ -80,7 +80,7 @@ ROTATE_MARGIN_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class Identity:
+class RouterIdentity:
     """Which router of which cluster this is, and what lies in the cluster's folder."""
 
     router_id: str
@@ -96,9 +96,9 @@ class RouterConsole:
     def __init__(
         self,
         settings: ClusterSettings,
-        identity: Identity,
+        identity: RouterIdentity,
         core: RouterCore,
-        answering: Callable[[], str],
+        responding_node: Callable[[], str],
         clock: Clock | None = None,
         *,
         gate: Gate | None = None,
@@ -112,8 +112,8 @@ class RouterConsole:
         self.host_names = frozenset({own.http_host, own.bind_host})
         self._counts = core.counts
         self.certificates = certificates_of(settings, ROUTER, identity.router_id)
-        proof = RouterProof(self.certificates, self._router_headers)
-        self._surroundings = Surroundings(settings, identity.router_id, core, identity.folder, proof)
+        credentials = RouterCredentials(self.certificates, self._router_headers)
+        self._context = RouterContext(settings, identity.router_id, core, identity.folder, credentials)
         self.cluster_id = identity.cluster_id
         self.own_region = settings.regions.own or DEFAULT_REGION
         # Lent only within this machine, and there to our own user: to others its file is closed, too.
@@ -126,7 +126,7 @@ class RouterConsole:
         self._transactions = TransactionReports(identity.cluster_id, self._clock.monotonic, self.certificates)
         wait_s = settings.timeouts.operation_ms / 1000 + settings.timeouts.table_activation_ms / 1000 + CALL_MARGIN_S
         operations = reject_remote_regions(core.operations, settings.regions)
-        self._calls = LoopCalls(operations, asyncio.get_running_loop(), answering, wait_s)
+        self._calls = LoopCalls(operations, asyncio.get_running_loop(), responding_node, wait_s)
         mappings = Mappings(core.cluster, Names(settings, identity.folder))
         self._triggers = partial(trigger_status, mappings, asyncio.get_running_loop(), wait_s)
         self.dax = DaxBridge(core.cluster, wait_s)
@@ -137,11 +137,11 @@ class RouterConsole:
         self.write_hold = WriteHoldBridge(core.cluster, wait_s, http_servers, identity.fault_token)
         self.splits = SplitBridge(core.cluster, wait_s)
         self.throttling = ThrottlingBridge(
-            core.cluster, wait_s, self.own_region, lambda: self._surroundings.places().addresses
+            core.cluster, wait_s, self.own_region, lambda: self._context.targets().addresses
         )
         checks = checks_of(core.cluster, mappings) | {"dax": self.dax.problems}
         problems = ProblemReader(checks, asyncio.get_running_loop())
-        snapshots = ClusterSnapshots(self._surroundings, problems, self.cluster_id, self._process_id, self._clock)
+        snapshots = ClusterSnapshots(self._context, problems, self.cluster_id, self._process_id, self._clock)
         self._feed = Feed(snapshots, self._clock)
         self._backups = BackupBridge(core.cluster, wait_s)
         self._encryption = EncryptionBridge(core.cluster, wait_s + ROTATE_MARGIN_S)
@@ -166,7 +166,7 @@ class RouterConsole:
 
     def transactions(self) -> bytes:
         """What the nodes say of transactions."""
-        return self._transactions.take(self._surroundings.places().addresses)
+        return self._transactions.take(self._context.targets().addresses)
 
     def triggers(self) -> bytes:
         """The triggers with their status."""
@@ -213,23 +213,23 @@ class RouterConsole:
     def call(self, caller: Caller, name: str, body: bytes, region: str, host: str) -> Reply:
         """A DynamoDB operation, answered as the service does."""
         region = _checked_region(region or self.own_region)
-        answer = self._calls.call(name, body, caller=caller, region=region, host=host)
-        headers = [("X-Trizone-Served-By", answer.served_by)] if answer.served_by else []
-        return Reply(answer.body, status=answer.status, headers=headers)
+        result = self._calls.call(name, body, caller=caller, region=region, host=host)
+        headers = [("X-Trizone-Served-By", result.served_by)] if result.served_by else []
+        return Reply(result.body, status=result.status, headers=headers)
 
-    def break_something(self, request: dict[str, Any], token: str, ends: tuple[End, End]) -> Reply:
+    def inject_fault(self, request: dict[str, Any], token: str, ends: tuple[SocketAddress, SocketAddress]) -> Reply:
         """A fault button; the answer has, by node, why it did not take part, or an empty text."""
         if not token and self._fault_token and is_own_user(*ends):
             token = self._fault_token
         if not token:
             raise Refusal(HTTPStatus.UNAUTHORIZED, "the cluster's fault token is required")
         try:
-            done = act(request, self._surroundings.places(), token, self.certificates)
-        except WrongFault as error:
+            done = apply_fault(request, self._context.targets(), token, self.certificates)
+        except InvalidFault as error:
             raise Refusal(HTTPStatus.BAD_REQUEST, str(error)) from error
         if WRONG_TOKEN in done.values():
             raise Refusal(HTTPStatus.UNAUTHORIZED, WRONG_TOKEN)
-        retired = retired_nodes(self._surroundings.layout)
+        retired = retired_nodes(self._context.layout)
         # A retired node is expected to be down.
         done = {node: why for node, why in done.items() if not (why and node in retired)}
         log.warning("console_fault", request=request, refused={node: why for node, why in done.items() if why})

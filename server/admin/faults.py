@@ -15,7 +15,7 @@ from typing import Any
 
 from router.routing.partition_map import PartitionMap
 from server.admin import limits
-from server.admin.nodes import WRONG_TOKEN, tell_faults
+from server.admin.nodes import WRONG_TOKEN, send_fault_requests
 from server.admin.replies import Refusal
 from topology.settings.cluster import ClusterSettings
 from wire import faults_pb2 as pb
@@ -24,12 +24,12 @@ from wire.fault_rules import RulesByNode, az_rules, machine_rule
 from wire.tls import Certificates
 
 
-class WrongFault(ValueError):
+class InvalidFault(ValueError):
     """A request that cannot be; the text says why."""
 
 
 @dataclass(frozen=True, slots=True)
-class Places:
+class FaultTargets:
     """Who can be broken: AZs of nodes and routers by id, and where nodes are told."""
 
     nodes: Mapping[str, str]
@@ -43,7 +43,7 @@ def require_fault_token(request: Mapping[str, Any], fault_token: str) -> None:
         raise Refusal(HTTPStatus.UNAUTHORIZED, WRONG_TOKEN)
 
 
-def places_of(settings: ClusterSettings, routing: PartitionMap | None, layout: Catalog) -> Places:
+def fault_targets_of(settings: ClusterSettings, routing: PartitionMap | None, layout: Catalog) -> FaultTargets:
     """The routers of the settings, and the nodes of the router's own map or of `layout`, whichever is newer."""
     zones = {node.id: node.az for node in layout.nodes or settings.nodes}
     addresses = {node.id: node.address for node in layout.nodes}
@@ -51,43 +51,45 @@ def places_of(settings: ClusterSettings, routing: PartitionMap | None, layout: C
         zones, addresses = dict(routing.azs), dict(routing.addresses)
     # A founding node's address in the settings takes precedence over the catalog's.
     addresses |= {node.id: node.address for node in settings.nodes if node.id in zones}
-    return Places(zones, settings.routing_zones, addresses)
+    return FaultTargets(zones, settings.routing_zones, addresses)
 
 
-def rules_for(request: Mapping[str, Any], places: Places) -> RulesByNode:
-    """What each node is told for a button. Raises WrongFault."""
+def rules_for(request: Mapping[str, Any], targets: FaultTargets) -> RulesByNode:
+    """What each node is told for a button. Raises InvalidFault."""
     action, target = request.get("action"), str(request.get("target", ""))
-    if action in ("kill", "pause") and target not in places.nodes:
-        raise WrongFault(f"node {target!r} does not exist in this cluster")
+    if action in ("kill", "pause") and target not in targets.nodes:
+        raise InvalidFault(f"node {target!r} does not exist in this cluster")
     if action == "kill":
         return {target: [machine_rule(for_s=1.0, kill=True)]}
     if action == "pause":
         for_s = _number(request, "seconds", limits.PAUSE_S_MAX)
         return {target: [machine_rule(for_s=for_s, pause_ms=round(for_s * 1000))]}
     if action not in ("cut", "delay"):
-        raise WrongFault(f"unknown action {action!r}; expected kill, pause, cut, delay or heal")
+        raise InvalidFault(f"unknown action {action!r}; expected kill, pause, cut, delay or heal")
     latency_ms = round(_number(request, "ms", limits.DELAY_MS_MAX)) if action == "delay" else 0
     for_s = _number(request, "seconds", limits.FAULT_S_MAX)
     try:
-        return az_rules(target, nodes=places.nodes, routers=places.routers, for_s=for_s, latency_ms=latency_ms)
+        return az_rules(target, nodes=targets.nodes, routers=targets.routers, for_s=for_s, latency_ms=latency_ms)
     except KeyError as error:
-        raise WrongFault(error.args[0]) from error
+        raise InvalidFault(error.args[0]) from error
 
 
-def _number(request: Mapping[str, Any], name: str, most: float) -> float:
+def _number(request: Mapping[str, Any], name: str, maximum: float) -> float:
     value = request.get(name)
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 1 <= value <= most:
-        raise WrongFault(f"{name} must be a number from 1 to {most:g}")
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 1 <= value <= maximum:
+        raise InvalidFault(f"{name} must be a number from 1 to {maximum:g}")
     return float(value)
 
 
-def act(
-    request: Mapping[str, Any], places: Places, token: str, certificates: Certificates | None = None
+def apply_fault(
+    request: Mapping[str, Any], targets: FaultTargets, token: str, certificates: Certificates | None = None
 ) -> dict[str, str]:
-    """Do what a button asks for; by node why it did not take part, or "". Raises WrongFault."""
-    told: dict[str, Any]
+    """Do what a button asks for; by node why it did not take part, or "". Raises InvalidFault."""
+    requests: dict[str, Any]
     if request.get("action") == "heal":
-        told = {node: pb.ClearFaultsRequest() for node in places.nodes}
+        requests = {node: pb.ClearFaultsRequest() for node in targets.nodes}
     else:
-        told = {node: pb.SetFaultsRequest(rules=rules, keep=True) for node, rules in rules_for(request, places).items()}
-    return tell_faults(places.addresses, told, token, certificates)
+        requests = {
+            node: pb.SetFaultsRequest(rules=rules, keep=True) for node, rules in rules_for(request, targets).items()
+        }
+    return send_fault_requests(targets.addresses, requests, token, certificates)

@@ -29,7 +29,7 @@ SESSION_S = 12 * 3600
 SESSIONS_MAX = 1024
 SESSIONS_PER_PRINCIPAL_MAX = 32
 # How long an open page may see the names of tables before its conditions, such as the time, are evaluated again.
-RIGHTS_KEPT_S = 5.0
+RIGHTS_CACHE_S = 5.0
 
 # --- snapshots of the cluster, while somebody watches -------------------------------------------------------------
 SNAPSHOT_INTERVAL_S = 0.5
@@ -39,7 +39,7 @@ SNAPSHOT_WAIT_S = 0.35
 # end, so that a stopped process is seen within a second.
 SILENT_AFTER_S = 0.7
 # One question to a node or router is given up after so long; there is one at a time for each.
-ANSWER_MAX_S = 3.0
+RESPONSE_S_MAX = 3.0
 # Rates and quantiles are taken over this time, or since the previous snapshot if that is longer ago.
 RATE_WINDOW_S = 2.75
 # Snapshots that are remembered to say how long a follower has been behind: a minute. Longer is said as "more than".
@@ -47,7 +47,7 @@ LAG_SNAPSHOTS = 120
 # A stream without news says so that often, so that a closed page is noticed.
 KEEPALIVE_S = 5.0
 # Other routers whose requests are counted in.
-ROUTERS_ASKED_MAX = 16
+ROUTERS_POLLED_MAX = 16
 # Of another router's counters.
 COUNTERS_BYTES_MAX = 256 * 1024
 

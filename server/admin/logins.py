@@ -17,7 +17,7 @@ _T = TypeVar("_T")
 _SECRET_BYTES = 32
 
 
-class TooMany(Exception):
+class StoreFull(Exception):
     """The store is full of other principals' entries."""
 
 
@@ -40,7 +40,7 @@ class SecretStore(Generic[_T]):
         self._entries: dict[bytes, _Entry[_T]] = {}
 
     def add(self, owner: str, value: _T) -> str:
-        """Return a new secret for `value`. An owner at its limit loses its oldest entry. Raises TooMany."""
+        """Return a new secret for `value`. An owner at its limit loses its oldest entry. Raises StoreFull."""
         secret, now_s = secrets.token_urlsafe(_SECRET_BYTES), self._now_s()
         with self._lock:
             self._entries = {digest: one for digest, one in self._entries.items() if one.expires_s > now_s}
@@ -48,7 +48,7 @@ class SecretStore(Generic[_T]):
             if len(own) >= self._per_owner_max:
                 del self._entries[own[0]]
             if len(self._entries) >= self._total_max:
-                raise TooMany
+                raise StoreFull
             self._entries[_digest(secret)] = _Entry(owner, value, now_s + self._lifetime_s)
         return secret
 

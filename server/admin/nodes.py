@@ -35,27 +35,27 @@ class _Node:
 
     def __init__(self, address: str, certificates: Certificates | None) -> None:
         self.channel = BlockingChannel(address, certificates)
-        self.asked: Any = None
+        self.call: Any = None
         self.snapshot = NodeSnapshot(SILENT, "no response yet")
-        self.heard_s = 0.0
+        self.responded_s = 0.0
 
-    def ask(self, answered: threading.Event) -> bool:
-        """Begin to ask, unless a question is under way; says which. Sets `answered` when the question has an end."""
-        if self.asked is not None:
+    def poll(self, finished: threading.Event) -> bool:
+        """Begin to ask, unless a question is under way; says which. Sets `finished` when the question has an end."""
+        if self.call is not None:
             return False
-        self.asked = self.channel.start(ADMIN_STATUS, pb.StatusRequest(), pb.NodeStatus, limits.ANSWER_MAX_S)
-        self.asked.add_done_callback(lambda _: answered.set())
+        self.call = self.channel.start(ADMIN_STATUS, pb.StatusRequest(), pb.NodeStatus, limits.RESPONSE_S_MAX)
+        self.call.add_done_callback(lambda _: finished.set())
         return True
 
     def read(self, node_id: str, cluster_id: str, now_s: float) -> None:
         """Take the answer if there is one by now."""
-        if self.asked is None or not self.asked.done():
+        if self.call is None or not self.call.done():
             return
-        asked, self.asked = self.asked, None
-        error = asked.exception()
+        call, self.call = self.call, None
+        error = call.exception()
         if error is None:
-            status: pb.NodeStatus = asked.result()
-            self.heard_s = now_s
+            status: pb.NodeStatus = call.result()
+            self.responded_s = now_s
             self.snapshot = NodeSnapshot(UP, status=status)
             if (status.node_id, status.cluster_id) != (node_id, cluster_id):
                 self.snapshot = NodeSnapshot(DOWN, f"a different process is listening at {self.channel.address}")
@@ -74,9 +74,9 @@ class StateReader:
         self._cluster_id = cluster_id
         self._now_s = clock.monotonic
         self._nodes: dict[str, _Node] = {}
-        self._answered = threading.Event()
+        self._finished = threading.Event()
 
-    def ask(self, addresses: Mapping[str, str], wait_s: float) -> None:
+    def poll(self, addresses: Mapping[str, str], wait_s: float) -> None:
         """Begin to ask the nodes at these addresses by id, and wait for answers at most `wait_s`."""
         for removed in self._nodes.keys() - addresses.keys():
             self._nodes.pop(removed).channel.close()
@@ -88,13 +88,13 @@ class StateReader:
                     known.channel.close()
                 known = self._nodes[node_id] = _Node(address, self._certificates)
             # Who has not answered the last question yet is not waited for again.
-            if known.ask(self._answered):
+            if known.poll(self._finished):
                 awaited.append(known)
         until_s = self._now_s() + wait_s
-        while not all(node.asked.done() for node in awaited):
-            if not self._answered.wait(max(0.0, until_s - self._now_s())):
+        while not all(node.call.done() for node in awaited):
+            if not self._finished.wait(max(0.0, until_s - self._now_s())):
                 return
-            self._answered.clear()
+            self._finished.clear()
 
     def read(self) -> dict[str, NodeSnapshot]:
         """What is known of each node now."""
@@ -102,9 +102,9 @@ class StateReader:
         snapshots = {}
         for node_id, node in self._nodes.items():
             node.read(node_id, self._cluster_id, now_s)
-            is_stale = node.snapshot.state == UP and now_s - node.heard_s > limits.SILENT_AFTER_S
+            is_stale = node.snapshot.state == UP and now_s - node.responded_s > limits.SILENT_AFTER_S
             snapshots[node_id] = (
-                NodeSnapshot(SILENT, f"no response for {now_s - node.heard_s:.1f} s") if is_stale else node.snapshot
+                NodeSnapshot(SILENT, f"no response for {now_s - node.responded_s:.1f} s") if is_stale else node.snapshot
             )
         return snapshots
 
@@ -114,7 +114,7 @@ class StateReader:
         self._nodes.clear()
 
 
-def tell_faults(
+def send_fault_requests(
     addresses: Mapping[str, str], requests: Mapping[str, Any], token: str, certificates: Certificates | None = None
 ) -> dict[str, str]:
     """Send each node its SetFaultsRequest or ClearFaultsRequest, all at once; by node why it did not take it, or ""."""

@@ -29,9 +29,9 @@ class RegionBridge(LoopBridge, Collector):
 
     def link(self, body: bytes) -> bytes:
         """Delay, pause or resume a link. Raises Refusal."""
-        answer = self._run(set_link(self._cluster, body))
-        log.warning("region_link_set", **answer)
-        return orjson.dumps(answer)
+        result = self._run(set_link(self._cluster, body))
+        log.warning("region_link_set", **result)
+        return orjson.dumps(result)
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
         """Called by prometheus_client for each scrape."""

@@ -82,7 +82,7 @@ class SnapshotFilter:
         # The check takes time for every table, so its result is kept until something changes.
         if last is None or last[0] is not caller or last[1] is not tables or now_s > last[2]:
             self._sees_tables = not self._rights.denial(caller, *routes.SUMMARIZED)
-            self._checked = caller, tables, now_s + limits.RIGHTS_KEPT_S
+            self._checked = caller, tables, now_s + limits.RIGHTS_CACHE_S
         if self._sees_tables or not snapshot:
             return snapshot
         return orjson.dumps(routes.without_tables(orjson.loads(snapshot)))

@@ -25,10 +25,10 @@ log = get_logger()
 
 _DISCARDED_BYTES = 256 * 1024
 # For the thread of a disconnected peer to end.
-_ROOM_S_MAX = 0.5
+_THREAD_EXIT_S_MAX = 0.5
 
 
-class _Answer(Exchange):
+class _LoggedExchange(Exchange):
     """One request; what fails is one log line, not a traceback on standard error."""
 
     server_software = "trizone"
@@ -67,7 +67,7 @@ class _DeadlineReader(io.RawIOBase):
 
 class _Connection(QuietHandler):
     timeout = limits.SOCKET_IDLE_S
-    exchange_type = _Answer
+    exchange_type = _LoggedExchange
 
     def handle_one_request(self) -> None:
         """As the parent's, with a deadline for the request."""
@@ -110,7 +110,7 @@ class AdminServer(ThreadedServer):
 
     def process_request(self, request: Any, client_address: Any) -> None:
         """A thread for the connection, if there is one left."""
-        if not self._free.acquire(blocking=False) and not self._make_room():
+        if not self._free.acquire(blocking=False) and not self._evict_waiting_peer():
             if (now_s := SystemClock.monotonic()) >= self._next_log_s:
                 self._next_log_s = now_s + limits.REFUSAL_LOG_INTERVAL_S
                 log.warning("console_connection_refused", connections_max=limits.CONNECTIONS_MAX)
@@ -123,10 +123,10 @@ class AdminServer(ThreadedServer):
             self._free.release()
             raise
 
-    def _make_room(self) -> bool:
+    def _evict_waiting_peer(self) -> bool:
         """On a secure cluster, take the place of a peer that has not sent its request, or does not close."""
         is_secure = math.isfinite(self.request_s_max)
-        return is_secure and self.peers.disconnect_oldest() and self._free.acquire(timeout=_ROOM_S_MAX)
+        return is_secure and self.peers.disconnect_oldest() and self._free.acquire(timeout=_THREAD_EXIT_S_MAX)
 
     def process_request_thread(self, request: Any, client_address: Any) -> None:
         """In the thread of the connection."""

@@ -18,7 +18,7 @@ from dynamo.errors import DynamoError
 from router.access.gate import USER_AGENT_CHARACTERS_MAX, Gate, Login
 from runtime.wsgi import CERTIFICATE_S_LEFT, ROLE
 from server.admin import limits
-from server.admin.logins import SecretStore, TooMany
+from server.admin.logins import SecretStore, StoreFull
 from server.admin.replies import Refusal
 from server.admin.routes import COUNTERS, METRICS
 from wire.tls_roles import OPERATOR, ROUTER
@@ -125,7 +125,7 @@ class SignIn:
         try:
             # A role counts as one principal, because its holder can choose any number of session names.
             return store.add(principal.role_arn or principal.arn, visitor)
-        except TooMany:
+        except StoreFull:
             raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, f"this router's console has too many {what}") from None
 
     def _set_cookie(self, value: str, lifetime_s: int) -> tuple[str, str]:

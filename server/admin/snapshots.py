@@ -18,12 +18,20 @@ import orjson
 from router.operations.tables import SYSTEM_REGION
 from runtime.clock import Clock
 from server.admin import limits
-from server.admin.cluster_view import UP, LagMemory, NodeSnapshot, is_degraded, node_of, partitions_of, storage_problems
-from server.admin.faults import Places, places_of
+from server.admin.cluster_view import (
+    UP,
+    LagHistory,
+    NodeSnapshot,
+    is_degraded,
+    node_of,
+    partitions_of,
+    storage_problems,
+)
+from server.admin.faults import FaultTargets, fault_targets_of
 from server.admin.history import History, Observation
 from server.admin.nodes import StateReader
 from server.admin.problems import ProblemReader, utc_text
-from server.admin.routers import CounterReader, HealthReader, RouterProof
+from server.admin.routers import CounterReader, HealthReader, RouterCredentials
 from server.admin.splits import family_view
 from server.admin.traffic import Traffic, read_counters
 from server.admin.triggers import stream_sizes
@@ -38,13 +46,13 @@ from wire.catalog_pb2 import Catalog
 from wire.router_health import OWN_REASONS, RouterHealth
 
 
-class Surroundings:
+class RouterContext:
     """What the router knows of the cluster without asking anybody."""
 
     def __init__(
-        self, settings: ClusterSettings, router_id: str, core: RouterCore, folder: Path, proof: RouterProof
+        self, settings: ClusterSettings, router_id: str, core: RouterCore, folder: Path, credentials: RouterCredentials
     ) -> None:
-        self.proof = proof
+        self.credentials = credentials
         self.settings = settings
         self.router_id = router_id
         self.core = core
@@ -52,9 +60,9 @@ class Surroundings:
         # The newest that a node has reported, or empty. The thread that takes snapshots replaces it as a whole.
         self.layout = Catalog()
 
-    def places(self) -> Places:
+    def targets(self) -> FaultTargets:
         """The routers of the settings, and the nodes of the newest catalog, or of the settings until there is one."""
-        return places_of(self.settings, self.core.copy.partition_map, self.layout)
+        return fault_targets_of(self.settings, self.core.copy.partition_map, self.layout)
 
     def command(self, *words: str) -> str:
         """The command line to show for these arguments of `trizone`."""
@@ -83,30 +91,30 @@ class ClusterSnapshots:
     """Takes snapshots, one after the other, in one thread."""
 
     def __init__(
-        self, surroundings: Surroundings, problems: ProblemReader, cluster_id: str, process_id: str, clock: Clock
+        self, context: RouterContext, problems: ProblemReader, cluster_id: str, process_id: str, clock: Clock
     ) -> None:
-        self._surroundings = surroundings
+        self._context = context
         self._problems = problems
         self._process_id = process_id
         self._clock = clock
-        settings = surroundings.settings
-        own = settings.router(surroundings.router_id)
+        settings = context.settings
+        own = settings.router(context.router_id)
         others = [router for router in settings.routers if router.id != own.id]
-        self._states = StateReader(cluster_id, clock, surroundings.proof.certificates)
-        self._counters = CounterReader(others, surroundings.proof)
+        self._states = StateReader(cluster_id, clock, context.credentials.certificates)
+        self._counters = CounterReader(others, context.credentials)
         # Itself where it is bound: its name may belong to a network that is cut off.
         self._health = HealthReader(
-            [own.model_copy(update={"http_host": own.bind_host}), *others], cluster_id, surroundings.proof
+            [own.model_copy(update={"http_host": own.bind_host}), *others], cluster_id, context.credentials
         )
         self._traffic = Traffic()
-        self._memory = LagMemory()
+        self._lag_history = LagHistory()
         self._history = History(own.id)
         # A layout's version and the number of its planned moves, which takes a while to compute.
         self._planned = (0, 0)
 
     @property
     def record_interval_s(self) -> float:
-        count = len(self._surroundings.layout.partitions) - 1
+        count = len(self._context.layout.partitions) - 1
         return max(limits.RECORD_INTERVAL_S, limits.RECORD_INTERVAL_S_PER_PARTITION * count)
 
     def record(self) -> None:
@@ -117,42 +125,44 @@ class ClusterSnapshots:
         self, wait_s: float, problem_interval_s: float
     ) -> tuple[Observation, list[pb.NodeStatus], dict[str, list[Problem]]]:
         """The observation that was added to the history, the nodes' status, and problems by the page that has more."""
-        core = self._surroundings.core
-        places = self._surroundings.places()
-        self._counters.ask()
-        self._states.ask(places.addresses, wait_s)
+        core = self._context.core
+        targets = self._context.targets()
+        self._counters.poll()
+        self._states.poll(targets.addresses, wait_s)
         snapshots = self._states.read()
-        heard = [one.status for one in snapshots.values() if one.status is not None]
-        layout = node_progress.newest_layout(heard)
-        if layout is not None and layout.version > self._surroundings.layout.version:
-            self._surroundings.layout = layout
+        statuses = [one.status for one in snapshots.values() if one.status is not None]
+        layout = node_progress.newest_layout(statuses)
+        if layout is not None and layout.version > self._context.layout.version:
+            self._context.layout = layout
         counters = self._counters.read()
         now_s = self._clock.monotonic()
-        self._traffic.add(now_s, {self._surroundings.router_id: read_counters(core.counts), **counters})
+        self._traffic.add(now_s, {self._context.router_id: read_counters(core.counts), **counters})
         known = core.copy.partition_map
-        partitions = partitions_of(snapshots, dict(known.replicas) if known is not None else {}, self._memory, now_s)
-        of_nodes = [*storage_problems(heard, utc_text), *space_problems(heard), *node_key_problems(heard)]
-        found = {"cluster": of_nodes, **self._problems.read(now_s, problem_interval_s)}
+        partitions = partitions_of(
+            snapshots, dict(known.replicas) if known is not None else {}, self._lag_history, now_s
+        )
+        node_problems = [*storage_problems(statuses, utc_text), *space_problems(statuses), *node_key_problems(statuses)]
+        found = {"cluster": node_problems, **self._problems.read(now_s, problem_interval_s)}
         problems = {page: [_shortened(one) for one in some] for page, some in found.items()}
         seen = Observation(
             at_ms=self._clock.wall_ms(),
-            nodes=self._nodes(places, snapshots, partitions),
+            nodes=self._nodes(targets, snapshots, partitions),
             partitions=partitions,
             traffic=self._traffic.report(),
             silent_routers=self._counters.silent,
             problems={one.subject: one for some in problems.values() for one in some},
-            layout=self._surroundings.layout,
+            layout=self._context.layout,
         )
         self._history.add(seen)
-        return seen, heard, problems
+        return seen, statuses, problems
 
     def take(self) -> bytes:
         """Ask everybody and say how things are."""
-        settings, copy = self._surroundings.settings, self._surroundings.core.copy
-        self._health.ask()
-        seen, heard, problems = self._observe(limits.SNAPSHOT_WAIT_S, limits.PROBLEM_INTERVAL_S)
-        full = full_disks(heard)
-        health = {name: replace(said, reason=said.reason or full) for name, said in self._health.read().items()}
+        settings, copy = self._context.settings, self._context.core.copy
+        self._health.poll()
+        seen, statuses, problems = self._observe(limits.SNAPSHOT_WAIT_S, limits.PROBLEM_INTERVAL_S)
+        full = full_disks(statuses)
+        health = {name: replace(one, reason=one.reason or full) for name, one in self._health.read().items()}
         figures = ClusterHealth(
             nodes=sum(node["state"] == UP or not node["retired"] for node in seen.nodes),
             nodes_up=sum(node["state"] == UP for node in seen.nodes),
@@ -160,7 +170,7 @@ class ClusterSnapshots:
             routers_serving=sum(one.takes_writes for one in health.values()),
             leaders={partition["id"]: partition["leader"] for partition in seen.partitions},
         )
-        is_whole = figures.is_led and figures.routers_serving == figures.routers and not is_degraded(seen.nodes)
+        is_healthy = figures.is_led and figures.routers_serving == figures.routers and not is_degraded(seen.nodes)
         return orjson.dumps(
             {
                 "process": self._process_id,
@@ -168,10 +178,10 @@ class ClusterSnapshots:
                 "cluster": settings.cluster.name,
                 "region": settings.regions.own,
                 "has_dax": bool(settings.dax.nodes),
-                "router": self._surroundings.router_id,
+                "router": self._context.router_id,
                 "summary": figures.summary,
                 "takes_writes": figures.takes_writes,
-                "needs_attention": not is_whole or bool(seen.problems),
+                "needs_attention": not is_healthy or bool(seen.problems),
                 "problems": [
                     {"page": page, "subject": first.subject, "detail": first.detail, "more": len(more)}
                     for page, some in problems.items()
@@ -180,41 +190,41 @@ class ClusterSnapshots:
                 "nodes": seen.nodes,
                 "routers": self._routers(health),
                 "partitions": seen.partitions,
-                "family": family_view(seen.layout, heard),
+                "family": family_view(seen.layout, statuses),
                 "partitions_max": settings.partitions.count_limit,
-                **self._changes(seen.layout, heard),
+                **self._changes(seen.layout, statuses),
                 "traffic": seen.traffic,
                 "history": self._history.to_json(),
                 "regions": sorted({region for region, _ in copy.tables.by_name} - {SYSTEM_REGION}),
-                "streams": stream_sizes(copy.streams.values(), heard),
+                "streams": stream_sizes(copy.streams.values(), statuses),
             }
         )
 
-    def _changes(self, layout: Catalog, heard: list[pb.NodeStatus]) -> dict[str, Any]:
+    def _changes(self, layout: Catalog, statuses: list[pb.NodeStatus]) -> dict[str, Any]:
         """The moves of replicas, and advice on nodes that are down or do not serve."""
-        surroundings = self._surroundings
+        context = self._context
         if self._planned[0] != layout.version:
             self._planned = (layout.version, len(balance.planned_moves(layout)))
         return {
-            "moves": [asdict(move) for move in node_progress.moves_in_progress(layout, heard)],
+            "moves": [asdict(move) for move in node_progress.moves_in_progress(layout, statuses)],
             "planned_moves": self._planned[1],
             "advice": node_progress.advice(
                 layout,
-                {status.node_id for status in heard},
-                surroundings.settings.membership.replace_after_ms,
-                lambda words: surroundings.command(*words.split()),
+                {status.node_id for status in statuses},
+                context.settings.membership.replace_after_ms,
+                lambda words: context.command(*words.split()),
             ),
         }
 
     def _nodes(
-        self, places: Places, snapshots: Mapping[str, NodeSnapshot], partitions: list[dict[str, Any]]
+        self, targets: FaultTargets, snapshots: Mapping[str, NodeSnapshot], partitions: list[dict[str, Any]]
     ) -> list[dict[str, Any]]:
         leaders = [partition["leader"] for partition in partitions]
-        layout = self._surroundings.layout
+        layout = self._context.layout
         states, retired = node_progress.node_states(layout), node_progress.retired_nodes(layout)
         drawn = []
         # By length first, so that n10 follows n9.
-        for node, az in sorted(places.nodes.items(), key=lambda one: (one[1], len(one[0]), one[0])):
+        for node, az in sorted(targets.nodes.items(), key=lambda one: (one[1], len(one[0]), one[0])):
             if node in layout.former_nodes:
                 continue
             view = node_of(
@@ -226,7 +236,7 @@ class ClusterSnapshots:
                 retired=node in retired,
             )
             if not view["uptime_s"]:
-                view["start_command"] = self._surroundings.start_command(node)
+                view["start_command"] = self._context.start_command(node)
             drawn.append(view)
         return drawn
 
@@ -235,12 +245,12 @@ class ClusterSnapshots:
             {
                 "id": router.id,
                 "az": router.az,
-                "endpoint": self._surroundings.settings.endpoint_of(router),
+                "endpoint": self._context.settings.endpoint_of(router),
                 "is_up": health[router.id].serves,
                 "responds": health[router.id].serves or health[router.id].reason in OWN_REASONS,
                 "reason": health[router.id].reason,
             }
-            for router in self._surroundings.settings.routers
+            for router in self._context.settings.routers
         ]
 
     def close(self) -> None:

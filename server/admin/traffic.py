@@ -91,8 +91,8 @@ class Traffic:
         summed: dict[str, list[int]] = {}
         for router in {router for _, routers in self._snapshots for router in routers}:
             # A snapshot that timed out is left out: the next response has what was counted meanwhile.
-            heard = [routers[router] for _, routers in self._snapshots if router in routers]
-            for before, now in pairwise(heard):
+            readings = [routers[router] for _, routers in self._snapshots if router in routers]
+            for before, now in pairwise(readings):
                 for name, grown in _difference(now, before).items():
                     known = summed.setdefault(name, [0] * len(grown))
                     summed[name] = [one + other for one, other in zip(known, grown, strict=True)]

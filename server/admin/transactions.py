@@ -1,7 +1,7 @@
 """The transactions of the cluster for the console's page, asked of all nodes.
 
 Made by server.admin.console, used by the threads of the admin port. Invariant: the nodes are asked once at a time and
-at most every ANSWER_KEPT_S, however many pages are open; with none nobody is asked.
+at most every REPORT_CACHE_S, however many pages are open; with none nobody is asked.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from wire.tls import Certificates
 from wire.transaction_reports import fetch_transactions
 
 # Half of how often a page asks.
-ANSWER_KEPT_S = 0.5
+REPORT_CACHE_S = 0.5
 
 
 class TransactionReports:
@@ -29,17 +29,17 @@ class TransactionReports:
         self._now_s = now_s
         self._lock = threading.Lock()
         self._channels = Channels({}, certificates)
-        self._answer = b""
-        self._answered_s = 0.0
+        self._report = b""
+        self._fetched_s = 0.0
 
     def take(self, addresses: Mapping[str, str]) -> bytes:
         """What the nodes at these addresses, by id, say: JSON as `trizone transactions --json` prints it."""
         with self._lock:
-            if not self._answer or self._now_s() - self._answered_s >= ANSWER_KEPT_S:
+            if not self._report or self._now_s() - self._fetched_s >= REPORT_CACHE_S:
                 self._channels.set_addresses(addresses)
                 found = view_of(fetch_transactions(self._channels, self._cluster_id, limits.SILENT_AFTER_S))
-                self._answer, self._answered_s = orjson.dumps(found.to_json()), self._now_s()
-            return self._answer
+                self._report, self._fetched_s = orjson.dumps(found.to_json()), self._now_s()
+            return self._report
 
     def close(self) -> None:
         with self._lock:

@@ -108,7 +108,7 @@ class Feed:
             self._is_closed = True
             self._changed.notify_all()
         if self._thread.is_alive():
-            self._thread.join(limits.ANSWER_MAX_S)
+            self._thread.join(limits.RESPONSE_S_MAX)
 
     def _run(self) -> None:
         due_s = self._now_s() + self._source.record_interval_s

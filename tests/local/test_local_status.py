@@ -22,7 +22,7 @@ from local.status.text import (
     summary,
     trouble_lines,
 )
-from server.admin.cluster_view import UP, LagMemory, NodeSnapshot, partitions_of
+from server.admin.cluster_view import UP, LagHistory, NodeSnapshot, partitions_of
 from topology.settings.cluster import load_settings
 from wire import data_pb2 as pb
 
@@ -363,7 +363,7 @@ def test_who_led_an_older_term_is_deposed() -> None:
 def test_the_console_says_the_same_of_the_same_answers() -> None:
     status = collect(SETTINGS, "c-1", LED, [RouterAnswer("r1", True)], {})
     snapshots = {one.node_id: NodeSnapshot(UP, status=one.status) for one in LED}
-    drawn = partitions_of(snapshots, {}, LagMemory(), 0.0)
+    drawn = partitions_of(snapshots, {}, LagHistory(), 0.0)
     assert {one["id"]: (one["leader"], one["term"]) for one in drawn} == {
         row.id: (row.leader, row.term) for row in status.partitions
     }

@@ -23,7 +23,7 @@ from local.supervision.leader_waits import HAND_OVER_TIMEOUT_S, await_preferred_
 from router.routing.partition_map import PartitionMap
 from runtime.clock import ManualClock
 from server.admin.cluster_view import DOWN, UP, NodeSnapshot, is_degraded, node_of
-from server.admin.faults import places_of, rules_for
+from server.admin.faults import fault_targets_of, rules_for
 from server.admin.history import History, Observation
 from topology.catalog.state_machine import bootstrap_catalog
 from topology.placement import nodes
@@ -243,10 +243,10 @@ def test_the_console_does_not_miss_a_retired_node(retired: bool) -> None:
 def test_faults_reach_added_nodes_and_not_removed_ones() -> None:
     older, newer = layout(1), layout(9, on=MOVED, n1="removed", n4="active")
     for routing, reported in ((older, newer), (newer, older)):
-        places = places_of(SETTINGS, PartitionMap(routing), reported)
+        places = fault_targets_of(SETTINGS, PartitionMap(routing), reported)
         assert places.addresses == {"n2": "127.0.0.1:7102", "n3": "127.0.0.1:7103", "n4": "127.0.0.1:7104"}
         assert sorted(rules_for({"action": "cut", "target": "az-a", "seconds": 5}, places)) == ["n2", "n3", "n4"]
-    assert list(places_of(SETTINGS, None, pb.Catalog()).addresses) == ["n1", "n2", "n3"]
+    assert list(fault_targets_of(SETTINGS, None, pb.Catalog()).addresses) == ["n1", "n2", "n3"]
 
 
 def events(*layouts: pb.Catalog) -> list[str]:

@@ -37,7 +37,7 @@ def node_at(server: socket.socket) -> NodeSettings:
 
 def test_a_connection_attempt_that_times_out_before_the_call_is_a_timeout(paused: socket.socket) -> None:
     with NodeProbe([node_at(paused)], "c") as probe:
-        assert [answer.reason for answer in probe.ask(60)] == ["timed out"]
+        assert [answer.reason for answer in probe.poll(60)] == ["timed out"]
 
 
 @pytest.mark.parametrize(
@@ -76,12 +76,12 @@ def test_an_operator_names_the_timeout(paused: socket.socket) -> None:
 def test_the_console_shows_a_paused_node_as_silent_and_a_stopped_one_as_down(paused: socket.socket) -> None:
     reader, addresses = StateReader("c", SystemClock()), {"n4": node_at(paused).address}
     try:
-        reader.ask(addresses, 60)
+        reader.poll(addresses, 60)
         assert reader.read()["n4"].state == "silent"
         paused.close()
         # The first call may still get the error of the previous attempt to connect.
         for _ in range(2):
-            reader.ask(addresses, 60)
+            reader.poll(addresses, 60)
             state = reader.read()["n4"].state
         assert state == "down"
     finally:

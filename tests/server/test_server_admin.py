@@ -12,8 +12,8 @@ import pytest
 from router.counts import LATENCY_BOUNDS_S, Counts
 from runtime.clock import SystemClock
 from server.admin import guard, limits
-from server.admin.cluster_view import LagMemory, NodeSnapshot, partitions_of
-from server.admin.faults import Places, WrongFault, rules_for
+from server.admin.cluster_view import LagHistory, NodeSnapshot, partitions_of
+from server.admin.faults import FaultTargets, InvalidFault, rules_for
 from server.admin.peers import is_own_user, user_of
 from server.admin.traffic import Traffic, checked_counters, quantile_ms, read_counters
 from server.admin.watcher import Feed, TooManyViewers
@@ -21,7 +21,7 @@ from wire import data_pb2 as pb
 
 pytestmark = pytest.mark.unit
 
-PLACES = Places(
+PLACES = FaultTargets(
     nodes={"n1": "az-a", "n2": "az-b", "n3": "az-c"},
     routers={"r1": "az-a"},
     addresses={"n1": "h:1", "n2": "h:2", "n3": "h:3"},
@@ -165,20 +165,20 @@ def snapshots(**replicas: pb.ReplicaStatus) -> dict[str, NodeSnapshot]:
 
 def test_the_leader_is_who_says_so_in_the_highest_term() -> None:
     seen = snapshots(n1=replica("leader", 4, 9), n2=replica("leader", 5, 12), n3=replica("follower", 5, 11))
-    [drawn] = partitions_of(seen, {1: ("n1", "n2", "n3")}, LagMemory(), 0.0)
+    [drawn] = partitions_of(seen, {1: ("n1", "n2", "n3")}, LagHistory(), 0.0)
     assert (drawn["leader"], drawn["term"]) == ("n2", 5)
     roles = {one["node"]: (one["role"], one["lag"]) for one in drawn["replicas"]}
     assert roles == {"n1": ("deposed", 3), "n2": ("leader", 0), "n3": ("follower", 1)}
 
 
 def test_who_says_nothing_is_unknown_and_nobody_leads_for_it() -> None:
-    [drawn] = partitions_of({"n1": NodeSnapshot("down")}, {1: ("n1", "n2")}, LagMemory(), 0.0)
+    [drawn] = partitions_of({"n1": NodeSnapshot("down")}, {1: ("n1", "n2")}, LagHistory(), 0.0)
     assert drawn["leader"] == ""
     assert {one["role"] for one in drawn["replicas"]} == {"unknown"}
 
 
 def test_staleness_counts_from_when_the_leader_had_what_the_follower_lacks() -> None:
-    memory = LagMemory()
+    memory = LagHistory()
 
     def behind(now_s: float, leader: int, follower: int) -> int:
         seen = snapshots(n1=replica("leader", 1, leader), n2=replica("follower", 1, follower))
@@ -194,7 +194,7 @@ def test_staleness_counts_from_when_the_leader_had_what_the_follower_lacks() -> 
 
 
 def test_a_replica_that_is_still_arriving_is_not_stale() -> None:
-    memory, leader = LagMemory(), replica("leader", 1, 10)
+    memory, leader = LagHistory(), replica("leader", 1, 10)
     leader.learners.append("n4")
     seen = snapshots(n1=leader, n2=replica("follower", 1, 1), n4=replica("follower", 1, 1))
     partitions_of(seen, {}, memory, 0.0)
@@ -230,7 +230,7 @@ def test_a_button_becomes_rules_for_the_nodes_that_must_know() -> None:
     ],
 )
 def test_a_wrong_button_breaks_nothing(request_: dict[str, Any], text: str) -> None:
-    with pytest.raises(WrongFault, match=text):
+    with pytest.raises(InvalidFault, match=text):
         rules_for(request_, PLACES)
 
 

@@ -26,7 +26,7 @@ from runtime.clock import ManualClock, SystemClock
 from runtime.wsgi import CERTIFICATE_S_LEFT, ROLE
 from server.admin import limits, routes
 from server.admin.app import CONNECTION_ENDS, Application
-from server.admin.logins import SecretStore, TooMany
+from server.admin.logins import SecretStore, StoreFull
 from server.admin.replies import Refusal, Reply
 from server.admin.rights import Rights
 from server.admin.server import AdminServer
@@ -359,7 +359,7 @@ def test_a_principal_at_its_limit_loses_only_its_own_oldest_entry() -> None:
     store: SecretStore[int] = SecretStore(lambda: 0.0, 1, total_max=3, per_owner_max=2)
     secrets = [store.add(owner, number) for number, owner in enumerate(("bob", "alice", "alice", "alice"))]
     assert [store.get(secret) for secret in secrets] == [0, None, 2, 3]
-    with pytest.raises(TooMany):
+    with pytest.raises(StoreFull):
         store.add("carol", 4)
 
 
