@@ -17,12 +17,12 @@ import psutil
 import yaml
 
 from chaos.targets.base import Ended, NotSupported, TargetError
-from chaos.targets.deaths import Deaths
+from chaos.targets.exits import Deaths
 from chaos.targets.roster import Member, Roster
-from deploy.beside import Beside
 from deploy.docker import EngineError, docker, reason_without_engine
 from deploy.image import ensure_image
 from deploy.project import EXTRA_SERVICES, SETTINGS_FILE, Ports, Project
+from deploy.support import Beside
 from local.base.errors import CommandError
 from local.clients.node_admin import Operator
 from local.clients.status_probe import PROBE_TIMEOUT_S, ask_routers

@@ -17,10 +17,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from deploy.beside import ensure_beside
 from deploy.docker import PULL_VARIABLE, EngineError, compose_command, docker, reason_without_engine, run
 from deploy.image import ROOT, SINGLE, cache_folder, ensure_image
 from deploy.project import PROJECT_LABEL
+from deploy.support import ensure_beside
 from scripts.compose.engine import PrivateEngine, reason_not_to_start
 
 EXIT_FAILED = 1

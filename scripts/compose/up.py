@@ -17,12 +17,12 @@ from pathlib import Path
 
 import yaml
 
-from deploy.beside import Beside, ensure_beside
 from deploy.dax import PROFILE, PROFILES_VARIABLE, ZONES
 from deploy.docker import EngineError, compose_command, docker, reason_without_engine, run
 from deploy.image import cache_folder, ensure_image
 from deploy.project import FILE
 from deploy.secure import DIRECTORY
+from deploy.support import Beside, ensure_beside
 from scripts.compose.prove import EXIT_CANNOT, EXIT_FAILED, say
 from wire.http_client import HttpClient, HttpError
 

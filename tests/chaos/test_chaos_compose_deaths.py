@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from chaos.targets.deaths import Deaths, parse
+from chaos.targets.exits import Deaths, parse
 from deploy.project import SERVICE_LABEL
 
 pytestmark = pytest.mark.unit

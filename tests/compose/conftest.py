@@ -13,7 +13,7 @@ from scripts.compose.prove import SWITCH
 
 if TYPE_CHECKING:
     from chaos.targets.compose import ComposeTarget
-    from deploy.beside import Beside
+    from deploy.support import Beside
 
 collect_ignore_glob = [] if os.environ.get(SWITCH) else ["test_*.py"]
 
@@ -27,8 +27,8 @@ def _pull_only_on_request() -> None:
 @pytest.fixture(scope="session")
 def beside(measured: Callable[[str], None]) -> Beside:
     """Images of the balancer, Prometheus and Grafana, as far as they can be had."""
-    from deploy.beside import ensure_beside
     from deploy.image import cache_folder
+    from deploy.support import ensure_beside
 
     found = ensure_beside(measured, cache_folder())
     for service, reason in found.missing.items():

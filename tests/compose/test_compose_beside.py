@@ -13,8 +13,8 @@ import pytest
 import trizone
 
 from chaos.targets.compose import ComposeTarget
-from deploy.beside import Beside
 from deploy.docker import docker
+from deploy.support import Beside
 from scripts.generate_dashboards import OUTPUT
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.waiting import wait_until

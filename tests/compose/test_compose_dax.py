@@ -15,12 +15,12 @@ import pytest
 from dax_clients import connect
 
 from access.signing import Credentials
-from deploy.beside import Beside
 from deploy.dax import ZONES
 from deploy.docker import compose_command, docker
 from deploy.image import ensure_image
 from deploy.project import Ports
 from deploy.secure import DIRECTORY
+from deploy.support import Beside
 from scripts.compose.prove import PROJECT_PREFIX
 from scripts.compose.up import DAX_OPTION, SECURE_OPTION, call, wait_until_served
 from testbed.harness.clients import client_of, make_table

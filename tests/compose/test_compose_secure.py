@@ -18,11 +18,11 @@ import yaml
 from botocore.exceptions import ClientError  # type: ignore[import-untyped]
 
 from access.signing import Credentials
-from deploy.beside import Beside
 from deploy.docker import compose_command
 from deploy.image import ensure_image
 from deploy.project import Ports
 from deploy.secure import DIRECTORY
+from deploy.support import Beside
 from scripts.compose.prove import PROJECT_PREFIX
 from scripts.compose.up import SECURE_OPTION, call, wait_until_served
 from testbed.harness.clients import client_of, make_table

@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 import trizone
 
-from deploy.beside import SERVICES, Beside
 from deploy.docker import compose_command, docker
 from deploy.image import ensure_image
 from deploy.project import FILE, PROJECT_LABEL, SERVICE_LABEL, Ports
+from deploy.support import SERVICES, Beside
 from scripts.compose.prove import PROJECT_PREFIX
 from scripts.compose.up import call
 from testbed.harness.clients import client_of, make_table

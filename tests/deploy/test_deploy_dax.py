@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 import yaml
 
-from deploy.beside import Beside
 from deploy.dax import with_cache_nodes
 from deploy.project import FILE, SETTINGS_FILE
+from deploy.support import Beside
 from scripts.compose.up import call
 from topology.settings.cluster import load_settings
 from topology.settings.dax import CacheNodeSettings

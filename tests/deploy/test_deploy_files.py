@@ -13,10 +13,10 @@ import pytest
 import yaml
 
 from cli import init
-from deploy.beside import Beside, published_image
 from deploy.dax import ZONES as CACHE_NODES
 from deploy.image import ROOT, source_digest, source_files
 from deploy.project import EXTRA_SERVICES, FILE, SETTINGS_FILE, WAY_IN, Ports
+from deploy.support import Beside, published_image
 from local.data_dir.folder import ClusterFolder
 from runtime import root_key, volumes
 from scripts.compose.up import WITHOUT_BALANCER, call

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from chaos import scenario
-from deploy.beside import ensure_beside
 from deploy.docker import EngineError, compose_command, reason_without_engine, run
 from deploy.image import ROOT, cache_folder, source_files
+from deploy.support import ensure_beside
 from scripts.compose.engine import PROGRAMS, reason_not_to_start, without_docker
 from scripts.compose.prove import EXIT_CANNOT, SCENARIOS
 

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import yaml
 
-from deploy.beside import Beside
 from deploy.project import EXTRA_SERVICES, FILE, SETTINGS_FILE
 from deploy.secure import DIRECTORY
+from deploy.support import Beside
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import read_accounts
 from scripts.compose.up import SECURE, call

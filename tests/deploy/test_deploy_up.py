@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from deploy.beside import Beside
+from deploy.support import Beside
 from scripts.compose import up
 from scripts.compose.prove import EXIT_FAILED
 
