@@ -37,21 +37,21 @@ T = TypeVar("T")
 
 VERSION = "0.1.0"
 TIMEOUT_S = 10.0
-_ACTIVE_LOOK_S = 0.05
+_ACTIVE_POLL_S = 0.05
 
 
-def _sent(build: Callable[P, Prepared[T]]) -> Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]]:
+def _call_method(build: Callable[P, Prepared[T]]) -> Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]]:
     """A method that sends what `build` makes of its arguments."""
 
     @described_by(build)
     async def method(self: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:
         prepared = build(*args, **kwargs)
-        return prepared.read(await self._ask(prepared.operation, prepared.request, prepared.kind))
+        return prepared.read(await self._call(prepared.operation, prepared.request, prepared.kind))
 
     return method
 
 
-def _ranged(build: Callable[P, PreparedRange]) -> Callable[Concatenate[AsyncClient, P], Items]:
+def _paged_method(build: Callable[P, PreparedRange]) -> Callable[Concatenate[AsyncClient, P], Items]:
     """A method that reads pages of what `build` makes of its arguments."""
 
     @described_by(build)
@@ -139,9 +139,9 @@ class AsyncClient:
 
     async def call(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
         """Call any operation by name. The request and the response are DynamoDB JSON."""
-        return await self._ask(operation, request, kind_of(operation, request))
+        return await self._call(operation, request, kind_of(operation, request))
 
-    async def _ask(self, operation: str, request: dict[str, Any], kind: Kind) -> dict[str, Any]:
+    async def _call(self, operation: str, request: dict[str, Any], kind: Kind) -> dict[str, Any]:
         forks.check()
         caller = self._caller
         if caller is None:
@@ -150,16 +150,16 @@ class AsyncClient:
             # One for all tries of this call: whatever router they reach, it happens once.
             request = request | {"ClientRequestToken": uuid.uuid4().hex}
         if self._hooks is not None:
-            return await self._watched(self._hooks, caller, operation, request, kind)
+            return await self._send_with_hooks(self._hooks, caller, operation, request, kind)
         return await self._send(caller, operation, request, kind)
 
     async def _send(self, caller: Caller, operation: str, request: dict[str, Any], kind: Kind) -> dict[str, Any]:
-        answer: dict[str, Any] = orjson.loads(
+        response: dict[str, Any] = orjson.loads(
             await caller.call(operation, orjson.dumps(request), kind, self._timeout_s)
         )
-        return answer
+        return response
 
-    async def _watched(
+    async def _send_with_hooks(
         self, hooks: Hooks, caller: Caller, operation: str, request: dict[str, Any], kind: Kind
     ) -> dict[str, Any]:
         now_s = asyncio.get_running_loop().time
@@ -176,19 +176,19 @@ class AsyncClient:
 
     # --- typed --------------------------------------------------------------------------------------------------------
 
-    get_item = _sent(requests.get_item)
-    put_item = _sent(requests.put_item)
-    update_item = _sent(requests.update_item)
-    delete_item = _sent(requests.delete_item)
-    transact_write = _sent(requests.transact_write)
-    transact_get = _sent(requests.transact_get)
-    execute_transaction = _sent(requests.execute_transaction)
-    query = _ranged(requests.query)
-    scan = _ranged(requests.scan)
-    create_table = _sent(requests.create_table)
-    delete_table = _sent(requests.delete_table)
-    describe_table = _sent(requests.describe_table)
-    list_tables = _sent(requests.list_tables)
+    get_item = _call_method(requests.get_item)
+    put_item = _call_method(requests.put_item)
+    update_item = _call_method(requests.update_item)
+    delete_item = _call_method(requests.delete_item)
+    transact_write = _call_method(requests.transact_write)
+    transact_get = _call_method(requests.transact_get)
+    execute_transaction = _call_method(requests.execute_transaction)
+    query = _paged_method(requests.query)
+    scan = _paged_method(requests.scan)
+    create_table = _call_method(requests.create_table)
+    delete_table = _call_method(requests.delete_table)
+    describe_table = _call_method(requests.describe_table)
+    list_tables = _call_method(requests.list_tables)
 
     async def wait_active(self, table: str, timeout_s: float = 30.0) -> None:
         """Wait until the table is ACTIVE. Raises DeadlineExceeded after `timeout_s` seconds."""
@@ -197,7 +197,7 @@ class AsyncClient:
                 while True:
                     if await self._is_active(table):
                         return
-                    await asyncio.sleep(_ACTIVE_LOOK_S)
+                    await asyncio.sleep(_ACTIVE_POLL_S)
         except TimeoutError:
             raise DeadlineExceeded(f"table {table} did not become ACTIVE within {timeout_s:g} s") from None
 

@@ -82,7 +82,7 @@ class BatchWriter:
     ) -> None:
         self._put = put
         self._delete = delete
-        self._room = asyncio.Semaphore(AT_ONCE_MAX)
+        self._slots = asyncio.Semaphore(AT_ONCE_MAX)
         self._tasks: set[asyncio.Task[None]] = set()
         self._error: Exception | None = None
 
@@ -95,11 +95,11 @@ class BatchWriter:
         await self._begin(self._delete(key))
 
     async def _begin(self, write: Awaitable[Any]) -> None:
-        await self._room.acquire()
+        await self._slots.acquire()
         task = asyncio.create_task(self._run(write))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-        self._raise()
+        self._raise_pending_error()
 
     async def _run(self, write: Awaitable[Any]) -> None:
         try:
@@ -107,9 +107,9 @@ class BatchWriter:
         except Exception as error:
             self._error = self._error or error
         finally:
-            self._room.release()
+            self._slots.release()
 
-    def _raise(self) -> None:
+    def _raise_pending_error(self) -> None:
         error, self._error = self._error, None
         if error is not None:
             raise error
@@ -123,4 +123,4 @@ class BatchWriter:
         while self._tasks:
             await asyncio.gather(*self._tasks)
         if error is None:
-            self._raise()
+            self._raise_pending_error()

@@ -62,14 +62,14 @@ class Kind(Enum):
     OTHER = auto()  # nothing
 
 
-_NAMED_WRITES = frozenset(("PutItem", "UpdateItem", "DeleteItem"))
+_SINGLE_WRITES = frozenset(("PutItem", "UpdateItem", "DeleteItem"))
 _TRANSACTIONS = frozenset(("TransactWriteItems", "ExecuteTransaction"))
 _READS = ("Get", "BatchGet", "Query", "Scan", "Describe", "List", "TransactGet")
 
 
 def kind_of(operation: str, request: dict[str, Any]) -> Kind:
     """The kind of any operation by its name."""
-    if operation in _NAMED_WRITES:
+    if operation in _SINGLE_WRITES:
         return Kind.WRITE
     if operation in _TRANSACTIONS:
         return Kind.TRANSACTION
@@ -136,7 +136,7 @@ class Caller:
         self._loop = asyncio.get_running_loop()
         self._request_ids = RequestIds(rng)
         self._cluster_time = 0
-        self._room = asyncio.Semaphore(IN_FLIGHT_MAX)
+        self._slots = asyncio.Semaphore(IN_FLIGHT_MAX)
         self._retries = Budget(tokens_max=RETRY_TOKENS_MAX, per_success=0.1, per_second=20.0)
         self._hedges = Budget(tokens_max=20.0, per_success=0.05, per_second=0.0) if hedges else None
         self._slow_read = SlowRead()
@@ -144,10 +144,10 @@ class Caller:
     async def call(self, operation: str, request: bytes, kind: Kind, timeout_s: float) -> bytes:
         """The answer's JSON. Raises TrizoneError. Hot path."""
         until_s = self._loop.time() + timeout_s
-        if self._room.locked():
-            await self._wait_for_room(until_s)
+        if self._slots.locked():
+            await self._wait_for_slot(until_s)
         else:
-            await self._room.acquire()
+            await self._slots.acquire()
         try:
             if kind is Kind.WRITE:
                 return await self._write(operation, request, until_s)
@@ -155,12 +155,12 @@ class Caller:
                 return await self._transact(operation, request, until_s)
             return await self._read(operation, request, kind, until_s)
         finally:
-            self._room.release()
+            self._slots.release()
 
-    async def _wait_for_room(self, until_s: float) -> None:
+    async def _wait_for_slot(self, until_s: float) -> None:
         try:
             async with asyncio.timeout_at(until_s):
-                await self._room.acquire()
+                await self._slots.acquire()
         except TimeoutError:
             raise NoRouter(f"not sent: the client had {IN_FLIGHT_MAX} calls in flight until the timeout") from None
 
@@ -173,7 +173,7 @@ class Caller:
             connection = self._routers.choose(avoid) or await self._routers.wait(until_s)
             error: TrizoneError
             try:
-                answer = await self._ask(connection, operation, request, kind, until_s)
+                answer = await self._attempt(connection, operation, request, kind, until_s)
                 if not answer.HasField("failure"):
                     self._retries.succeeded()
                     return answer.body
@@ -197,13 +197,13 @@ class Caller:
             attempt += 1
             try:
                 connection = self._routers.choose(avoid) or await self._routers.wait(until_s)
-            except _NOT_CONNECTED as nobody:
-                raise OutcomeUnknown(str(nobody)) if identity else nobody from None
+            except _NOT_CONNECTED as unreachable:
+                raise OutcomeUnknown(str(unreachable)) if identity else unreachable from None
             # A session that was not used for long knows an old time; what any router said will do.
             self._cluster_time = max(self._cluster_time, connection.cluster_time)
             write = identity or pb.WriteIdentity(request_id=self._request_ids.next(), issued_at=self._cluster_time)
             answered: Answered = self._loop.create_future()
-            connection.ask(operation, request, answered, self._try_until(connection, until_s), write)
+            connection.ask(operation, request, answered, self._attempt_deadline(connection, until_s), write)
             error: TrizoneError
             try:
                 answer = await answered
@@ -246,11 +246,11 @@ class Caller:
             attempt += 1
             try:
                 connection = self._routers.choose(avoid) or await self._routers.wait(until_s)
-            except _NOT_CONNECTED as nobody:
-                raise OutcomeUnknown(str(nobody)) if doubt_until_s else nobody from None
-            asked_at_s = self._loop.time()
+            except _NOT_CONNECTED as unreachable:
+                raise OutcomeUnknown(str(unreachable)) if doubt_until_s else unreachable from None
+            sent_at_s = self._loop.time()
             answered: Answered = self._loop.create_future()
-            connection.ask(operation, request, answered, self._try_until(connection, until_s))
+            connection.ask(operation, request, answered, self._attempt_deadline(connection, until_s))
             error: TrizoneError
             try:
                 answer = await answered
@@ -260,21 +260,21 @@ class Caller:
                 error = _service_error(answer.failure)
                 is_known = error.status < 500 or error.code in REFUSALS
                 if is_known and error.code not in REFUSALS and error.code != _IN_PROGRESS:
-                    if doubt_until_s is None or (_is_final_cancellation(error) and asked_at_s >= doubt_until_s):
+                    if doubt_until_s is None or (_is_final_cancellation(error) and sent_at_s >= doubt_until_s):
                         raise error
                     if error.code != _CANCELED:
                         raise OutcomeUnknown(f"{operation} outcome unknown; a retry was rejected: {error}") from error
             except NotAnswered as lost:
                 error, is_known = lost, not lost.was_sent
             if not is_known:
-                doubt_until_s = asked_at_s + connection.try_s
+                doubt_until_s = sent_at_s + connection.try_s
             avoid = connection
             if not await self._may_retry(attempt, until_s, error):
                 if doubt_until_s is not None:
                     raise OutcomeUnknown(f"{operation} outcome unknown: {error}") from error
                 raise NoRouter(str(error)) if isinstance(error, NotAnswered) else error
 
-    def _try_until(self, connection: Session, until_s: float) -> float:
+    def _attempt_deadline(self, connection: Session, until_s: float) -> float:
         return min(until_s, self._loop.time() + connection.try_s)
 
     async def _may_retry(self, attempt: int, until_s: float, error: TrizoneError) -> bool:
@@ -294,18 +294,20 @@ class Caller:
 
     # --- reads --------------------------------------------------------------------------------------------------------
 
-    async def _ask(self, connection: Session, operation: str, request: bytes, kind: Kind, until_s: float) -> pb.Answer:
+    async def _attempt(
+        self, connection: Session, operation: str, request: bytes, kind: Kind, until_s: float
+    ) -> pb.Answer:
         answered: Answered = self._loop.create_future()
         if kind is Kind.OTHER:
             connection.ask(operation, request, answered, until_s)
             return await answered
-        try_until_s = self._try_until(connection, until_s)
-        connection.ask(operation, request, answered, try_until_s)
+        attempt_until_s = self._attempt_deadline(connection, until_s)
+        connection.ask(operation, request, answered, attempt_until_s)
         if kind is not Kind.EVENTUAL_READ or self._hedges is None:
             return await answered
         began_at_s = self._loop.time()
         timer = self._loop.call_later(
-            self._slow_read.delay_s, self._hedge, connection, operation, request, answered, try_until_s
+            self._slow_read.delay_s, self._hedge, connection, operation, request, answered, attempt_until_s
         )
         try:
             return await answered

@@ -85,12 +85,12 @@ class Changes:
             raise ValueError(f'invalid start {start!r:.80}; expected "oldest", "latest" or a datetime')
         if not patience_s >= 0:
             raise ValueError(f"invalid patience_s {patience_s!r}; expected 0 or more seconds")
-        self._ask = ask
+        self._call = ask
         self._table = table
         self._start = start
         self._follows = follow
         self._patience_s = patience_s
-        self._given = decode_checkpoint(checkpoint, table) if checkpoint is not None else None
+        self._checkpoint = decode_checkpoint(checkpoint, table) if checkpoint is not None else None
         self._skips_trimmed = checkpoint is None and start != "latest"
 
     async def open(self) -> Self:
@@ -98,27 +98,27 @@ class Changes:
 
         Raises ResourceNotFoundException if the table has no stream.
         """
-        if self._given is None:
-            arn = await find_stream(self._ask, self._table)
-            self._given = Checkpoint(arn, await Stream(self._ask, arn).positions_at(self._start))
+        if self._checkpoint is None:
+            arn = await find_stream(self._call, self._table)
+            self._checkpoint = Checkpoint(arn, await Stream(self._call, arn).positions_at(self._start))
         return self
 
     @property
     def checkpoint(self) -> str:
         """A string to store and pass to `changes(table, checkpoint=...)` to resume after the last yielded change."""
-        return self._opened.encode()
+        return self._open_checkpoint.encode()
 
     @property
-    def _opened(self) -> Checkpoint:
-        if self._given is None:
+    def _open_checkpoint(self) -> Checkpoint:
+        if self._checkpoint is None:
             raise RuntimeError("no checkpoint is available yet; call `open` or start iterating first")
-        return self._given
+        return self._checkpoint
 
     async def __aiter__(self) -> AsyncGenerator[Change, None]:
         reader = await self._reader()
         try:
             while page := await reader.next_page():
-                for change in self._give(page):
+                for change in self._deliver(page):
                     yield change
         finally:
             await reader.cancel()
@@ -131,19 +131,19 @@ class Changes:
         reader = await self._reader()
         try:
             while page := await reader.next_page():
-                yield list(self._give(page))
+                yield list(self._deliver(page))
         finally:
             await reader.cancel()
 
     async def _reader(self) -> ShardReader:
-        given = (await self.open())._opened
-        ends = {} if self._follows else await Stream(self._ask, given.stream_arn).ends()
+        checkpoint = (await self.open())._open_checkpoint
+        ends = {} if self._follows else await Stream(self._call, checkpoint.stream_arn).ends()
         skips_trimmed, self._skips_trimmed = self._skips_trimmed, False
-        return ShardReader(self._ask, given, ends, skips_trimmed=skips_trimmed, patience_s=self._patience_s)
+        return ShardReader(self._call, checkpoint, ends, skips_trimmed=skips_trimmed, patience_s=self._patience_s)
 
-    def _give(self, page: ShardPage) -> Iterator[Change]:
+    def _deliver(self, page: ShardPage) -> Iterator[Change]:
         """Hot path."""
-        positions, shard_id = self._opened.positions, page.shard_id
+        positions, shard_id = self._open_checkpoint.positions, page.shard_id
         for record in page.records:
             positions[shard_id] = number_of(record) + 1
             yield Change(record, shard_id)
@@ -177,7 +177,7 @@ class SyncChanges:
 
     def __iter__(self) -> Generator[Change, None, None]:
         for page in self._pages():
-            yield from self._changes._give(page)
+            yield from self._changes._deliver(page)
 
     def batches(self) -> Generator[list[Change], None, None]:
         """Yield lists of up to 1,000 changes from one shard.
@@ -185,7 +185,7 @@ class SyncChanges:
         An empty list means that the checkpoint has moved to a new shard.
         """
         for page in self._pages():
-            yield list(self._changes._give(page))
+            yield list(self._changes._deliver(page))
 
     def _pages(self) -> Iterator[ShardPage]:
         reader: ShardReader = self._run(self._changes._reader())

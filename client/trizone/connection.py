@@ -80,9 +80,9 @@ class Connection:
         self._full_frames: deque[tuple[pb.CallFrame, int]] = deque()
         self._has_calls = asyncio.Event()
         self._loop = asyncio.get_running_loop()
-        self._sweeper: asyncio.TimerHandle | None = None
+        self._expiry_timer: asyncio.TimerHandle | None = None
         # When it last said something, or began to owe something.
-        self._heard_at_s = 0.0
+        self._silent_since_s = 0.0
 
     def ask(
         self, operation: str, request: bytes, answered: Answered, until_s: float, write: pb.WriteIdentity | None = None
@@ -99,27 +99,27 @@ class Connection:
         if self._frame_bytes >= FRAME_BYTES_MAX:
             self._close_frame()
         self._has_calls.set()
-        if self._sweeper is None:
-            self._heard_at_s = self._loop.time()
-            self._sweeper = self._loop.call_later(SWEEP_S, self._sweep)
+        if self._expiry_timer is None:
+            self._silent_since_s = self._loop.time()
+            self._expiry_timer = self._loop.call_later(SWEEP_S, self._expire_calls)
 
     def _close_frame(self) -> None:
         self._full_frames.append((self._frame, self._last_id))
         self._frame, self._frame_bytes = pb.CallFrame(), 0
 
-    def _sweep(self) -> None:
+    def _expire_calls(self) -> None:
         """End the calls whose time is over."""
-        self._sweeper = None
+        self._expiry_timer = None
         now_s = self._loop.time()
         late = [number for number, (_, until_s) in self._calls.items() if until_s <= now_s]
         for number in late:
             # Perhaps it waits in a frame that is yet to leave.
-            self._end(number, f"router {self.router_id} did not respond in time", was_sent=True)
-        self.is_silent = bool(self._calls) and now_s - self._heard_at_s > SILENCE_S_MAX
+            self._fail_call(number, f"router {self.router_id} did not respond in time", was_sent=True)
+        self.is_silent = bool(self._calls) and now_s - self._silent_since_s > SILENCE_S_MAX
         if self._calls:
-            self._sweeper = self._loop.call_later(SWEEP_S, self._sweep)
+            self._expiry_timer = self._loop.call_later(SWEEP_S, self._expire_calls)
 
-    def _end(self, number: int, reason: str, *, was_sent: bool) -> None:
+    def _fail_call(self, number: int, reason: str, *, was_sent: bool) -> None:
         answered, _ = self._calls.pop(number)
         if not answered.done():
             answered.set_exception(NotAnswered(reason, was_sent=was_sent))
@@ -144,10 +144,10 @@ class Connection:
             self.is_open = False
             writer.cancel()
             await asyncio.gather(writer, return_exceptions=True)
-            if self._sweeper is not None:
-                self._sweeper.cancel()
+            if self._expiry_timer is not None:
+                self._expiry_timer.cancel()
             for number in list(self._calls):
-                self._end(
+                self._fail_call(
                     number, f"disconnected from router {self.router_id}: {reason}", was_sent=number <= self._sent_id
                 )
 
@@ -169,7 +169,7 @@ class Connection:
             frame = await self._stream.read()
             if not isinstance(frame, pb.AnswerFrame):  # grpc.aio.EOF
                 return
-            self._heard_at_s = self._loop.time()
+            self._silent_since_s = self._loop.time()
             self.is_silent = False
             if frame.cluster_time:
                 self.cluster_time = frame.cluster_time

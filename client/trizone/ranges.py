@@ -31,7 +31,7 @@ class Items:
     """
 
     def __init__(self, ask: Ask, prepared: PreparedRange) -> None:
-        self._ask = ask
+        self._call = ask
         self._prepared = prepared
 
     async def __aiter__(self) -> AsyncIterator[Item]:
@@ -62,10 +62,10 @@ class Items:
                 done, _ = await asyncio.wait(reads, return_when=asyncio.FIRST_COMPLETED)
                 read = done.pop()
                 reads.remove(read)
-                request, answer = await read
+                request, response = await read
                 # Only segments that are read at once can bring more than is wanted.
-                encoded = answer["Items"][:left]
-                last_key = answer.get("LastEvaluatedKey")
+                encoded = response["Items"][:left]
+                last_key = response.get("LastEvaluatedKey")
                 if left is not None:
                     left -= len(encoded)
                 if last_key is not None and left != 0:
@@ -81,6 +81,6 @@ class Items:
             request["Limit"] = min(left, request.get("Limit", left))
 
         async def read() -> tuple[dict[str, Any], dict[str, Any]]:
-            return request, await self._ask(self._prepared.operation, request)
+            return request, await self._call(self._prepared.operation, request)
 
         return asyncio.create_task(read())

@@ -65,27 +65,29 @@ def described_by(build: Callable[..., Any]) -> Callable[[F], F]:
 def _expressions(request: dict[str, Any], names: Names, values: Values, **texts: str | None) -> dict[str, Any]:
     request.update({name: text for name, text in texts.items() if text is not None})
     if names:
-        request["ExpressionAttributeNames"] = {_marked("#", name): given for name, given in names.items()}
+        request["ExpressionAttributeNames"] = {_with_prefix("#", name): given for name, given in names.items()}
     if values:
-        request["ExpressionAttributeValues"] = {_marked(":", name): encode(value) for name, value in values.items()}
+        request["ExpressionAttributeValues"] = {
+            _with_prefix(":", name): encode(value) for name, value in values.items()
+        }
     return request
 
 
-def _marked(mark: str, name: str) -> str:
-    return name if name.startswith(mark) else mark + name
+def _with_prefix(prefix: str, name: str) -> str:
+    return name if name.startswith(prefix) else prefix + name
 
 
-def _item(answer: dict[str, Any]) -> Item | None:
-    encoded = answer.get("Item")
+def _item(body: dict[str, Any]) -> Item | None:
+    encoded = body.get("Item")
     return decode_item(encoded) if encoded is not None else None
 
 
-def _attributes(answer: dict[str, Any]) -> Item | None:
-    encoded = answer.get("Attributes")
+def _attributes(body: dict[str, Any]) -> Item | None:
+    encoded = body.get("Attributes")
     return decode_item(encoded) if encoded is not None else None
 
 
-def _nothing(_: dict[str, Any]) -> None:
+def _no_result(_: dict[str, Any]) -> None:
     return None
 
 
@@ -181,7 +183,7 @@ def transact_write(actions: Iterable[Action], *, token: str | None = None) -> Pr
     Raises TransactionCanceledException, whose `reasons` are in the order of the actions.
     """
     request: dict[str, Any] = {"TransactItems": [{action.name: action.request} for action in actions]}
-    return Prepared("TransactWriteItems", _with_token(request, token), Kind.TRANSACTION, _nothing)
+    return Prepared("TransactWriteItems", _with_token(request, token), Kind.TRANSACTION, _no_result)
 
 
 def transact_get(keys: Iterable[tuple[str, Key]]) -> Prepared[list[Item | None]]:
@@ -212,8 +214,8 @@ def _with_token(request: dict[str, Any], token: str | None) -> dict[str, Any]:
     return request if token is None else request | {"ClientRequestToken": token}
 
 
-def _responses(answer: dict[str, Any]) -> list[Item | None]:
-    return [_item(response) for response in answer["Responses"]]
+def _responses(body: dict[str, Any]) -> list[Item | None]:
+    return [_item(response) for response in body["Responses"]]
 
 
 # --- ranges -----------------------------------------------------------------------------------------------------------
@@ -314,19 +316,19 @@ def create_table(
     }
     if stream is not None:
         request["StreamSpecification"] = {"StreamEnabled": True, "StreamViewType": stream}
-    return Prepared("CreateTable", request, Kind.OTHER, _nothing)
+    return Prepared("CreateTable", request, Kind.OTHER, _no_result)
 
 
 def delete_table(table: str) -> Prepared[None]:
     """Delete a table and all its items."""
-    return Prepared("DeleteTable", {"TableName": table}, Kind.OTHER, _nothing)
+    return Prepared("DeleteTable", {"TableName": table}, Kind.OTHER, _no_result)
 
 
 def describe_table(table: str) -> Prepared[dict[str, Any]]:
     """Return the table's description from DescribeTable, as DynamoDB JSON."""
 
-    def described(answer: dict[str, Any]) -> dict[str, Any]:
-        found: dict[str, Any] = answer["Table"]
+    def described(body: dict[str, Any]) -> dict[str, Any]:
+        found: dict[str, Any] = body["Table"]
         return found
 
     return Prepared("DescribeTable", {"TableName": table}, Kind.READ, described)
@@ -339,4 +341,4 @@ def list_tables(*, start: str | None = None, limit: int | None = None) -> Prepar
         request["ExclusiveStartTableName"] = start
     if limit is not None:
         request["Limit"] = limit
-    return Prepared("ListTables", request, Kind.READ, lambda answer: list(answer["TableNames"]))
+    return Prepared("ListTables", request, Kind.READ, lambda body: list(body["TableNames"]))

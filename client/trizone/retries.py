@@ -24,7 +24,7 @@ class Budget:
         self.tokens = self._tokens_max = tokens_max
         self._per_success = per_success
         self._per_second = per_second
-        self._looked_at_s = 0.0
+        self._refilled_at_s = 0.0
 
     def succeeded(self) -> None:
         """An operation succeeded. Hot path."""
@@ -33,8 +33,8 @@ class Budget:
 
     def take(self, now_s: float) -> bool:
         """Take one token; False when there is none."""
-        passed_s = now_s - self._looked_at_s
-        self._looked_at_s = now_s
+        passed_s = now_s - self._refilled_at_s
+        self._refilled_at_s = now_s
         self.tokens = min(self._tokens_max, self.tokens + passed_s * self._per_second)
         if self.tokens < 1.0:
             return False
@@ -45,7 +45,7 @@ class Budget:
 class SlowRead:
     """How long an eventual read takes that is slower than all but one in twenty: then another router is asked too."""
 
-    _SHARE = 0.95
+    _QUANTILE = 0.95
     _STEP = 0.05
     _S_MIN, _S_MAX = 0.002, 1.0
 
@@ -54,5 +54,5 @@ class SlowRead:
 
     def took(self, seconds: float) -> None:
         """A read ended: one above the mark lifts it nineteen times as much as one below lowers it. Hot path."""
-        share = self._SHARE if seconds > self.delay_s else self._SHARE - 1.0
+        share = self._QUANTILE if seconds > self.delay_s else self._QUANTILE - 1.0
         self.delay_s = min(self._S_MAX, max(self._S_MIN, self.delay_s * (1.0 + self._STEP * share)))

@@ -38,7 +38,9 @@ class Routers:
         # Clients that name no AZ spread over the routers.
         self._order = list(addresses)
         rng.shuffle(self._order)
-        self._tasks = [asyncio.create_task(self._keep(address), name=f"trizone:{address}") for address in self._order]
+        self._tasks = [
+            asyncio.create_task(self._keep_connected(address), name=f"trizone:{address}") for address in self._order
+        ]
 
     async def close(self) -> None:
         """End every session; calls under way end with it."""
@@ -74,7 +76,7 @@ class Routers:
                     self._changed.clear()
                     await self._changed.wait()
         except TimeoutError:
-            raise NoRouter(f"no router is reachable ({self._told})") from None
+            raise NoRouter(f"no router is reachable ({self._failure_summary})") from None
         return connection
 
     def _raise_if_refused(self) -> None:
@@ -86,13 +88,13 @@ class Routers:
                 # Each call gets a copy, because raising an exception extends its traceback.
                 raise copy.copy(failure) from failure.__cause__
         if all(isinstance(failure, NotRouter) for failure in self._failures.values()):
-            raise NoRouter(f"not the SDK address of a router; check `trizone status` ({self._told})")
+            raise NoRouter(f"not the SDK address of a router; check `trizone status` ({self._failure_summary})")
 
     @property
-    def _told(self) -> str:
+    def _failure_summary(self) -> str:
         return "; ".join(f"{address}: {_reason(self._failures.get(address))}" for address in self._order)
 
-    async def _keep(self, address: str) -> None:
+    async def _keep_connected(self, address: str) -> None:
         dialer = Dialer(address, self._hello, self._security)
         attempt = 0
         while True:

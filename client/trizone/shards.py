@@ -70,8 +70,8 @@ class ShardReader:
     ) -> None:
         """`ends`: where to stop in these shards and their descendants. Other shards are read to their end."""
         self.loop = asyncio.get_running_loop()
-        self._ask_once = ask
-        self._stream = Stream(self._ask, start.stream_arn)
+        self._call_once = ask
+        self._stream = Stream(self._call, start.stream_arn)
         self._patience_s = patience_s
         self._rng = random.SystemRandom()
         self._ends = ends
@@ -110,10 +110,10 @@ class ShardReader:
 
     def _begin(self, cursor: _Cursor) -> None:
         read = asyncio.create_task(self._read(cursor), name=f"trizone:{cursor.shard_id}")
-        read.add_done_callback(self._note_end)
+        read.add_done_callback(self._on_read_done)
         self._reads[read] = cursor
 
-    def _note_end(self, read: asyncio.Task[ShardPage]) -> None:
+    def _on_read_done(self, read: asyncio.Task[ShardPage]) -> None:
         if not read.cancelled():
             read.exception()  # else asyncio logs it when the program has stopped asking for pages
         self._ended.put_nowait(read)
@@ -137,7 +137,7 @@ class ShardReader:
     async def _get_records(self, cursor: _Cursor) -> dict[str, Any]:
         if cursor.iterator is not None:
             try:
-                return await self._ask("GetRecords", {"ShardIterator": cursor.iterator})
+                return await self._call("GetRecords", {"ShardIterator": cursor.iterator})
             except ExpiredIteratorException:
                 cursor.iterator = None
         if cursor.end is None or not row_start(cursor.end) < cursor.number < cursor.end:
@@ -147,13 +147,13 @@ class ShardReader:
         try:
             return await self._records_at(cursor.shard_id, cursor.number - 1)
         except TrimmedDataAccessException:
-            answer = await self._records_at(cursor.shard_id, cursor.number)
+            response = await self._records_at(cursor.shard_id, cursor.number)
             cursor.number = cursor.end  # rows are trimmed whole, and none of this one was missed
-            return answer
+            return response
 
     async def _records_at(self, shard_id: str, number: int) -> dict[str, Any]:
         iterator = await self._stream.iterator(shard_id, "AT_SEQUENCE_NUMBER", SequenceNumber=str(number))
-        return await self._ask("GetRecords", {"ShardIterator": iterator})
+        return await self._call("GetRecords", {"ShardIterator": iterator})
 
     async def _children(self, shard_id: str) -> dict[str, int]:
         """Children begin in the log entry that closes their parent. Without any, the stream ended or was trimmed."""
@@ -163,12 +163,12 @@ class ShardReader:
         # `first` moves behind the last trimmed record; from the start of its row the cluster reports the loss.
         return {child.id: row_start(child.first) for child in children}
 
-    async def _ask(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
+    async def _call(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
         """Beyond the deadline of one call: a reader outlives a restart of the cluster."""
         until_s, attempt = self.loop.time() + self._patience_s, 0
         while True:
             try:
-                return await self._ask_once(operation, request)
+                return await self._call_once(operation, request)
             except (NoRouter, DeadlineExceeded, ServiceError) as error:
                 is_final = isinstance(error, ServiceError) and error.status < 500 and error.code not in REFUSALS
                 if is_final or self.loop.time() >= until_s:
@@ -177,10 +177,10 @@ class ShardReader:
             await asyncio.sleep(backoff_s(attempt, self._rng))
 
 
-def _advance(cursor: _Cursor, answer: dict[str, Any]) -> list[Record]:
+def _advance(cursor: _Cursor, response: dict[str, Any]) -> list[Record]:
     """Move the cursor behind an answer of GetRecords; the records that are wanted."""
-    records: list[Record] = answer["Records"]
-    cursor.iterator = answer.get("NextShardIterator")
+    records: list[Record] = response["Records"]
+    cursor.iterator = response.get("NextShardIterator")
     cursor.is_drained = cursor.iterator is None
     cursor.skips_trimmed = False
     cursor.is_caught_up = (

@@ -28,9 +28,9 @@ from trizone.ranges import Ask
 Start = Literal["oldest", "latest"] | datetime
 
 ENABLING_S_MAX = 30.0
-_ENABLING_LOOK_S = 0.05
+_ENABLING_POLL_S = 0.05
 # The oldest shard may be trimmed between two questions about it.
-_START_TRIES = 3
+_START_ATTEMPTS = 3
 
 
 async def find_stream(ask: Ask, source: str) -> str:
@@ -64,12 +64,12 @@ class Stream:
     """One stream, by its ARN."""
 
     def __init__(self, ask: Ask, arn: str) -> None:
-        self._ask = ask
+        self._call = ask
         self._arn = arn
 
     async def _describe(self, **members: Any) -> dict[str, Any]:
-        answer = await self._ask("DescribeStream", {"StreamArn": self._arn, **members})
-        described: dict[str, Any] = answer["StreamDescription"]
+        response = await self._call("DescribeStream", {"StreamArn": self._arn, **members})
+        described: dict[str, Any] = response["StreamDescription"]
         return described
 
     async def shards(self, parent: str | None = None) -> list[Shard]:
@@ -87,7 +87,7 @@ class Stream:
         """Raises TrimmedDataAccessException, also when the whole shard or stream has expired."""
         request = {"StreamArn": self._arn, "ShardId": shard_id, "ShardIteratorType": kind, **members}
         try:
-            iterator: str = (await self._ask("GetShardIterator", request))["ShardIterator"]
+            iterator: str = (await self._call("GetShardIterator", request))["ShardIterator"]
         except ResourceNotFoundException as gone:
             raise shard_trimmed(shard_id) from gone
         return iterator
@@ -114,7 +114,7 @@ class Stream:
     async def positions_at(self, start: Start) -> dict[str, int]:
         """The first shard to read of each lineage, and from which sequence number."""
         await self._wait_enabled()
-        for _ in range(_START_TRIES - 1):
+        for _ in range(_START_ATTEMPTS - 1):
             try:
                 return await self._positions_at(start)
             except TrimmedDataAccessException:
@@ -143,6 +143,6 @@ class Stream:
                 while True:
                     if (await self._describe(Limit=1))["StreamStatus"] != "ENABLING":
                         return
-                    await asyncio.sleep(_ENABLING_LOOK_S)
+                    await asyncio.sleep(_ENABLING_POLL_S)
         except TimeoutError:
             raise DeadlineExceeded(f"{self._arn} did not become ENABLED within {ENABLING_S_MAX:g} s") from None

@@ -31,16 +31,16 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-def _sent(build: Callable[P, Prepared[T]]) -> Callable[Concatenate[Client, P], T]:
+def _call_method(build: Callable[P, Prepared[T]]) -> Callable[Concatenate[Client, P], T]:
     @described_by(build)
     def method(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
         prepared = build(*args, **kwargs)
-        return prepared.read(self._run(self._client._ask(prepared.operation, prepared.request, prepared.kind)))
+        return prepared.read(self._run(self._client._call(prepared.operation, prepared.request, prepared.kind)))
 
     return method
 
 
-def _ranged(build: Callable[P, PreparedRange]) -> Callable[Concatenate[Client, P], SyncItems]:
+def _paged_method(build: Callable[P, PreparedRange]) -> Callable[Concatenate[Client, P], SyncItems]:
     @described_by(build)
     def method(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> SyncItems:
         return SyncItems(self._run, Items(self._client.call, build(*args, **kwargs)))
@@ -67,11 +67,11 @@ class SyncItems:
         """Yield the pages as they arrive."""
         pages = self._items.pages()
 
-        async def following() -> Page | None:
+        async def next_page() -> Page | None:
             return await anext(pages, None)
 
         try:
-            while (page := self._run(following())) is not None:
+            while (page := self._run(next_page())) is not None:
                 yield page
         finally:
             self._run(pages.aclose())
@@ -123,24 +123,26 @@ class Client:
         )
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
-        self._is_over: asyncio.Event | None = None
+        self._closing: asyncio.Event | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def __enter__(self) -> Self:
         forks.begin()
         started = threading.Event()
-        self._thread = threading.Thread(target=lambda: asyncio.run(self._live(started)), name="trizone", daemon=True)
+        self._thread = threading.Thread(
+            target=lambda: asyncio.run(self._run_until_closed(started)), name="trizone", daemon=True
+        )
         self._thread.start()
         started.wait()
         return self
 
-    async def _live(self, started: threading.Event) -> None:
-        self._is_over = asyncio.Event()
+    async def _run_until_closed(self, started: threading.Event) -> None:
+        self._closing = asyncio.Event()
         try:
             async with self._client:
                 self._loop = asyncio.get_running_loop()
                 started.set()
-                await self._is_over.wait()
+                await self._closing.wait()
         finally:
             started.set()
 
@@ -151,13 +153,13 @@ class Client:
 
     def close(self) -> None:
         """Close all sessions and stop the background thread."""
-        loop, thread, is_over = self._loop, self._thread, self._is_over
-        if loop is None or thread is None or is_over is None:
+        loop, thread, closing = self._loop, self._thread, self._closing
+        if loop is None or thread is None or closing is None:
             return
-        self._loop = self._thread = self._is_over = None
+        self._loop = self._thread = self._closing = None
         # In a forked child there is no such thread, and the loop's wake-up would reach the parent's.
         if not forks.is_spoilt():
-            loop.call_soon_threadsafe(is_over.set)
+            loop.call_soon_threadsafe(closing.set)
             thread.join()
 
     def within(self, timeout_s: float) -> Self:
@@ -195,19 +197,19 @@ class Client:
         """Call any operation by name. The request and the response are DynamoDB JSON."""
         return self._run(self._client.call(operation, request))
 
-    get_item = _sent(requests.get_item)
-    put_item = _sent(requests.put_item)
-    update_item = _sent(requests.update_item)
-    delete_item = _sent(requests.delete_item)
-    transact_write = _sent(requests.transact_write)
-    transact_get = _sent(requests.transact_get)
-    execute_transaction = _sent(requests.execute_transaction)
-    query = _ranged(requests.query)
-    scan = _ranged(requests.scan)
-    create_table = _sent(requests.create_table)
-    delete_table = _sent(requests.delete_table)
-    describe_table = _sent(requests.describe_table)
-    list_tables = _sent(requests.list_tables)
+    get_item = _call_method(requests.get_item)
+    put_item = _call_method(requests.put_item)
+    update_item = _call_method(requests.update_item)
+    delete_item = _call_method(requests.delete_item)
+    transact_write = _call_method(requests.transact_write)
+    transact_get = _call_method(requests.transact_get)
+    execute_transaction = _call_method(requests.execute_transaction)
+    query = _paged_method(requests.query)
+    scan = _paged_method(requests.scan)
+    create_table = _call_method(requests.create_table)
+    delete_table = _call_method(requests.delete_table)
+    describe_table = _call_method(requests.describe_table)
+    list_tables = _call_method(requests.list_tables)
 
     def wait_active(self, table: str, timeout_s: float = 30.0) -> None:
         """Wait until the table is ACTIVE. Raises DeadlineExceeded after `timeout_s` seconds."""

@@ -305,10 +305,10 @@ class LocalCluster:
         with NodeProbe(
             [self.settings.node(node)], self._folder.cluster_id(), operator_certificates(self.settings)
         ) as probe:
-            answer = probe.ask()[0]
-        if answer.status is None:
-            raise RuntimeError(f"{node}: {answer.reason}")
-        return {replica.partition: replica for replica in answer.status.replicas}
+            response = probe.ask()[0]
+        if response.status is None:
+            raise RuntimeError(f"{node}: {response.reason}")
+        return {replica.partition: replica for replica in response.status.replicas}
 
     def wait_whole(self, timeout_s: float = WHOLE_TIMEOUT_S, lag_entries_max: int = 0) -> ClusterStatus:
         """Until every process serves, every partition has a leader, no replica lags and none is being rebuilt.
@@ -318,10 +318,10 @@ class LocalCluster:
         Under writes some replica always does, for nodes are asked one after the other: allow for that.
         """
 
-        def look() -> ClusterStatus | None:
+        def poll() -> ClusterStatus | None:
             status = self.status()
             replicas = [replica for partition in status.partitions for replica in partition.replicas]
-            whole = (
+            is_healthy = (
                 status.healthy
                 and all(node.up and len(node.peers) == len(status.nodes) - 1 for node in status.nodes)
                 and all(router.ready for router in status.routers)
@@ -330,19 +330,19 @@ class LocalCluster:
                 and all(replica.lag is not None and replica.lag <= lag_entries_max for replica in replicas)
                 and all(replica.role != "rebuilding" for replica in replicas)
             )
-            return status if whole else None
+            return status if is_healthy else None
 
-        return wait_until(look, timeout_s=timeout_s, what="all processes are serving and all replicas have caught up")
+        return wait_until(poll, timeout_s=timeout_s, what="all processes are serving and all replicas have caught up")
 
     def wait_spread(self, timeout_s: float = WHOLE_TIMEOUT_S) -> ClusterStatus:
         """Whole, and the leaders of the data partitions are spread as evenly as their number allows."""
 
-        def look() -> ClusterStatus | None:
+        def poll() -> ClusterStatus | None:
             status = self.wait_whole(timeout_s)
             led = [sum(part.leader == node.id for part in status.partitions if part.id) for node in status.nodes]
             return status if max(led) - min(led) <= 1 else None
 
-        return wait_until(look, timeout_s=timeout_s, what="leaders are spread over the nodes")
+        return wait_until(poll, timeout_s=timeout_s, what="leaders are spread over the nodes")
 
     def wait_preferred(self, timeout_s: float = WHOLE_TIMEOUT_S) -> None:
         """Until every leader, the catalog's too, is where the catalog wants it: no transfer comes any more."""
@@ -368,10 +368,10 @@ class LocalCluster:
     def dax_leader(self, timeout_s: float = WHOLE_TIMEOUT_S) -> str:
         """Wait until a cache node leads the cache cluster, and return its name."""
 
-        def look() -> str | None:
+        def poll() -> str | None:
             return next((node.id for node in self.status().cache_nodes if node.role == "leader"), None)
 
-        return wait_until(look, timeout_s=timeout_s, what="the cache nodes have a leader")
+        return wait_until(poll, timeout_s=timeout_s, what="the cache nodes have a leader")
 
     def log_events(self, name: str) -> list[dict[str, Any]]:
         """The events in a process's log. Raises ValueError for a line that is not an event.

@@ -78,7 +78,7 @@ class Connection(asyncio.Protocol):
             self._waiter = None
 
     def _expire(self, timeout_s: float) -> None:
-        self._end(Lost(f"no response within {timeout_s:g} s"))
+        self._fail(Lost(f"no response within {timeout_s:g} s"))
 
     def close(self) -> None:
         self.is_open = False
@@ -96,17 +96,17 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """The other side has ended it, or `close` did."""
         self.is_open = False
-        self._end(Lost(str(exc) if exc else "the server closed the connection"))
+        self._fail(Lost(str(exc) if exc else "the server closed the connection"))
 
     def data_received(self, data: bytes) -> None:
         """Bytes of an answer."""
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError as error:
-            self._end(Lost(f"invalid HTTP response: {error}"))
+            self._fail(Lost(f"invalid HTTP response: {error}"))
             self.close()
 
-    def _end(self, error: Lost) -> None:
+    def _fail(self, error: Lost) -> None:
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_exception(error)
 

@@ -139,10 +139,10 @@ class HttpConnection:
         lines = self._received[:end].decode("latin-1").split("\r\n")
         headers = dict(self._header(line) for line in lines[1:])
         status = int(lines[0].split(" ", 2)[1])
-        whole = end + 4 + int(headers.get("content-length", 0))
-        while len(self._received) < whole:
+        response_end = end + 4 + int(headers.get("content-length", 0))
+        while len(self._received) < response_end:
             self._receive()
-        body, self._received = self._received[end + 4 : whole], self._received[whole:]
+        body, self._received = self._received[end + 4 : response_end], self._received[response_end:]
         if headers.get("connection") == "close":
             self.close()
         return Answer(status, headers, body)
