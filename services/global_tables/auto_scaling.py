@@ -1,4 +1,4 @@
-"""DescribeTableReplicaAutoScaling and UpdateTableReplicaAutoScaling (API reference)."""
+"""The DescribeTableReplicaAutoScaling and UpdateTableReplicaAutoScaling operations."""
 
 from __future__ import annotations
 
@@ -19,12 +19,14 @@ from topology.status.table_status import table_status
 
 
 async def describe_auto_scaling(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises ResourceNotFoundException, for an ordinary table too."""
+    """Describe the replicas' auto scaling. Raises ResourceNotFoundException unless the table is a global table."""
     return _description(cluster, _find(cluster, call, request["TableName"]))
 
 
 async def update_auto_scaling(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises ResourceNotFoundException, ResourceInUseException, ValidationException."""
+    """Change the replicas' auto scaling. Raises ResourceNotFoundException, ResourceInUseException,
+    ValidationException.
+    """
 
     def plan(table: TableInfo) -> TableChange:
         group = group_of(_global(table))

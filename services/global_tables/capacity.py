@@ -1,4 +1,4 @@
-"""Capacity and auto scaling of replicas, as the two operations that set them for all regions say it. Pure.
+"""Parses and describes the capacity and auto scaling settings of a global table's replicas. Pure.
 
 The auto scaling settings are the scalable targets of services.auto_scaling, which acts on them.
 """
@@ -24,9 +24,9 @@ from wire import catalog_pb2 as pb
 
 _READ_SCALING: Final = SCALING["Read"]
 _WRITE_SCALING: Final = SCALING["Write"]
-# The members of a target that only Application Auto Scaling sets and shows.
+# The fields of a scalable target that only Application Auto Scaling sets and returns.
 _UNSHOWN: Final = ("CreatedMs", "SuspendedState", "Tags")
-# The shared setting for each member of a request, which may have GlobalTable or Replica before its name.
+# Maps a request field, without its GlobalTable or Replica prefix, to the name of the shared setting.
 _SETTINGS: Final = {
     "BillingMode": "BillingMode",
     "TableClass": "TableClass",
@@ -43,7 +43,7 @@ TARGET_PERCENT_MAX: Final = 90
 
 
 class _Asked(NamedTuple):
-    # None: of all regions.
+    # None: the setting applies to all regions.
     region: str | None
     index_name: str
     name: str
@@ -51,7 +51,7 @@ class _Asked(NamedTuple):
 
 
 def _asked(part: Json, failed: str, region: str | None = None) -> Iterator[_Asked]:
-    """Both requests are trees whose lists have an element for a region, or for an index."""
+    """Yield every setting in a request, descending into its per-region and per-index lists."""
     region = part.get("RegionName", region)
     for member, value in part.items():
         if name := _SETTINGS.get(member.removeprefix("GlobalTable").removeprefix("Replica")):
@@ -65,7 +65,7 @@ def _asked(part: Json, failed: str, region: str | None = None) -> Iterator[_Aske
 
 
 def set_capacity(group: pb.GlobalTable, name: str, request: Json, now_ms: int) -> None:
-    """Put an UpdateTableReplicaAutoScaling or UpdateGlobalTableSettings into `group`. Raises DynamoError."""
+    """Apply an UpdateTableReplicaAutoScaling or UpdateGlobalTableSettings request to `group`. Raises DynamoError."""
     failed = f"Failed to update settings for global table with name: {quoted(name)}"
     shared, replicas = settings_for(group, 0), replicas_of(group)
     mode_before = billing_mode(shared[""])
@@ -94,7 +94,7 @@ def set_capacity(group: pb.GlobalTable, name: str, request: Json, now_ms: int) -
 
 
 def _registering(key: Key, target: Json, before: Json, values: dict[Key, Any], now_ms: int) -> dict[Key, Any]:
-    """Like RegisterScalableTarget: the target keeps its identity, and the capacity moves into its range."""
+    """Return the settings that register a target. As in RegisterScalableTarget, capacity is clamped to its range."""
     kept = {name: value for name, value in before.get(key.name, {"CreatedMs": now_ms}).items() if name in _UNSHOWN}
     policies = [policy | {"CreatedMs": now_ms} for policy in target["ScalingPolicies"]]
     registered: dict[Key, Any] = {key: target | kept | {"ScalingPolicies": policies}}
@@ -142,7 +142,7 @@ def _checked(asked: _Asked, mode: str, table_name: str, failed: str) -> Any:
 
 
 def describe_capacity(table: TableInfo, now_ms: int) -> list[Json]:
-    """For each replica its ReplicaAutoScalingDescription, or its ReplicaSettingsDescription in the older API."""
+    """Return each replica's ReplicaAutoScalingDescription (ReplicaSettingsDescription for a legacy table)."""
     group = group_of(table)
     indexes = describe(table, now_ms).get("GlobalSecondaryIndexes", ())
     statuses = {one["IndexName"]: one["IndexStatus"] for one in indexes}

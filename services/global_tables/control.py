@@ -1,6 +1,6 @@
-"""What regions ask of each other about the members of global tables: both ends of these calls.
+"""Both ends of the calls between regions that inspect tables and exchange global table membership.
 
-Invariant: a member that has departed from a region, or was turned away by it, never gets a table there again.
+Invariant: a member that has left a region, or was rejected by it, never gets a table there again.
 """
 
 from __future__ import annotations
@@ -38,21 +38,21 @@ from wire import catalog_pb2 as pb
 
 NEWS: Final = "member_news"
 _LOOK: Final = "look_at_table"
-# A client waits for it.
+# Short, because a client request is waiting.
 LOOK_S_MAX: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What a region has under a table's name."""
+    """The result of inspecting a table in another region."""
 
-    # Empty: no table, or one that is going.
+    # Empty if the table does not exist or is being deleted.
     description: Json = field(default_factory=dict)
     has_items: bool = False
 
 
 async def look_at(cluster: Cluster, source: str, target: str, name: str, *, for_items: bool = False) -> Seen:
-    """Raises RegionUnreachable."""
+    """Describe table `name` in region `target`, and optionally check it for items. Raises RegionUnreachable."""
     body = orjson.dumps([name, for_items])
     answer = await cluster.regions.call(source, target, _LOOK, body, timeout_s=LOOK_S_MAX, is_delayed=False)
     return Seen(**orjson.loads(answer))
@@ -69,7 +69,7 @@ async def _show_table(cluster: Cluster, call: RegionCall) -> bytes:
 
 
 async def has_items(cluster: Cluster, table: TableInfo) -> bool:
-    """By a strong read, which is never throttled."""
+    """Whether the table has any item, according to an unthrottled, strongly consistent scan."""
     services = replace(cluster.services, capacity=cluster.services.capacity.unthrottled(cluster.services.port))
     request: Json = {"TableName": table.name, "Select": "COUNT", "ConsistentRead": True, "Limit": 1}
     while True:
@@ -92,7 +92,8 @@ async def tell(
     """Send `group` to a peer and return its view, or None if it has no such replica. Raises DynamoError."""
     news = pb.MemberNews(table_name=name, receiver_id=peer.id, group=group, table=table)
     source, body = own_member(group).region, news.SerializeToString()
-    # A link that is delayed by more than `regions.leave_wait_ms` must not look like a silent one.
+    # Skip the link's injected delay during a hand-over. A delay above `regions.leave_wait_ms` would look like an
+    # outage.
     answer = await cluster.regions.call(source, peer.region, NEWS, body, is_delayed=not has_hand_over(group))
     return pb.GlobalTable.FromString(answer) if answer else None
 
@@ -100,7 +101,7 @@ async def tell(
 async def _take_news(cluster: Cluster, call: RegionCall) -> bytes:
     news = pb.MemberNews.FromString(call.body)
     find = partial(find_replica, cluster, call.target, news.table_name, news.receiver_id)
-    # During a hand-over the answer decides whether a member is given up, so it must not come from an old catalog.
+    # During a hand-over the response decides whether a member is abandoned, so it must not come from a stale catalog.
     if find() is None or has_hand_over(news.group):
         await cluster.confirm()
     if (table := find()) is not None:
@@ -113,7 +114,7 @@ async def _take_news(cluster: Cluster, call: RegionCall) -> bytes:
 
 
 async def _admit(cluster: Cluster, news: pb.MemberNews) -> None:
-    """Give a member that is new here its table, turn it away, or leave it to the next news."""
+    """Create or adopt the table of a member that is new to this region, reject it, or wait for a later message."""
     group = deepcopy(news.group)
     group.own_id = news.receiver_id
     own = own_member(group)
@@ -127,7 +128,7 @@ async def _admit(cluster: Cluster, news: pb.MemberNews) -> None:
         join_member(group, own_member(group_of(table)))
         earlier = find_member(group, table.global_table.own_id)
         if earlier is not None and earlier.state < pb.MEMBER_LEAVING:
-            # Two regions have added this one at once.
+            # Two regions have added this region concurrently.
             await _turn_away(cluster, group)
     elif own.table_uuid:
         await _take_over(cluster, table, group)
@@ -163,7 +164,7 @@ async def _create(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable) 
         result = await cluster.command(pb.CatalogCommand(create_table=command))
         await check_again(cluster, created_table(cluster.services, result, command.name, command.uuid).table_id)
     except DynamoError as error:
-        # A limit, or a key that has become unusable since the request.
+        # A quota was reached, or the KMS key has become unusable since the request.
         if error.code not in ("LimitExceededException", "ValidationException", "AccessDeniedException"):
             raise
         await _turn_away(cluster, group, error.message)

@@ -1,7 +1,7 @@
-"""How far each partition of a member has been sent to each peer, as its job keeps it. Pure.
+"""Tracks how much of each partition has been sent to each peer. Stored in the job's progress. Pure.
 
-Invariant: a partition's cursor also stands for those of its descendants that have no cursor yet. So the cursors of one
-peer always cover the ring, and they are saved together.
+Invariant: a partition's cursor also covers its descendants that have no cursor yet. The cursors of one peer therefore
+always cover the ring, and they are saved together.
 """
 
 from __future__ import annotations
@@ -16,35 +16,34 @@ from wire import catalog_pb2, data_pb2
 
 @dataclass(slots=True)
 class Cursor:
-    """Of one partition and one peer. Stored as the list of its fields."""
+    """The replication progress of one partition to one peer. Stored as a list of its fields."""
 
-    # topology.catalog.global_tables.epoch_of when the last copy began; -1: none has.
+    # The membership epoch (`epoch_of`) in which the last copy began, or -1 if there has been no copy.
     epoch: int = -1
-    # The outbox up to here is sent, or part of the copy.
+    # The outbox up to this position has been sent, or is covered by the copy.
     position: int = 0
-    # The copy goes on behind this hash, in hexadecimal; None: it is done.
+    # The copy resumes after this hexadecimal hash. None once the copy is complete.
     copied_hash: str | None = ""
-    # Since when something waits, by the wall clock; 0: nothing does.
+    # The wall-clock time since which data has been waiting to be sent, or 0 if the peer is up to date.
     behind_since_ms: int = 0
-    # The partition whose outbox may hold unsent writes of this partition's items, from before the split; 0: none.
+    # The parent whose outbox may still hold unsent writes to this partition's items from before the split, or 0.
     awaited_parent: int = 0
 
     def has_sent(self, epoch: int, position: int) -> bool:
-        """Whether the peer has a copy of this epoch, and the outbox up to a position."""
+        """Whether the peer has a complete copy from `epoch` and the outbox up to `position`."""
         has_copy = self.epoch == epoch and self.copied_hash is None
         return has_copy and self.position >= position and not self.awaited_parent
 
 
 class Cursors:
-    """The cursors of one peer. They may include partitions that only an earlier worker has heard of."""
+    """The cursors of one peer. They may include partitions that only a previous worker's partition map had."""
 
     def __init__(self, progress: Json, peer: catalog_pb2.Member) -> None:
-        """Read them from a job's progress."""
         saved = progress.get("peers", {}).get(peer_key(peer), {}).get("cursors", {})
         self.by_partition = {int(partition): Cursor(*fields) for partition, fields in saved.items()}
 
     def to_json(self) -> Json:
-        """The form in a job's progress. Releases without splits can read only four fields."""
+        """Serialize the cursors for the job's progress. Releases without splits can read only four fields."""
         return {
             str(partition): astuple(cursor) if cursor.awaited_parent else astuple(cursor)[:4]
             for partition, cursor in self.by_partition.items()
@@ -57,14 +56,17 @@ class Cursors:
                 self.by_partition[partition] = self._inherited(partition_map.parents.get(partition, 0))
 
     def _inherited(self, parent: int) -> Cursor:
-        """A child continues its parent's copy, and starts at the beginning of its own outbox."""
+        """Return a new child's cursor, which continues the parent's copy and starts at the beginning of its own
+        outbox.
+        """
         cursor = self.by_partition.get(parent)
         return Cursor() if cursor is None or cursor.epoch < 0 else replace(cursor, position=0, awaited_parent=parent)
 
     def skip_to(self, partition: int, position: int) -> None:
-        """Skip a partition's outbox up to a position, because a copy replaces it.
+        """Skip a partition's outbox up to `position`, because a copy replaces it.
 
-        That copy lacks the ranges of the descendants, so those that were waiting for the skipped writes copy too.
+        That copy lacks the ranges of the descendants, so descendants that were waiting for the skipped writes start a
+        copy too.
         """
         cursor = self.by_partition[partition]
         cursor.position, cursor.awaited_parent = position, 0
@@ -74,7 +76,7 @@ class Cursors:
                 self.skip_to(child, 0)
 
     def follows_parent(self, partition: int, parent_position: int) -> bool:
-        """Whether the writes from before the partition's split are all sent. If so, its cursor stops waiting."""
+        """Whether all writes from before the partition's split have been sent. If so, clears `awaited_parent`."""
         cursor = self.by_partition[partition]
         if cursor.awaited_parent:
             parent = self.by_partition[cursor.awaited_parent]
@@ -87,17 +89,19 @@ class Cursors:
         return all(cursor.copied_hash is None for cursor in self.by_partition.values())
 
     def have_sent(self, epoch: int, positions: Mapping[int, int]) -> bool:
-        """Whether the peer has all writes up to these positions, also those whose items have moved to a child since."""
+        """Whether the peer has all writes up to `positions`, including writes to items that have since moved to a
+        child.
+        """
         return positions.keys() <= self.by_partition.keys() and all(
             cursor.has_sent(epoch, positions.get(partition, 0)) for partition, cursor in self.by_partition.items()
         )
 
 
 def peer_key(member: catalog_pb2.Member) -> str:
-    """What `progress["peers"]` calls a member."""
+    """Return the member's key in `progress["peers"]`."""
     return f"{member.id:016x}"
 
 
 def last_written(state: data_pb2.RecordingState) -> int:
-    """The position of the last write in an outbox, trimmed or not."""
+    """Return the position of the last write in an outbox, even if it has been trimmed."""
     return max(state.newest_position, state.trimmed_position)

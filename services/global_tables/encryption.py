@@ -34,14 +34,14 @@ from wire import catalog_pb2 as pb
 log = get_logger()
 
 _PREPARE: Final = "prepare_encryption"
-# The first time, the region waits for its nodes to confirm the root key.
+# Long, because the first call waits for the region's nodes to confirm the root key.
 PREPARE_S_MAX: Final = 20.0
 RETRY_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
 class _Resolved:
-    """A KMS key as its region knows it. An empty ARN stands for the AWS owned key."""
+    """A KMS key as resolved by its region. An empty ARN stands for the AWS owned key."""
 
     arn: str = ""
     is_aws_managed: bool = False
@@ -82,7 +82,7 @@ async def _prepare_here(cluster: Cluster, call: RegionCall) -> bytes:
 
 
 async def prepare_regions(cluster: Cluster, table: TableInfo, regions: list[str]) -> None:
-    """Start encryption in regions that are about to get the data of a table, if that is encrypted."""
+    """If the table is encrypted, start encryption in the regions that are about to receive its data."""
     if table.encryption != pb.NOT_ENCRYPTED:
         await _prepare(cluster, table, dict.fromkeys(regions, ""))
 
@@ -123,7 +123,7 @@ def _witness_regions(group: pb.GlobalTable) -> list[str]:
 
 
 def share_keys(group: pb.GlobalTable, arns: Mapping[str, str], now_ms: int) -> None:
-    """Tell the replicas in these regions to use these keys."""
+    """Record in the shared settings which KMS key each replica must use. `arns` is keyed by region."""
     if arns:
         values = {
             Key("", KEY_ARN, one.id): arns[region] for region, one in replicas_of(group).items() if region in arns
@@ -150,15 +150,15 @@ async def follow(context: Context, find: Callable[[], TableInfo | None]) -> None
 
 
 async def adopt_key(cluster: Cluster, table: TableInfo) -> TableInfo:
-    """Change the key of the replica that took a request, before the response. Returns the table as it is then."""
-    # The request has succeeded, and the member's job repeats this.
+    """Switch the local replica to its new KMS key before the request returns. Returns the updated table."""
+    # The request has already succeeded, and the member's job retries this step.
     with suppress(DynamoError):
         await _follow_once(cluster, table)
     return cluster.copy.tables.by_id.get(table.table_id, table)
 
 
 async def _follow_once(cluster: Cluster, table: TableInfo) -> None:
-    """Encrypt a replica or change its key if the shared settings say so, and share the state of its key."""
+    """Encrypt a replica or change its key if the shared settings require it, and publish the state of its key."""
     if table.global_table is None or not table.is_active:
         return
     arn = key_to_adopt(table)

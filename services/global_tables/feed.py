@@ -1,7 +1,7 @@
-"""One partition of a member on its way to one peer: the outbox, and a copy where that does not tell everything.
+"""Replicates one partition to one peer by sending its outbox, plus a full copy when the outbox is not enough.
 
-Invariants: the cursor moves only behind what the peer has made durable, and is true at every `await`; sending anything
-twice does no harm. After a split, the child's writes follow those that the parent took before it.
+Invariants: the cursor advances only past data that the peer has made durable, and is valid at every `await`. Sending
+anything twice is harmless. After a split, the child's writes are sent after the parent's earlier writes.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from topology.catalog.region_links import link_between
 from wire import catalog_pb2, data_pb2
 from wire.versions import member_of, rows_of_outbox
 
-# Most of the usual lag. Looks that are more frequent make smaller batches, which cost writers more.
+# Accounts for most of the usual replication lag. Polling more often makes smaller batches, which slows writers.
 LOOK_S: Final = 0.2
 RETRY_S_MAX: Final = 1.0
-# Beyond so many every other one is dropped: its writes are then taken for a little younger.
+# Beyond this many samples, every other one is dropped. The affected writes then appear slightly younger.
 SIGHTINGS_MAX: Final = 2048
 
 
 class _Sighting(NamedTuple):
-    """When the outbox was seen to reach a position. Positions do not tell: other regions' clocks raise them."""
+    """When the outbox was seen to reach a position. Positions are no measure of time: remote clocks advance them."""
 
     position: int
     monotonic_s: float
@@ -38,16 +38,16 @@ class _Sighting(NamedTuple):
 
 
 class Feed:
-    """Made anew, from the same cursor, when the epoch changes."""
+    """Sends one partition's writes to one peer. A new epoch gets a new Feed with the same cursor."""
 
     def __init__(
         self, sender: Sender, peer: catalog_pb2.Member, partition: int, cursors: Cursors, turns: asyncio.Semaphore
     ) -> None:
-        """`cursors` must cover the current map. `turns` bounds the pages that all feeds of this peer hold."""
+        """`cursors` must cover the current map. `page_slots` limits the pages held by all feeds to this peer."""
         self.partition = partition
         self.cursor = cursor = cursors.by_partition[partition]
         self.copied_items = 0
-        # Why the last try failed.
+        # The error message of the last attempt, or empty if it succeeded.
         self.problem = ""
         self._sender = sender
         self._cluster = sender.cluster
@@ -57,11 +57,11 @@ class Feed:
         self._turns = turns
         self._sightings: deque[_Sighting] = deque()
         self._copied_key = bytes.fromhex(cursor.copied_hash or "")
-        # The copy shows all entries up to this time.
+        # The copy must reflect all log entries up to this time.
         self._copy_time = 0
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Poll the outbox and send new writes until cancelled, backing off after errors."""
         pause_s = LOOK_S
         while True:
             try:
@@ -76,7 +76,7 @@ class Feed:
                 continue
             self.problem, pause_s = "", LOOK_S
             if not has_more:
-                # All feeds wake together, so that their questions share frames.
+                # Wake all feeds at the same time, so that their requests share frames.
                 await asyncio.sleep(LOOK_S - (self._cluster.clock.monotonic() + LOOK_S / 2) % LOOK_S + LOOK_S / 2)
 
     def _follow_split(self) -> None:
@@ -86,10 +86,11 @@ class Feed:
         self._splits = partition_map.splits[self.partition]
 
     async def _step(self) -> bool:
-        """Send a page of each kind; whether more is due."""
+        """Send up to one outbox page and one copy page. Returns whether more is ready to be sent."""
         sender, cursor, partition = self._sender, self.cursor, self.partition
         if cursor.epoch != sender.epoch:
-            # What a removed region has sent here and nowhere else is in the copy; it must send nothing behind that.
+            # Fence removed regions first. The copy forwards writes that such a region sent only here, and would miss
+            # any that arrived later.
             await merge_into(
                 self._cluster, sender.outbox_id, partition, self._splits, data_pb2.Merge(epoch=sender.epoch)
             )
@@ -104,7 +105,7 @@ class Feed:
             return False
         due = self._due_position()
         if self.problem:
-            # A page for a peer that is still away would be read in vain, every second.
+            # Probe with an empty shipment, to avoid reading a page every second for a peer that is still unreachable.
             await sender.send(self._peer, SHIP)
         async with self._turns:
             has_more = due > cursor.position and await self._send_outbox(state, due)
@@ -121,7 +122,7 @@ class Feed:
         self._copied_key, self._copy_time, self.copied_items = b"", state.applied_time, 0
 
     def _note(self, newest_position: int) -> None:
-        """Keep track of what waits, and since when."""
+        """Sample the outbox's newest position, and update the time since which the peer has been behind."""
         sightings, cursor, clock = self._sightings, self.cursor, self._cluster.clock
         has_moved = False
         while sightings and sightings[0].position <= cursor.position:
@@ -137,7 +138,10 @@ class Feed:
             cursor.behind_since_ms = sightings[0].wall_ms if sightings else 0
 
     def _due_position(self) -> int:
-        """Writes wait out a link's delay in the outbox: on the way, it would limit their rate too."""
+        """Return the last position that is older than the link's injected delay.
+
+        Writes wait out the delay in the outbox, because delaying the calls would also limit throughput.
+        """
         link = link_between(self._cluster.copy.region_links, self._sender.table.region, self._peer.region)
         before_s = self._cluster.clock.monotonic() - link.delay_ms / 1000
         return next((one.position for one in reversed(self._sightings) if one.monotonic_s <= before_s), 0)
@@ -153,7 +157,7 @@ class Feed:
             )
         )
         if not page.rows:
-            # Trimmed just now, or that replica lags.
+            # The outbox was just trimmed, or the replica that served the read is lagging.
             return False
         await sender.send(self._peer, SHIP, rows=rows_of_outbox(page, sender.group.own_id))
         cursor.position = page.positions[-1]
@@ -165,7 +169,8 @@ class Feed:
             self._cluster, sender.outbox_id, self.partition, self._splits, self._copied_key, self._copy_time
         )
         if not rows.keys:
-            # A new member whose clock is late must not write below a horizon: nobody would take that.
+            # Advance the peer's clock. A new member with a slow clock could otherwise write below the horizon, and its
+            # peers would drop those writes.
             await sender.send(self._peer, SHIP, clock=state.clock)
             self.cursor.copied_hash = None
             return
@@ -176,6 +181,6 @@ class Feed:
             keys, items, versions = zip(*foreign, strict=True)
             await sender.send(self._peer, SHIP, rows=data_pb2.VersionedRows(keys=keys, items=items, versions=versions))
         self._copied_key = rows.keys[-1]
-        # Whole keys of all partitions would not fit into a job.
+        # Store only the hash: full keys for all partitions would not fit into a job record.
         self.cursor.copied_hash = self._copied_key[:PARTITION_HASH_BYTES].hex()
         self.copied_items += len(foreign)

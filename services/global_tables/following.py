@@ -1,4 +1,4 @@
-"""What brings a replica's table to the shared settings, and what a new replica's table is made of. Pure."""
+"""Plans the changes that bring a replica in line with the shared settings, and defines new replicas' tables. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from wire import catalog_pb2 as pb
 
 
 def plan_following(table: TableInfo) -> TableChange | None:
-    """The next step; None: there is none to take now. One index comes or goes at a time."""
+    """Return the next change toward the shared settings, or None. Adds or deletes one index at a time."""
     group = table.global_table
     if group is None or not table.is_active:
         return None
@@ -42,12 +42,12 @@ def plan_following(table: TableInfo) -> TableChange | None:
 
 
 def plan_sharing(table: TableInfo, group: pb.GlobalTable) -> TableChange:
-    """The change to a group with other shared settings, which this table follows at once."""
+    """Return a change that stores `group` and immediately applies its shared settings to the table."""
     return plan_following(replace(table, global_table=group)) or TableChange(global_table=group)
 
 
 def replica_table(table: TableInfo, group: pb.GlobalTable, member_id: int) -> pb.CreateTable:
-    """MemberNews.table."""
+    """Return the definition of a new member's table, which is sent as `MemberNews.table`."""
     shared, schema = settings_for(group, member_id), table.key_schema
     settings = with_shared_settings({}, shared)
     if "StreamSpecification" in table.settings and not group.is_strong:

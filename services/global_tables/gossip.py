@@ -1,4 +1,4 @@
-"""One member telling one peer what it knows: at once when that changes, and now and then in case the peer has news."""
+"""Sends a member's view of the membership to a peer, on every change and periodically to fetch the peer's view."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ RETRY_S: Final = 0.5
 
 
 class Gossip:
-    """With one peer. `find` gives the own table for as long as it is this member's."""
+    """Exchanges membership state with one peer. `find` returns the local table while it belongs to this member."""
 
     def __init__(self, cluster: Cluster, find: Callable[[], TableInfo | None], peer_id: int) -> None:
         self.has_news = asyncio.Event()
@@ -36,7 +36,7 @@ class Gossip:
         self._peer_id = peer_id
 
     async def run(self) -> None:
-        """Until one of the two is gone."""
+        """Exchange state until this member or the peer is gone."""
         while (table := self._find()) is not None and (group := table.global_table) is not None:
             peer = find_member(group, self._peer_id)
             if peer is None or peer.state == pb.MEMBER_GONE:
@@ -54,13 +54,13 @@ class Gossip:
                 await take_signal(self.has_news, RETRY_S if has_hand_over(group) else QUIET_S)
 
     async def _exchange(self, table: TableInfo, group: pb.GlobalTable, peer: pb.Member) -> pb.GlobalTable:
-        """What the peer knows. Raises DynamoError."""
+        """Send `group` to the peer, then store and return the peer's view. Raises DynamoError."""
         is_new = peer.state == pb.MEMBER_CREATING and not peer.is_copied
         wanted = replica_table(table, group, peer.id) if is_new and own_member(group).is_copied else None
         heard = await tell(self._cluster, table.name, group, peer, wanted)
         if heard is None:
             raise service_unavailable("the replica does not exist in its region")
-        # The peer has answered. If this cluster cannot store that, the peer must not count as silent.
+        # The peer has responded, so it must not count as unreachable even if storing its view fails.
         self.attempts.restart()
         await hear_from(self._cluster, self._find() or table, peer.id, heard)
         return heard

@@ -1,6 +1,6 @@
-"""Writing what a member knows into its own catalog.
+"""Writes a member's view of its global table (the `group`) to the local catalog.
 
-Invariant: group, outbox, job and stream come with one catalog command, so that none is ever left without the others.
+Invariant: the group, outbox, job and stream are created by one catalog command, so none exists without the others.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from wire import catalog_pb2 as pb
 
 
 def new_member_id(cluster: Cluster) -> int:
-    """Never 0: a UUID has its variant there."""
+    """Return a random 64-bit member id. It is never 0, because these bytes include the UUID's variant bits."""
     return int.from_bytes(UUID(cluster.services.new_uuid()).bytes[8:], "big")
 
 
 def new_group(cluster: Cluster, region: str, *, is_strong: bool = False, is_legacy: bool = False) -> pb.GlobalTable:
-    """With its first member."""
+    """Return a new global table whose only member is in `region`."""
     first = pb.Member(id=new_member_id(cluster), region=region, state=pb.MEMBER_ACTIVE, is_copied=True)
     return pb.GlobalTable(
         id=cluster.services.new_uuid(),
@@ -42,7 +42,7 @@ def new_group(cluster: Cluster, region: str, *, is_strong: bool = False, is_lega
 
 
 def new_outbox(cluster: Cluster, table_name: str, group: pb.GlobalTable) -> pb.Stream:
-    """For a catalog command. Raises LimitExceededException."""
+    """Return the definition of a member's outbox and job, for a catalog command. Raises LimitExceededException."""
     if len(cluster.copy.recordings) >= limits.STREAMS_MAX:
         raise limit_exceeded(
             f"Subscriber limit exceeded: Only {limits.STREAMS_MAX} replicas, backups and tables with recovery can be "
@@ -58,7 +58,7 @@ def new_outbox(cluster: Cluster, table_name: str, group: pb.GlobalTable) -> pb.S
 
 
 def plan_joining(cluster: Cluster, table: TableInfo, group: pb.GlobalTable) -> TableChange:
-    """What makes an ordinary table the own member of `group`; the first member puts its settings into that."""
+    """Return the change that makes an ordinary table a member of `group`. The first member shares its settings."""
     founding = {} if own_member(group).source_id else values_of(table) | founding_values(table, group)
     share(group, founding | scaling_values(table, group), cluster.clock.wall_ms())
     change = TableChange(global_table=group, enable_streams=[new_outbox(cluster, table.name, group)])
@@ -69,13 +69,15 @@ def plan_joining(cluster: Cluster, table: TableInfo, group: pb.GlobalTable) -> T
 
 
 def find_replica(cluster: Cluster, region: str, name: str, member_id: int) -> TableInfo | None:
-    """The table of a member, for as long as it is one."""
+    """Return the member's table, or None if the table is gone or no longer belongs to that member."""
     table = cluster.copy.tables.find(region, name)
     return table if table and table.global_table and table.global_table.own_id == member_id else None
 
 
 async def change_same_table(cluster: Cluster, table: TableInfo, plan: ChangePlanner) -> TableInfo:
-    """Carry out a plan on this table and on no later one of its name; the table with the plan's group and settings."""
+    """Apply `plan` to this table, never to a later table of the same name. Returns it with the new group and
+    settings.
+    """
     changed = table
 
     def of_same(now: TableInfo) -> TableChange | None:
@@ -91,7 +93,7 @@ async def change_same_table(cluster: Cluster, table: TableInfo, plan: ChangePlan
 
 
 async def edit_group(cluster: Cluster, table: TableInfo, edit: Edit) -> None:
-    """Make an edit that may be repeated, with all that follows from it. Nothing happens once the member has ended."""
+    """Apply an idempotent edit and its consequences to the table's group. Does nothing once the member is gone."""
     for _ in range(limits.TABLE_CHANGE_ATTEMPTS_MAX):
         command = next_membership(table, edit)
         if command is None:
@@ -104,7 +106,7 @@ async def edit_group(cluster: Cluster, table: TableInfo, edit: Edit) -> None:
 
 
 async def hear_from(cluster: Cluster, table: TableInfo, peer_id: int, heard: pb.GlobalTable | None = None) -> None:
-    """Record that a message of a peer has arrived, and what that peer knows if the message says so."""
+    """Record contact with a peer, and merge the peer's view of the group if its message included one."""
 
     def edit(group: pb.GlobalTable) -> None:
         if heard is not None:

@@ -1,7 +1,7 @@
-"""Converts item keys between a table's keyed hash and the public one.
+"""Converts item keys between a table's keyed hash and the public hash.
 
-Invariant: item keys travel between regions with the public hash. Another region may have another secret, or run a
-program that knows of none.
+Invariant: item keys travel between regions with the public hash. Another region may have a different secret, or run a
+release without keyed hashes.
 """
 
 from __future__ import annotations
@@ -18,22 +18,22 @@ INLINE_KEYS_MAX: Final = 256
 
 
 def public_key(schema: KeySchema, own: bytes) -> bytes:
-    """An item key of a table with this schema, as other regions know it."""
+    """Convert a local item key to the public hash."""
     return _public(schema).rehashed(own) if schema.hash_key else own
 
 
 def own_key(schema: KeySchema, public: bytes) -> bytes:
-    """The reverse of `public_key`. An empty key, which stands for the beginning of a table, stays empty."""
+    """Convert an item key from the public hash to the table's. The empty key (the start of the table) stays empty."""
     return schema.rehashed(public) if schema.hash_key and public else public
 
 
 async def public_rows(schema: KeySchema, rows: data_pb2.VersionedRows, offload: RunBlocking) -> data_pb2.VersionedRows:
-    """Rows of a table with this schema, for another region."""
+    """Convert the keys of local rows to the public hash."""
     return await _converted(_public(schema), rows, offload) if schema.hash_key else rows
 
 
 async def own_rows(schema: KeySchema, rows: data_pb2.VersionedRows, offload: RunBlocking) -> data_pb2.VersionedRows:
-    """The reverse of `public_rows`."""
+    """Convert the keys of received rows from the public hash to the table's."""
     return await _converted(schema, rows, offload) if schema.hash_key else rows
 
 

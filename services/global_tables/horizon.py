@@ -1,7 +1,7 @@
-"""Drops versions, those of deleted items too, when no write that they would have to beat can come any more.
+"""Drops item versions and tombstones once no older write can arrive.
 
-Invariant: a time becomes the horizon only if, at one moment, all members knew of the same members, had sent each other
-everything up to that time, and could write nothing that early any more.
+Invariant: a time becomes the horizon only if, at some instant, all members agreed on the membership, had sent each
+other all writes up to that time, and could no longer write at or before it.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ LOOKS_AN_INTERVAL: Final = 4
 
 
 async def advance_horizon(sender: Sender, progress: Json) -> None:
-    """Until it is cancelled: note the time, and an interval later make it the horizon."""
+    """Until cancelled, record the current time and make it the horizon one interval later, once it has settled."""
     cluster = sender.cluster
     interval_ms = cluster.settings.regions.horizon_interval_ms
     while True:
@@ -38,7 +38,8 @@ async def advance_horizon(sender: Sender, progress: Json) -> None:
 async def _is_settled(sender: Sender, time: int) -> bool:
     group = sender.group
     members = [*sender.peers, *(member for member in group.members if member.id == group.own_id)]
-    # Twice: one may add a replica, and copy an item there, between its own answer and the arrival of another's delete.
+    # Query each member twice. After its first response, a member may add a replica and copy an item to it before
+    # another member's delete arrives.
     for member in 2 * members:
         if await sender.send(member, SETTLE, clock=time) != members_digest(group):
             return False

@@ -1,4 +1,4 @@
-"""The job of one member of a global table. It lasts as long as the member, and then tidies up."""
+"""The background job of one global table member. It runs while the member exists, and then cleans up."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from topology.catalog.global_tables import find_departure, own_member
 from topology.settings.cluster import DAY_MS
 from wire import catalog_pb2 as pb
 
-# A witness has no job of its own that would find out.
+# How long to retry closing a journal. A witness has no job that could close its own.
 CLOSING_MS_MAX: Final = 7 * DAY_MS
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """May be cancelled at any point."""
+    """Run a member's replication and lifecycle, then clean up after its departure. Safe to cancel at any point."""
     cluster, name, member_id = context.cluster, lease.job.spec["table_name"], int(lease.job.id, 16)
     find = partial(find_replica, cluster, lease.job.spec["region"], name, member_id)
     await cluster.confirm()
@@ -53,7 +53,7 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 async def _take_leave(cluster: Cluster, name: str, departure: pb.GlobalTable, peer: pb.Member) -> None:
-    # Once: a peer that misses it is told when it asks.
+    # One attempt is enough: a peer that misses it learns of the departure from its next call to this region.
     with suppress(DynamoError):
         await tell(cluster, name, departure, peer)
 

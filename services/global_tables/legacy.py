@@ -1,6 +1,6 @@
-"""The operations of global tables of version 2017.11.29: they join tables that exist, and leave them behind.
+"""The operations of legacy global tables (version 2017.11.29), which link existing tables and never delete them.
 
-Such a global table has no home, so a request is carried out at any of its replicas that this cluster has.
+A legacy global table has no home region, so a request runs against any of its replicas in this cluster.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ JOINING_MS_MAX: Final = 5000
 
 
 async def create_global_table(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises GlobalTableAlreadyExistsException, TableNotFoundException, ValidationException."""
+    """Link existing tables. Raises GlobalTableAlreadyExistsException, TableNotFoundException, ValidationException."""
     name, regions = request["GlobalTableName"], [one.get("RegionName", "") for one in request["ReplicationGroup"]]
     _check_regions(regions)
     cluster.regions.check_together(regions)
@@ -65,7 +65,11 @@ async def create_global_table(cluster: Cluster, call: Call, request: Json) -> Js
 
 
 async def update_global_table(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises GlobalTableNotFoundException, ReplicaAlreadyExistsException, ReplicaNotFoundException and those above."""
+    """Add or remove replicas.
+
+    Raises GlobalTableNotFoundException, ReplicaAlreadyExistsException, ReplicaNotFoundException, TableNotFoundException
+    or ValidationException.
+    """
     actions = [(action, said["RegionName"]) for action, said in actions_of(request["ReplicaUpdates"])]
     _check_regions([region for _, region in actions])
     added, removed = ([region for action, region in actions if action == kind] for kind in ("Create", "Delete"))
@@ -94,7 +98,7 @@ async def update_global_table(cluster: Cluster, call: Call, request: Json) -> Js
 
 
 async def describe_global_table(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises GlobalTableNotFoundException."""
+    """Handle DescribeGlobalTable. Raises GlobalTableNotFoundException."""
     return _description(_find(cluster, call, request, "Global table not found: "))
 
 
@@ -111,19 +115,19 @@ async def list_global_tables(cluster: Cluster, call: Call, request: Json) -> Jso
 
 
 async def describe_settings(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises GlobalTableNotFoundException."""
+    """Handle DescribeGlobalTableSettings. Raises GlobalTableNotFoundException."""
     return _settings(cluster, _find(cluster, call, request))
 
 
 async def update_settings(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises GlobalTableNotFoundException, ReplicaNotFoundException, IndexNotFoundException, ValidationException."""
+    """Handle UpdateGlobalTableSettings. Raises DynamoError, for example if the table, replica or index is missing."""
     table, now_ms = _find(cluster, call, request), cluster.clock.wall_ms()
     changed = await _change(cluster, table, lambda group: set_capacity(group, table.name, request, now_ms))
     return _settings(cluster, changed)
 
 
 def _replicas_here(cluster: Cluster, call: Call) -> dict[str, TableInfo]:
-    """One for each name: if possible an ACTIVE one, then that of the call's region."""
+    """Return one local replica per legacy global table, preferring ACTIVE ones and then the call's region."""
     ranked = [
         (table.is_active and own_member(group).state == pb.MEMBER_ACTIVE, table.region == call.region, table)
         for table in cluster.copy.tables.by_id.values()
@@ -167,7 +171,7 @@ async def _change(cluster: Cluster, table: TableInfo, edit: Edit) -> TableInfo:
 
 
 async def _joinable(cluster: Cluster, table: TableInfo, region: str) -> Json:
-    """The description of the table in `region`, if that can be a replica beside `table`."""
+    """Check that the table in `region` can join `table` as a replica, and return its description."""
     seen = await look_at(cluster, table.region, region, table.name, for_items=True)
     other = seen.description
     if not other:
@@ -196,7 +200,7 @@ def _schema(description: Json) -> list[object]:
 
 
 def _add_members(cluster: Cluster, group: pb.GlobalTable, joining: dict[str, Json]) -> None:
-    """Each keeps its read capacity."""
+    """Add the tables in `joining` (descriptions by region) to `group`. Each keeps its own read capacity."""
     check_replica_limits(group, len(joining), cluster.settings.partitions.count_limit)
     for region, table in joining.items():
         member_id = new_member_id(cluster)
@@ -212,7 +216,10 @@ def _add_members(cluster: Cluster, group: pb.GlobalTable, joining: dict[str, Jso
 
 
 async def _joined(cluster: Cluster, table: TableInfo, status: str = "") -> Json:
-    """The answer, held back: these tables serve already, and what a client writes behind it needs a version."""
+    """Wait for the new members to join, and return the response.
+
+    The tables are already serving, and writes that a client makes after the response must be versioned.
+    """
 
     def have_joined() -> bool:
         now = cluster.copy.tables.by_id.get(table.table_id)

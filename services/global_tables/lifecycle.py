@@ -1,6 +1,6 @@
-"""Takes a member through its life: filled, serving, following the shared settings, handing over, gone.
+"""Drives a member through its lifecycle: initial copy, serving, following shared settings, hand-over and removal.
 
-Invariant: every step is derived anew from the catalog and may be taken twice, so any worker can go on at any point.
+Invariant: every step is derived from the catalog and is idempotent, so any worker can resume at any point.
 """
 
 from __future__ import annotations
@@ -27,12 +27,14 @@ from wire import catalog_pb2 as pb
 
 log = get_logger()
 
-# While members come or go: neither a finished copy nor a peer's silence changes the catalog.
+# Poll while members join or leave, because neither a finished copy nor an unreachable peer changes the catalog.
 LOOK_S: Final = 0.2
 
 
 class Membership:
-    """That of one job. `find` gives the table for as long as it is this member's; a strong one has no `shipper`."""
+    """Runs one member's lifecycle. `find` returns the member's table while it exists. Strong tables have no
+    `shipper`.
+    """
 
     def __init__(self, context: Context, find: Callable[[], TableInfo | None], shipper: Shipper | None) -> None:
         self._context = context
@@ -45,12 +47,12 @@ class Membership:
         self._tasks: list[asyncio.Task[None]] = []
         wait_ms = context.settings.regions.leave_wait_ms
         self._leave_wait_s = wait_ms / 1000
-        # A contact that was not recorded can be one step later than the recorded one.
+        # Allow one more step, because the last contact can be that much later than the last recorded one.
         wait_s = (wait_ms + contact_step_ms(wait_ms)) / 1000
         self._wait_for_leavers, self._wait_for_heirs = Wait(wait_s), Wait(wait_s)
 
     async def run(self) -> list[pb.Member]:
-        """Until the member has ended; the peers that it had last."""
+        """Run until the member is gone, and return its last known peers."""
         async with asyncio.TaskGroup() as tasks:
             while (table := self._find()) is not None and (group := table.global_table) is not None:
                 self._spread(tasks, group)
@@ -82,7 +84,7 @@ class Membership:
                 continue
             self._gossip[peer.id].has_news.set()
             if newly_leaving & {peer.id, group.own_id}:
-                # A peer that has only just come back gets its time to hand over too.
+                # Restart the timeout, so that a peer that has only just come back also gets the full time to hand over.
                 self._gossip[peer.id].attempts.restart()
 
     async def _step(self, table: TableInfo, group: pb.GlobalTable) -> None:
@@ -90,7 +92,7 @@ class Membership:
         news = await (self._strong_news(table, group) if shipper is None else self._news(shipper, table, group))
 
         def edit(known: pb.GlobalTable) -> None:
-            # If anything was heard since, the next step judges again.
+            # Skip the updates if the group has changed in the meantime. The next step recomputes them.
             for member in news if known == group_of(table) else ():
                 join_member(known, member)
 
@@ -102,7 +104,7 @@ class Membership:
             await change_same_table(self._cluster, table, plan_following)
 
     async def _news(self, shipper: Shipper, table: TableInfo, group: pb.GlobalTable) -> list[pb.Member]:
-        """What this member has found out itself."""
+        """Return the membership updates that follow from this member's own observations."""
         own, peers = own_member(group), peers_of(group)
         lost = {one.id for one in peers if self._gossip[one.id].attempts.have_failed_for(self._leave_wait_s)}
         serving = {one.id for one in heirs_of(group)} - lost
@@ -110,13 +112,14 @@ class Membership:
         if self._leaving is not None and await self._may_end(shipper, table, group, lost):
             news.append(pb.Member(id=own.id, state=pb.MEMBER_GONE))
         for one in peers if own.state == pb.MEMBER_ACTIVE else ():
-            # The source's copy if possible: who has added a replica expects in it what was written there before.
+            # Prefer the copy from the source region: a client that added a replica expects it to contain the earlier
+            # writes to that region.
             if one.state == pb.MEMBER_CREATING and one.source_id not in serving and shipper.has_copied(one.id):
                 news.append(pb.Member(id=one.id, is_copied=True))
         return news
 
     def _are_leavers_unreached(self, group: pb.GlobalTable) -> bool:
-        """Whether all heirs have answered for the whole wait, and neither they nor this member heard from a leaver."""
+        """Whether all heirs responded for the whole wait, and neither they nor this member reached a leaving member."""
         leaving = _leaving_ids(group) - {group.own_id}
         heirs = [self._gossip[one.id].attempts for one in heirs_of(group)]
         signs = leaving, group.hand_over_contact_ms, [(one.contact_ms, one.failures) for one in heirs]
@@ -124,7 +127,7 @@ class Membership:
         return self._wait_for_leavers.is_over(signs, asked, self._cluster.clock.monotonic())
 
     async def _may_end(self, shipper: Shipper, table: TableInfo, group: pb.GlobalTable, lost: set[int]) -> bool:
-        """Whether this leaving member has handed over its writes, or cannot reach anybody who could take them."""
+        """Whether this leaving member has handed over its writes, or cannot reach any heir that could take them."""
         own, heirs = own_member(group), heirs_of(group)
         lacking = {one.id for one in heirs if not shipper.has_handed_over(one.id, epoch_of(group))}
         if not lacking or not (own.is_copied or own.table_uuid):
@@ -140,9 +143,9 @@ class Membership:
         return is_cut_off
 
     async def _end_through(self, table: TableInfo, heir: pb.Member) -> None:
-        """Let an heir that has all writes record this member's end first.
+        """Have an heir that holds all writes record this member's departure first.
 
-        That obliges it to copy them to the heirs that lack them, even if it is about to leave too.
+        That obliges the heir to copy the writes to the other heirs that lack them, even if it is about to leave too.
         """
         ended = group_of(table)
         own_member(ended).state = pb.MEMBER_GONE
@@ -158,7 +161,9 @@ class Membership:
         return []
 
     async def _finish_writes(self, table: TableInfo) -> None:
-        """Return when it is known which acknowledged writes have to reach a table that stays."""
+        """Seal the outbox or journal, which fixes the set of acknowledged writes that a surviving table must
+        receive.
+        """
         while self._shipper is None:
             with suppress(DynamoError):
                 await journal.seal(self._cluster, table)
@@ -172,7 +177,7 @@ def _leaving_ids(group: pb.GlobalTable) -> set[int]:
 
 
 def _is_to_end(group: pb.GlobalTable) -> bool:
-    """Whether this member has to act for that: the one that leaves, but of a strong table the one that stays."""
+    """Whether this member must seal its writes: it is leaving or, in a strong table, it is the only one staying."""
     own = own_member(group)
     if not group.is_strong:
         return own.state == pb.MEMBER_LEAVING

@@ -1,7 +1,7 @@
-"""What a member of a global table makes of what it hears, and what follows for its table.
+"""Merges the membership state that global table members exchange, and derives its effects on the local table. Pure.
 
-Pure. Invariants: all that is known of a member only grows, so news may be late, doubled or lost; a member is ACTIVE
-only once its table serves; a table that has served is deleted only because a client asked for it.
+Invariants: a member's state only grows, so messages may be delayed, duplicated or lost. A member is ACTIVE only once
+its table is serving. A table that has served requests is deleted only at a client's request.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from topology.catalog.global_tables import find_member, others_of, own_member, p
 from topology.catalog.tables import DELETING, TableInfo
 from wire import catalog_pb2 as pb
 
-# Changes the group that it is given.
+# Modifies the group in place.
 Edit = Callable[[pb.GlobalTable], None]
 
 
 def join_member(group: pb.GlobalTable, heard: pb.Member) -> None:
-    """Add to `group` what is said of a member; of a known one its id and what is new will do."""
+    """Merge a member's state into `group`. For a known member, `update` needs only the id and the changed fields."""
     known = find_member(group, heard.id)
     if known is None:
         group.members.append(heard)
@@ -35,12 +35,13 @@ def join_member(group: pb.GlobalTable, heard: pb.Member) -> None:
 
 
 def giving_up(group: pb.GlobalTable, lost_ids: Set[int], *, is_unreached: bool) -> list[pb.Member]:
-    """The news of a member that does not reach the peers in `lost_ids`.
+    """Return the updates that mark the leaving peers in `lost_ids` as unreachable, or as gone.
 
-    `lost_by` only says that a member missed the leaving one at some time; the link may have healed since. So giving up
-    also needs `is_unreached`: all members that stay have just confirmed that they had no contact during the whole wait.
+    `lost_by` records only that a member failed to reach the leaving one at some point, and the link may have healed
+    since. Marking a peer as gone therefore also requires `is_unreached`: all remaining members have just confirmed that
+    they had no contact during the whole wait.
     """
-    # Those that it does not reach count too: it may be this member that is cut off.
+    # Unreachable heirs must agree too, because this member may be the one that is cut off.
     heirs = {one.id for one in heirs_of(group)}
     news = []
     for one in peers_of(group):
@@ -51,7 +52,7 @@ def giving_up(group: pb.GlobalTable, lost_ids: Set[int], *, is_unreached: bool) 
 
 
 def heirs_of(group: pb.GlobalTable) -> list[pb.Member]:
-    """The peers that serve and stay: a member that leaves hands its writes to them."""
+    """Return the heirs: the ACTIVE peers, to which a leaving member hands over its writes."""
     return [one for one in peers_of(group) if one.state == pb.MEMBER_ACTIVE]
 
 
@@ -61,12 +62,12 @@ def has_hand_over(group: pb.GlobalTable) -> bool:
 
 
 def contact_step_ms(leave_wait_ms: int) -> int:
-    """Contact is recorded at most once in this time, because each record is a catalog command."""
+    """Return the minimum interval between records of contact. Each record costs a catalog command."""
     return leave_wait_ms // 8
 
 
 def note_contact(group: pb.GlobalTable, peer_id: int, now_ms: int, leave_wait_ms: int) -> None:
-    """Record that a message of a peer has arrived, if one of the two is leaving and the other is its heir."""
+    """Record the time of contact with a peer, if one side is leaving and the other is its heir."""
     peer = find_member(group, peer_id)
     if (
         peer is None
@@ -79,7 +80,7 @@ def note_contact(group: pb.GlobalTable, peer_id: int, now_ms: int, leave_wait_ms
 
 
 def hear(group: pb.GlobalTable, heard: pb.GlobalTable) -> None:
-    """Add to `group` what another member knows. One that is gone has no say any more."""
+    """Merge another member's view into `group`. The view of a member that is already gone is ignored."""
     sender = own_member(heard)
     lineage = (find_member(group, one.id) for one in _chain(heard, sender, lambda one: one.source_id))
     nearest = next((one for one in lineage if one is not None), None)
@@ -90,7 +91,8 @@ def hear(group: pb.GlobalTable, heard: pb.GlobalTable) -> None:
             join_member(group, member)
         join_settings(group, heard.settings)
     elif nearest.id != sender.id:
-        # A lost region added it. Nobody here has kept deletes for it, so it could never become equal.
+        # The sender was added by a region that is now gone. No member here kept tombstones for it, so it could never
+        # converge.
         join_member(group, sender)
         join_member(group, pb.Member(id=sender.id, state=pb.MEMBER_GONE, keeps_table=True))
 
@@ -104,7 +106,7 @@ def _chain(group: pb.GlobalTable, first: pb.Member, next_id: Callable[[pb.Member
 
 
 def group_of(table: TableInfo) -> pb.GlobalTable:
-    """A copy of a global table's group, in which the own member is as far as its table."""
+    """Return a copy of the table's group, with the local member's state advanced to match the table's state."""
     assert table.global_table is not None
     group = deepcopy(table.global_table)
     own = own_member(group)
@@ -116,7 +118,7 @@ def group_of(table: TableInfo) -> pb.GlobalTable:
 
 
 def next_membership(table: TableInfo, edit: Edit) -> pb.SetMembership | None:
-    """The command for an edit and all that follows from it; None: nothing changes."""
+    """Return the catalog command for an edit and its consequences, or None if nothing changes."""
     group = group_of(table)
     sourced = {one.id for one in others_of(group) if one.source_id == group.own_id}
     edit(group)
@@ -126,13 +128,14 @@ def next_membership(table: TableInfo, edit: Edit) -> pb.SetMembership | None:
     own, settings = own_member(group), dict(table.settings)
     failed = settings.pop(FAILED_REPLICAS, {})
     failed = failed | {one.region: one.failure for one in group.members if one.failure and one.id in sourced}
-    # Another region may have added it since: the failure must not show again when that replica is removed.
+    # Clear the failure if another region has since added that replica, or it would reappear once the replica is
+    # removed.
     made = {one.region for one in heirs_of(group)}
     if failed := {region: why for region, why in failed.items() if region not in made}:
         settings[FAILED_REPLICAS] = failed
     if own.state == pb.MEMBER_GONE:
         settings.pop(DISASSOCIATION_PROTECTION, None)
-    # The survivor of a strong table may need the others until it has sealed the journal.
+    # The survivor of a strong table may need the other members until it has sealed the journal.
     is_out = own.state >= (pb.MEMBER_GONE if group.is_strong else pb.MEMBER_LEAVING)
     return pb.SetMembership(
         table_id=table.table_id,
@@ -156,6 +159,6 @@ def _conclude(table: TableInfo, group: pb.GlobalTable) -> None:
             for other in others_of(group):
                 other.state, other.remover_id = pb.MEMBER_LEAVING, own.id
     elif table.is_active:
-        # Regions that have removed each other each meant to keep the data.
+        # If regions removed each other, each of them intended to keep the data.
         is_mutual = any(one.remover_id == own.id for one in _chain(group, own, lambda one: one.remover_id))
         own.keeps_table |= is_mutual or bool(table.settings.get("DeletionProtectionEnabled"))

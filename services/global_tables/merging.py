@@ -1,4 +1,4 @@
-"""What is asked of the partitions of a global table in this region. Everything raises DynamoError.
+"""Requests to the local partitions of a global table. All functions may raise DynamoError.
 
 Functions that take `splits` address one partition and raise PartitionMoved. The others follow splits themselves.
 """
@@ -17,13 +17,13 @@ from topology.catalog.global_tables import epoch_of, outbox_name
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
-# Longer than a transaction holds an item.
+# Longer than a transaction can hold an item's lock.
 WAIT_S_MAX: Final = 5.0
 RETRY_S: Final = 0.01
 
 
 def outbox_id_of(cluster: Cluster, table: TableInfo) -> int:
-    """The id of a replica's outbox."""
+    """Return the stream id of a replica's outbox. Raises ServiceUnavailable if the table has none."""
     outbox = None if table.global_table is None else cluster.copy.recordings.get(outbox_name(table.global_table))
     if outbox is None:
         raise service_unavailable(f"{table.name} is not a global table in {table.region}")
@@ -31,9 +31,9 @@ def outbox_id_of(cluster: Cluster, table: TableInfo) -> int:
 
 
 async def merge(cluster: Cluster, table: TableInfo, rows: data_pb2.VersionedRows, clock: int = 0) -> None:
-    """Store the rows that are later than what is here; with a `clock`, let all partitions write later than that.
+    """Store the rows that are newer than the local items. The row keys must use the public hash.
 
-    The keys of the rows have the public hash.
+    A nonzero `clock` also makes all partitions timestamp their future writes after it.
     """
     if table.awaits_encryption:
         raise service_unavailable(f"{table.name} is not encrypted yet in {table.region}")
@@ -42,7 +42,7 @@ async def merge(cluster: Cluster, table: TableInfo, rows: data_pb2.VersionedRows
     assert table.global_table is not None, "it has an outbox"
     epoch = epoch_of(table.global_table)
     while True:
-        # Rows that are merged a second time lose against their own versions.
+        # Retrying is safe: a row that is merged again is not newer than its stored version.
         with suppress(PartitionMoved):
             return await _merge_by_one_map(cluster, outbox_id, rows, clock, epoch)
 
@@ -65,7 +65,7 @@ async def _merge_by_one_map(
 
 
 async def merge_into(cluster: Cluster, outbox_id: int, partition: int, splits: int, merged: data_pb2.Merge) -> None:
-    """Merge into one partition."""
+    """Merge rows into one partition, retrying for up to WAIT_S_MAX while their items are in use."""
     item, deadline_s = merged.SerializeToString(), cluster.clock.monotonic() + WAIT_S_MAX
     while not data_pb2.MergeAnswer.FromString(
         await cluster.submit(data_pb2.MERGE, partition, outbox_id, item, splits=splits)
@@ -76,7 +76,7 @@ async def merge_into(cluster: Cluster, outbox_id: int, partition: int, splits: i
 
 
 async def outbox_state(cluster: Cluster, outbox_id: int, partition: int, splits: int) -> data_pb2.RecordingState:
-    """As the partition's leader says it."""
+    """Read the state of a partition's outbox from the partition's leader."""
     answer = await cluster.submit(data_pb2.RECORDING_STATE, partition, outbox_id, splits=splits)
     return data_pb2.RecordingState.FromString(answer)
 
@@ -84,30 +84,35 @@ async def outbox_state(cluster: Cluster, outbox_id: int, partition: int, splits:
 async def read_versions(
     cluster: Cluster, outbox_id: int, partition: int, splits: int, after: bytes, time_min: int
 ) -> data_pb2.VersionedRows:
-    """Items and tombstones behind a key, from a replica that has applied the entry of `time_min`; none at the end."""
+    """Read the next page of items and tombstones after a key, from a replica that has applied up to `time_min`.
+
+    The page is empty at the end of the partition.
+    """
     read = data_pb2.BaseRead(after=after, time_min=time_min).SerializeToString()
     answer = await cluster.submit(data_pb2.VERSIONS_READ, partition, outbox_id, read, splits=splits)
     return data_pb2.VersionedPage.FromString(answer).rows
 
 
 async def seal_outbox(cluster: Cluster, outbox_id: int) -> None:
-    """Return when the outbox has its last write. Routers with an old catalog would go on writing a deleted table."""
+    """Stop writes to the outbox and wait for the last one. Routers with a stale catalog would keep writing
+    otherwise.
+    """
     mark = data_pb2.RecordingMark(seals=True).SerializeToString()
-    # The second is behind the writes that were judged before the first was applied.
+    # The second mark is ordered after any writes that were evaluated before the first mark was applied.
     for _ in range(2):
         await cluster.submit_to_all(data_pb2.RECORDING_MARK, outbox_id, mark)
     sealed = states = await cluster.recording_states(outbox_id)
-    # Transactions that have voted may still commit. A child starts without any.
+    # Transactions that have voted may still commit. A new child partition has no such transactions.
     while any(0 < states[one].closed_time < sealed[one].applied_time for one in sealed):
         await asyncio.sleep(RETRY_S)
         states = await cluster.recording_states(outbox_id)
 
 
 async def forget_versions(cluster: Cluster, outbox_id: int, horizon: int) -> None:
-    """Drop the versions up to a time. No row of that time or before is merged again."""
+    """Drop the item versions up to `horizon`. Rows with a time at or before it are never merged again."""
     mark = data_pb2.RecordingMark(horizon=horizon).SerializeToString()
     done: set[int] = set()
-    # One partition at a time, to spare the clients. Children that appear meanwhile get their turn in the next round.
+    # One partition at a time, to limit the impact on clients. New children are handled in the next round.
     while waiting := [one for one in cluster.partition_map.splits if one not in done]:
         for partition in waiting:
             splits = cluster.partition_map.splits[partition]

@@ -1,7 +1,7 @@
-"""Regions, global tables and how far each region is behind each other one, from what the regions said. Pure.
+"""Builds the overview of regions, global tables and replication lag from the regions' reports. Pure.
 
-Called by services.global_tables.status. Invariant: a lag is what its sender has said a moment ago, or it is unknown
-(None); silence is never taken for being up to date.
+Invariant: a lag is either a recent report from the sending region or unknown (None). A missing report is never shown as
+up to date.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from services.jobs.table import Job
 from topology.catalog.global_tables import peers_of
 from wire import catalog_pb2 as pb
 
-# A worker saves its progress every second.
+# Workers save their progress every second.
 STALE_AFTER_MS: Final = 5000
 NO_WORKER: Final = "no worker is reporting its status"
 
 
 def replica_row(table_name: str, region: str, group: pb.GlobalTable, job: Job | None, now_ms: int) -> Json:
-    """What one replica knows of its global table, and how far the others are behind it."""
+    """Return one replica's view of its global table, including how far each peer lags behind it."""
     progress = job.progress if job else {}
-    # In both directions: the last word of a worker whose clock was ahead must not stay fresh.
+    # Use the absolute difference, so that the last report of a worker with a fast clock also goes stale.
     is_fresh = job is not None and bool(job.owner) and abs(now_ms - job.renewed_at_ms) <= STALE_AFTER_MS
     said = {int(member_id, 16): one for member_id, one in progress.get("peers", {}).items()} if is_fresh else {}
     peers = {}
@@ -45,12 +45,11 @@ def replica_row(table_name: str, region: str, group: pb.GlobalTable, job: Job | 
 
 
 def link_row(link: pb.RegionLink) -> Json:
-    """A link as one cluster has it."""
     return {"first": link.first, "second": link.second, "delay_ms": link.delay_ms, "is_paused": link.is_paused}
 
 
 def joined_link(first: str, second: str, ends: Sequence[Json]) -> Json:
-    """A link by the rows of those of its ends that answered. `is_uneven`: one of them has missed a change."""
+    """Combine the rows that a link's ends reported. `is_uneven` means that one end has missed a change."""
     return {
         "first": first,
         "second": second,
@@ -61,7 +60,7 @@ def joined_link(first: str, second: str, ends: Sequence[Json]) -> Json:
 
 
 def overview(shares: Mapping[str, Json], local: Collection[str]) -> Json:
-    """What `trizone region --json` prints. `shares`: by region, its `replicas`, its `links` and its `problem`."""
+    """Build the output of `trizone region --json` from each region's `replicas`, `links` and `problem`."""
     lost = {region for region, share in shares.items() if share["problem"]}
     links = _links(shares, lost)
     paused = {frozenset((link["first"], link["second"])) for link in links if link["is_paused"]}
@@ -93,7 +92,7 @@ def _links(shares: Mapping[str, Json], lost: Collection[str]) -> list[Json]:
 
 def _table(replicas: Mapping[str, Json]) -> Json:
     members = {region: state for one in replicas.values() for region, state in one["members"].items()}
-    # Each knows its own state best.
+    # Each replica is the authority on its own state.
     members |= {region: one["members"][region] for region, one in replicas.items() if region in one["members"]}
     holders = sorted(region for region, state in members.items() if state != "WITNESS")
     unheard = {"lag_ms": None, "is_copying": False, "copied_items": 0, "problem": ""}

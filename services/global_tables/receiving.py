@@ -1,7 +1,7 @@
-"""What a member does for the jobs of its peers: it takes their writes, and says whether a time is settled.
+"""Handles the calls from the peers' jobs: merges their writes, and reports whether a time has settled.
 
-Invariant: the epoch of a merge is of the same catalog that showed its sender as a member. So partitions can fence what
-a removed region still sends, however old a router's catalog is.
+Invariant: a merge carries the epoch of the same catalog version that listed its sender as a member. Partitions can
+therefore fence late writes from a removed region, however stale a router's catalog is.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ SETTLE: Final = "settle"
 
 
 async def _take(cluster: Cluster, call: RegionCall) -> tuple[TableInfo, catalog_pb2.GlobalTable, int]:
-    """Merge a Shipment; its table, what that knows of its members, and the clock."""
+    """Validate and merge a Shipment. Returns the local table, its group and the shipment's clock."""
     shipment = data_pb2.Shipment.FromString(call.body)
     table, rows = cluster.copy.tables.find(call.target, shipment.table_name), shipment.rows
     group = None if table is None else table.global_table
@@ -42,7 +42,8 @@ async def _take(cluster: Cluster, call: RegionCall) -> tuple[TableInfo, catalog_
         raise validation("Every replicated write needs a key, an item and a version")
     ahead_ms = (max(shipment.clock, newest_time(rows)) >> 16) - cluster.clock.wall_ms()
     if ahead_ms > cluster.settings.regions.clock_ahead_max_ms:
-        # Taken, they would drag this region's versions along, and time would not order writes until then.
+        # Accepting these writes would push this region's versions into the future, and until then writes would not be
+        # ordered by real time.
         raise service_unavailable(
             f"Writes of {call.source} are held back: they are {ahead_ms // 1000} s ahead of {call.target}, "
             "more than regions.clock_ahead_max_ms"
@@ -60,13 +61,16 @@ def _are_whole(rows: data_pb2.VersionedRows) -> bool:
 
 
 async def ship(cluster: Cluster, call: RegionCall) -> bytes:
-    """Answers when the writes are durable here."""
+    """Merge a peer's writes, and respond once they are durable in this region."""
     await _take(cluster, call)
     return b""
 
 
 async def settle(cluster: Cluster, call: RegionCall) -> bytes:
-    """`members_digest`, if this member writes nothing up to the Shipment's clock any more and has sent all it wrote."""
+    """Return `members_digest` if this member has sent all its writes up to the Shipment's clock, else empty bytes.
+
+    Merging the clock first ensures that the member makes no more writes at or before that time.
+    """
     await cluster.confirm()
     table, group, time = await _take(cluster, call)
     states = await cluster.recording_states(outbox_id_of(cluster, table))
@@ -79,7 +83,7 @@ async def settle(cluster: Cluster, call: RegionCall) -> bytes:
 
 
 def members_digest(group: catalog_pb2.GlobalTable) -> bytes:
-    """Equal for members that know the same of each other."""
+    """Return a digest that is equal for two members if they agree on all members and their states."""
     return b" ".join(sorted(b"%x:%d" % (member.id, member.state) for member in group.members))
 
 

@@ -1,4 +1,4 @@
-"""UpdateTable with ReplicaUpdates. Invariant: a request is one command to this region's catalog; jobs do the rest."""
+"""UpdateTable with ReplicaUpdates. Each request becomes one command to the local catalog, and jobs do the rest."""
 
 from __future__ import annotations
 
@@ -36,7 +36,9 @@ _Act = Callable[[Cluster, TableInfo, ReplicaUpdates], Awaitable[TableInfo]]
 
 
 async def update_replicas(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises what UpdateTable does, and ServiceUnavailable when a region to be added does not answer."""
+    """Create, update or remove replicas. Raises DynamoError, such as ServiceUnavailable if a new region is
+    unreachable.
+    """
     wanted = parse_replica_updates(request)
     table = find_any(cluster.services, call, request["TableName"])
     if not table.is_active:
@@ -99,7 +101,7 @@ async def _create(caller: Caller, cluster: Cluster, table: TableInfo, wanted: Re
 async def _create_strong(cluster: Cluster, table: TableInfo, group: pb.GlobalTable, plan: ChangePlanner) -> TableInfo:
     is_sent = False
     try:
-        # First: from the command on, the table serves only through its journals.
+        # Open the journals first, because once the command commits the table serves requests only through them.
         for member in group.members:
             await journal.open_journal(cluster, table.region, member)
         is_sent = True
@@ -168,7 +170,7 @@ async def _delete(cluster: Cluster, table: TableInfo, wanted: ReplicaUpdates) ->
 
 async def _check_unprotected(cluster: Cluster, table: TableInfo, region: str) -> None:
     seen = Seen()
-    # A lost region can be removed; if its table is protected, it keeps that.
+    # An unreachable region can still be removed. If its table has deletion protection, the region keeps the table.
     with suppress(DynamoError):
         seen = await look_at(cluster, table.region, region, table.name)
     if seen.description.get("DeletionProtectionEnabled") and "GlobalTableVersion" in seen.description:

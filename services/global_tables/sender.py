@@ -1,4 +1,4 @@
-"""A member as it speaks to its peers, by one version of the catalog."""
+"""Sends shipments from a member to its peers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from wire import catalog_pb2, data_pb2
 
 
 class Sender:
-    """Of a table that has an outbox."""
+    """A member's table, outbox, epoch and peers as of one catalog version. The table must have an outbox."""
 
     def __init__(self, cluster: Cluster, table: TableInfo, group: catalog_pb2.GlobalTable) -> None:
         self.cluster = cluster
@@ -24,7 +24,7 @@ class Sender:
     async def send(
         self, member: catalog_pb2.Member, method: str, *, rows: data_pb2.VersionedRows | None = None, clock: int = 0
     ) -> bytes:
-        """The answer to a Shipment (services.global_tables.receiving). Raises DynamoError."""
+        """Send a Shipment to `member` and return the response. Raises DynamoError."""
         if rows is not None:
             rows = await public_rows(self.table.key_schema, rows, self.cluster.offload)
         shipment = data_pb2.Shipment(

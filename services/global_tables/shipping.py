@@ -1,6 +1,6 @@
-"""Sends a member's writes to all its peers, whoever the catalog says they are, and trims what all have.
+"""Sends a member's writes to all its current peers, and trims the writes that all peers have received.
 
-Invariant: no peer waits for another.
+Invariant: a slow peer never delays another.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from topology.catalog.global_tables import job_id_of, outbox_name
 from topology.catalog.tables import DELETING
 from wire import catalog_pb2, data_pb2
 
-# Of about a megabyte each, on their way to one peer.
+# The number of pages, about 1 MB each, that may be in flight to one peer.
 PAGES_MAX: Final = 8
-# Each trim leaves a range deletion that readers have to step over.
+# Trim rarely, because each trim leaves a range deletion that readers have to skip.
 TRIM_S: Final = 15.0
 
 
@@ -35,16 +35,16 @@ class Shipper:
         self._cluster = context.cluster
         self._lease = lease
         self._table_id = table_id
-        # By the peer's id.
+        # Both are keyed by the peer's member id.
         self._cursors: dict[int, Cursors] = {}
         self._feeds: dict[int, list[Feed]] = {}
-        # By partition, set by `seal`.
+        # The position of each partition's last write. Set by `seal`.
         self._last_writes: dict[int, int] | None = None
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Replicate to the peers until cancelled, restarting the feeds whenever the membership changes."""
         while True:
-            # The cursors may be of a worker that knew a later catalog.
+            # Refresh the catalog first: the saved cursors may come from a worker that had a newer one.
             with suppress(DynamoError):
                 await self._cluster.confirm()
                 break
@@ -54,7 +54,7 @@ class Shipper:
             await (asyncio.sleep(LOOK_S) if sender is None else self._ship(sender))
 
     def has_copied(self, member_id: int) -> bool:
-        """Whether a peer has all that was here when it joined."""
+        """Whether the peer has received a complete copy of this replica."""
         return member_id in self._cursors and self._cursors[member_id].have_copied()
 
     async def seal(self) -> None:
@@ -75,7 +75,7 @@ class Shipper:
         return cursors is not None and last is not None and cursors.have_sent(epoch, last)
 
     def positions(self, member_ids: Set[int]) -> list[tuple[int, str | None]]:
-        """Changes whenever one of these peers has taken something."""
+        """Return the cursor positions of these peers. The value changes whenever one of them receives data."""
         cursors = [feed.cursor for one in sorted(member_ids) for feed in self._feeds.get(one, ())]
         return [(cursor.position, cursor.copied_hash) for cursor in cursors]
 
@@ -87,7 +87,7 @@ class Shipper:
         return Sender(self._cluster, table, group) if outbox_name(group) in copy.recordings else None
 
     async def _ship(self, sender: Sender) -> None:
-        """Until the members change."""
+        """Run the feeds, the trimming and the horizon task until the membership changes."""
         progress = self._lease.job.progress
         self._cursors = {peer.id: Cursors(progress, peer) for peer in sender.peers}
         self._feeds = {peer.id: [] for peer in sender.peers}
@@ -133,13 +133,14 @@ class Shipper:
             await asyncio.sleep(TRIM_S)
             by_partition = zip(*self._feeds.values(), strict=True)
             sent = {feeds[0].partition: min(feed.cursor.position for feed in feeds) for feeds in by_partition}
-            # Saved first, or the next worker would miss these rows and copy the table.
+            # Save the cursors before trimming. Otherwise the next worker would find these rows missing and copy the
+            # table.
             self._report(sender)
             await self._lease.save()
             for partition, position in sent.items():
                 if position > trimmed.get(partition, 0):
                     mark = data_pb2.RecordingMark(shipped_position=position).SerializeToString()
-                    # A child has none of these rows, so any map will do.
+                    # A child has none of these rows, so a stale partition map is harmless.
                     splits = self._cluster.partition_map.splits[partition]
                     with suppress(DynamoError):
                         await self._cluster.submit(

@@ -1,7 +1,7 @@
-"""Decides when a replica that is being removed has been out of reach for long enough to be given up. Pure.
+"""Decides when a replica that is being removed has been unreachable for long enough to be abandoned. Pure.
 
-Giving up loses the writes that only the replica had. So the decision uses only attempts from the current wait, and any
-sign of contact starts the wait again. Nothing here is stored: a worker that takes over waits for the full time.
+Abandoning a replica loses the writes that only it had. The decision therefore uses only attempts from the current wait,
+and any sign of contact restarts the wait. Nothing here is stored: a worker that takes over waits for the full time.
 """
 
 from __future__ import annotations
@@ -13,41 +13,41 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class Attempts:
-    """The results of one worker's attempts to exchange news with one peer. Times are monotonic."""
+    """The results of one worker's attempts to exchange membership state with one peer. Times are monotonic."""
 
     # When the last finished attempt began.
     last_s: float = -math.inf
     # When the current run of failures began; infinity if the last attempt succeeded.
     failing_since_s: float = math.inf
     failures: int = 0
-    # GlobalTable.hand_over_contact_ms in the peer's last answer.
+    # GlobalTable.hand_over_contact_ms in the peer's last response.
     contact_ms: int = 0
 
     def succeeded(self, began_s: float, contact_ms: int) -> None:
-        """Record an answer."""
+        """Record a successful attempt that started at `began_s`."""
         self.last_s, self.failing_since_s, self.contact_ms = began_s, math.inf, contact_ms
 
     def failed(self, began_s: float) -> None:
-        """Record an attempt without an answer."""
+        """Record a failed attempt that started at `began_s`."""
         self.last_s, self.failing_since_s = began_s, min(self.failing_since_s, began_s)
         self.failures += 1
 
     def restart(self) -> None:
-        """Count silence only from the next failure on."""
+        """Reset the current run of failures, so that it starts again with the next failure."""
         self.failing_since_s = math.inf
 
     @property
     def is_failing(self) -> bool:
-        """Whether silence is being counted."""
+        """Whether a run of failures is in progress."""
         return self.failing_since_s < math.inf
 
     def have_failed_for(self, wait_s: float) -> bool:
-        """Whether all attempts failed over this long. Time in which the worker made no attempt does not count."""
+        """Whether all attempts have failed for at least `wait_s`, measured up to the start of the last attempt."""
         return self.last_s - self.failing_since_s >= wait_s
 
 
 class Wait:
-    """A wait that starts again whenever the observed signs change."""
+    """A timer that restarts whenever an observed value changes."""
 
     def __init__(self, wait_s: float) -> None:
         self._wait_s = wait_s
@@ -55,7 +55,7 @@ class Wait:
         self._ends_s = math.inf
 
     def is_over(self, signs: object, attempts: Iterable[Attempts], now_s: float) -> bool:
-        """Whether `signs` stayed the same for the whole wait, and each of these peers was tried again after that."""
+        """Whether `observed` was unchanged for the whole wait, and each of these peers was tried again afterwards."""
         if signs != self._signs:
             self._signs, self._ends_s = signs, now_s + self._wait_s
         return now_s >= self._ends_s and all(one.last_s >= self._ends_s for one in attempts)

@@ -1,4 +1,4 @@
-"""Rows of another region by the partitions of this one, which need not be the same. Pure."""
+"""Groups the rows from another region by local partition. Regions may be partitioned differently. Pure."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from dynamo.keys import PARTITION_HASH_BYTES
 from router.routing.partition_map import PartitionMap
 from wire import data_pb2
 
-# Of one merge: a leader judges it without a pause.
+# Rows per merge request. The leader evaluates a merge without yielding.
 MERGE_ROWS_MAX: Final = 256
 
 
 def split_rows(rows: data_pb2.VersionedRows, partition_map: PartitionMap) -> dict[int, list[data_pb2.VersionedRows]]:
-    """By partition, in their order."""
+    """Return each partition's rows in their original order, in batches of at most MERGE_ROWS_MAX."""
     keys, items, versions = rows.keys[:], rows.items[:], rows.versions[:]
     places: dict[int, list[int]] = {}
     for place, key in enumerate(keys):

@@ -1,7 +1,7 @@
-"""Asks all regions how they are, and delays or pauses the link between two of them.
+"""Collects the status of all regions, and delays or pauses the link between two of them.
 
-Called by server.admin.regions. Invariants: these calls pass a link that is delayed or paused; a region that does not
-answer costs a short wait and is named; a cluster without global tables asks no node for its status.
+Invariants: these calls bypass a link's delay or pause. An unreachable region costs only a short wait and is named in
+the result. A cluster without global tables queries no node for its status.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from topology.settings.functions import must_be
 from topology.settings.regions import REGION_NAME, REGION_NAME_RULE
 from wire import catalog_pb2 as pb
 
-# router.regions.link knows them by their beginning.
+# router.regions.link recognizes these methods by their `status.` prefix.
 READ: Final = "status.read"
 SET_LINK: Final = "status.link"
-# The first is shorter, so that a router without its nodes can still say so.
+# Shorter than READ_TIMEOUT_S, so that a router that cannot reach its nodes has time to report that.
 JOBS_TIMEOUT_S: Final = 1.5
 READ_TIMEOUT_S: Final = 2.0
 SET_TIMEOUT_S: Final = 8.0
@@ -39,7 +39,7 @@ RegionName = Annotated[str, must_be(REGION_NAME.fullmatch, REGION_NAME_RULE)]
 
 
 class LinkChange(BaseModel):
-    """What is left out stays as it is."""
+    """A request to change a link. Omitted fields keep their current values."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
 
@@ -50,7 +50,7 @@ class LinkChange(BaseModel):
 
 
 def link_change(body: bytes) -> LinkChange:
-    """The change that a request asks for. Raises DynamoError."""
+    """Parse and validate a request to change a link. Raises DynamoError."""
     try:
         change = LinkChange.model_validate_json(body)
     except ValidationError as error:
@@ -78,7 +78,7 @@ async def read_own(cluster: Cluster) -> Json:
 
 
 async def read_all(cluster: Cluster) -> Json:
-    """The overview of this cluster's regions and of those that its settings name."""
+    """Return the overview of this cluster's regions and the remote regions listed in its settings."""
     others = [other.name for other in cluster.settings.regions.others]
     own, *answers = await asyncio.gather(read_own(cluster), *[_read_other(cluster, name) for name in others])
     linked = {link[end] for link in own["links"] for end in ("first", "second")}
@@ -114,9 +114,9 @@ async def _require_known(cluster: Cluster, first: str, second: str) -> None:
 
 
 async def set_link(cluster: Cluster, body: bytes) -> Json:
-    """Change a link at both ends: the `link` as it is now, and by region why one has `missed` it.
+    """Change a link at both ends. Returns the new `link` and, under `missed`, the error of any end that failed.
 
-    Raises DynamoError if the request is wrong, or neither end took it.
+    Raises DynamoError if the request is invalid or neither end applied it.
     """
     change = link_change(body)
     first, second = sorted((change.first, change.second))

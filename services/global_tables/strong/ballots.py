@@ -1,6 +1,7 @@
-"""The two phases of Paxos, for a proposer and for who seals a journal. Both raise DynamoError.
+"""The two phases of Paxos, used by proposers and for sealing a journal. Both raise DynamoError.
 
-Invariant: a slot is proposed only when the one before is chosen. So all but the last that a majority knows are chosen.
+Invariant: a slot is proposed only after the previous one is chosen. So of the slots that a majority reports, all but
+the last are already chosen.
 """
 
 from __future__ import annotations
@@ -12,7 +13,10 @@ from wire import journal_pb2 as pb
 
 
 async def win_ballot(quorum: Quorum, seat: int, *, seals: bool = False) -> tuple[int, pb.JournalEntry | None]:
-    """A ballot that a majority has promised, and the journal's last entry, which is chosen now; None: it has none."""
+    """Run Paxos phase 1 with a new ballot, and get the journal's last entry chosen under that ballot.
+
+    Returns the ballot and that entry, which is None if the journal is empty.
+    """
     ballot = (quorum.ballot // SEATS + 1) * SEATS + seat
     promises = await quorum.majority(pb.JournalRequest(prepare=ballot, seals=seals))
     last_slot = max(promise.head.last.slot for promise in promises)
@@ -27,7 +31,10 @@ async def win_ballot(quorum: Quorum, seat: int, *, seals: bool = False) -> tuple
 
 
 async def choose(quorum: Quorum, entry: pb.JournalEntry, *, seals: bool = False) -> int:
-    """Have a majority accept an entry; the bytes that the fuller of them holds. After an error it may be chosen yet."""
+    """Run Paxos phase 2 for an entry. Returns the largest journal size, in bytes, among the accepting majority.
+
+    The entry may still be chosen after an error.
+    """
     replies = await quorum.majority(pb.JournalRequest(accept=entry, seals=seals, news=quorum.news))
     quorum.hear(entry.ballot, pb.SlotBallot(slot=entry.slot, ballot=entry.ballot))
     quorum.forgotten_slot = entry.forgotten.slot

@@ -1,6 +1,6 @@
-"""Lets strong reads wait until their replica has every write that any region has answered or shown.
+"""Makes strong reads wait until the local replica has every write that any region has acknowledged or exposed.
 
-Invariant: a majority is asked for the journal's end after the read has arrived. Reads that wait share one question.
+Invariant: a majority is queried for the end of the journal after the read arrives. Waiting reads share one query.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from wire import journal_pb2 as pb
 
 WAITING_MAX: Final = 16384
 
-# None: the replica may be read.
+# Called with None once the replica may be read, or with the failure.
 Passed = Callable[[Failure | None], None]
 
 
@@ -36,7 +36,7 @@ class Barrier:
         self._is_running = False
 
     def wait(self, deadline_s: float, passed: Passed) -> None:
-        """`passed` is called once."""
+        """Queue a read. `passed` is called exactly once, when the replica has caught up or the read has failed."""
         if len(self._waiting) >= WAITING_MAX:
             passed(Failure.OVERLOADED)
             return
@@ -68,10 +68,10 @@ class Barrier:
             passed(failure)
 
     async def find_end(self) -> int:
-        """A chosen slot behind which none was chosen at the call. Raises DynamoError."""
+        """Return a chosen slot that is at or after every slot chosen before this call. Raises DynamoError."""
         heads = [reply.head for reply in await self._quorum.majority(pb.JournalRequest())]
         if any(head.is_sealed for head in heads):
-            # The replica that stays may be taking writes of its own already.
+            # The surviving replica may already be accepting writes without the journal.
             raise service_unavailable("The replicas of the table are being removed")
         slot = max(head.last.slot for head in heads)
         if self._quorum.chosen.slot < slot:
@@ -85,7 +85,7 @@ class Barrier:
         return slot
 
     async def _ask_again(self, slot: int) -> None:
-        """An entry that only one has accepted is mostly on its way to the others."""
+        """Poll the acceptors again, because an entry that only one has accepted is usually in flight to the others."""
         replies = self._quorum.tell(pb.JournalRequest())
         with suppress(TimeoutError):
             async with asyncio.timeout(RETRY_S + 2 * self._quorum.round_trip_s):
@@ -95,7 +95,10 @@ class Barrier:
                         return
 
     async def _pass_on(self, slot: int) -> None:
-        """Or its proposer does not reach them, and may have answered it. Under its own ballot it outbids nobody."""
+        """Forward the entry in `slot` to the acceptors, under its original ballot so that no proposer is preempted.
+
+        Its proposer may have acknowledged the entry and then lost contact with the other acceptors.
+        """
         read = pb.JournalRead(after_slot=slot - 1, until_slot=slot, with_bodies=True)
         entries = latest_entries(await self._quorum.majority(pb.JournalRequest(read=read)))
         if self._quorum.chosen.slot < slot and slot in entries and entries[slot].ballot == self._quorum.ballot:
@@ -103,7 +106,10 @@ class Barrier:
                 await choose(self._quorum, entries[slot])
 
     async def _have_entry_chosen(self, slot: int) -> None:
-        """Or its ballot is outbid: a new entry settles those before. A rival's may come sooner than this region's."""
+        """Submit a no-op write to decide `slot`, whose ballot has been superseded.
+
+        Choosing any new entry decides all earlier slots, so stop waiting if another region's entry is chosen first.
+        """
         ended = asyncio.Event()
         nothing = data_pb2.Operation(kind=data_pb2.CHECK, request_id=self._site.rng.randbytes(16))
         self._forwarder.write(nothing, self._site.now_s() + 2 * self._site.patience_s(), lambda _outcome: ended.set())

@@ -1,4 +1,4 @@
-"""The calls between the members of a strong table, as their senders see them. Everything raises DynamoError."""
+"""The client side of the calls between the members of a strong table. The calls raise DynamoError."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ COPY: Final = "journal_copy"
 
 
 def partition_of(cluster: Cluster, key: bytes) -> int:
-    """That of an item of a table in the cluster's catalog."""
+    """Return the local partition that owns an item key."""
     return cluster.partition_map.locate(partition_hash(key))
 
 
 def addressed(request: pb.JournalRequest, member_id: int) -> bytes:
-    """A request for the acceptor of one member: messages in a row are read as one."""
+    """Serialize `request` with `member_id` set. Protobuf parses concatenated messages as one merged message."""
     return request.SerializeToString() + pb.JournalRequest(member_id=member_id).SerializeToString()
 
 
 async def ask_here(cluster: Cluster, member_id: int, request: bytes, issued_at: int = 0) -> bytes:
-    """The reply of an acceptor in this cluster."""
+    """Send a serialized request to an acceptor in this cluster, and return its serialized reply."""
     jobs = cluster.copy.tables.find(SYSTEM_REGION, TABLE)
     if jobs is None:
         raise service_unavailable("The region has no journals")
-    # All rows of an acceptor have this key's hash. Without it, a parent would go on answering after a split.
+    # All rows of an acceptor share this key's hash. Without the key, a parent would keep responding after a split.
     key = SCHEMA.item_key_of_key(row_key(member_id, HEAD))
     partition = partition_of(cluster, key)
     return await cluster.submit(data_pb2.JOURNAL, partition, jobs.table_id, request, key=key, issued_at=issued_at)
@@ -42,7 +42,7 @@ async def ask_here(cluster: Cluster, member_id: int, request: bytes, issued_at: 
 async def ask_member(
     cluster: Cluster, source_region: str, member: catalog_pb2.Member, request: pb.JournalRequest
 ) -> pb.JournalReply:
-    """The reply of a member's acceptor."""
+    """Send a request to a member's acceptor in any region, and return its reply."""
     timeouts = cluster.settings.timeouts
     timeout_s = (timeouts.operation_ms + (timeouts.table_activation_ms if request.open else 0)) / 1000
     body = addressed(request, member.id)

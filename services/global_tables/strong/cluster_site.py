@@ -1,4 +1,4 @@
-"""services.global_tables.strong.site.Site in a router or a worker: the shell of the protocol."""
+"""The implementation of `Site` for routers and workers, which does all I/O of the strong table protocol."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from topology.catalog.tables import TableInfo
 from wire import data_pb2
 from wire import journal_pb2 as pb
 
-# Of a change of proposer and the first write behind it.
+# The round trips needed for a change of proposer and the first write after it.
 TAKE_OVER_ROUND_TRIPS: Final = 6
-# For the reply of a proposer that has used up the sender's patience.
+# Extra time for the reply to arrive when the proposer uses the whole submission timeout.
 REPLY_S: Final = 0.25
 
 
 def _shared_index_ids(table: TableInfo) -> dict[int, int]:
-    """By the id that an index has in this region, one that it has in all. Hidden indexes have none."""
+    """Map each local index id to an id that is the same in all regions. Hidden indexes are left out."""
     return {one.index_id: int.from_bytes(blake2b(one.name.encode(), digest_size=8).digest()) for one in table.indexes}
 
 
@@ -50,7 +50,7 @@ def _own_write(table: TableInfo, public: data_pb2.Operation) -> data_pb2.Operati
 
 
 class ClusterSite:
-    """For as long as the table is this member."""
+    """The Site of one replica. Valid while the table belongs to the same member."""
 
     def __init__(self, cluster: Cluster, table: TableInfo, tasks: TaskOwner, rng: random.Random) -> None:
         assert table.global_table is not None
@@ -74,7 +74,7 @@ class ClusterSite:
         return self._cluster.clock.monotonic()
 
     def patience_s(self) -> float:
-        """Half of an operation's time, which leaves the other for a second proposer; more where delays are set."""
+        """Return half the operation timeout, leaving the rest for a second proposer, plus time for injected delays."""
         patience_ms = self._cluster.settings.timeouts.operation_ms / 2
         if links := self._cluster.copy.region_links:
             pairs = combinations([member.region for member in self._members], 2)
@@ -91,7 +91,7 @@ class ClusterSite:
         return pb.JournalReply.FromString(await ask_here(self._cluster, self._own_id, body, issued_at))
 
     async def submit(self, seat: int, submission: pb.Submission) -> pb.SubmissionReply:
-        """Send a submission to the proposer at `seat`. A lost call returns UNKNOWN or UNAVAILABLE."""
+        """Send a submission to a member's proposer. A failed call yields UNKNOWN or UNAVAILABLE results."""
         member = self._members[seat]
         submission.table_name, submission.receiver_id = self._table.name, member.id
         try:

@@ -1,7 +1,7 @@
-"""The next entry of a journal, from submissions and from what the replica says of their writes. Pure.
+"""Builds the next journal entry from submitted writes and their results on the local replica. Pure.
 
-Invariant: every verdict, also one that changes nothing, is in an entry: that proves what it saw, and binds other
-sendings.
+Invariant: every result is recorded in an entry, even if the write changes nothing. This proves that the write saw the
+latest state, and gives retries of the write the same result.
 """
 
 from __future__ import annotations
@@ -15,29 +15,29 @@ from wire import journal_pb2 as pb
 
 
 class Draft:
-    """One round of a proposer."""
+    """The journal entry that a proposer assembles in one round."""
 
     def __init__(self, receipts: Receipts, ballot: int, *, is_full: bool) -> None:
-        """`is_full`: the journal has no room for writes."""
+        """If `is_full`, the journal has reached its size limit and new writes are rejected."""
         self._receipts = receipts
         self._is_full = is_full
         self._entry = pb.JournalEntry(
             slot=receipts.last_slot + 1, ballot=ballot, issued_at=[0] * SEATS, forgotten=receipts.forgotten
         )
         self._body = pb.JournalBody()
-        # By request id of the writes that are new.
+        # The index of the member that submitted each new write, by request id.
         self._origin_seats: dict[bytes, int] = {}
-        # Those that the replica has to judge; their ids are their places.
+        # The writes that the replica must evaluate. Each write's id is its position in this list.
         self.to_try: list[data_pb2.Operation] = []
-        # Of an earlier entry that has verdicts which are asked for again; 0: none. One a round: each may be large.
+        # An earlier slot that holds the results of retried writes, or 0. Only one per round, as entries can be large.
         self.repeated_slot = 0
-        # By request id; true once the entry is chosen. What is missing has to be sent again.
+        # By request id, and valid once the entry is chosen. A write without a result must be submitted again.
         self.results: dict[bytes, data_pb2.Result] = {}
 
     def add(
         self, submission: pb.Submission, writes: Iterable[data_pb2.Operation], contested_keys: Container[bytes]
     ) -> None:
-        """Sort some writes of a submission."""
+        """Classify each write as a retry, an immediate result, or a write that the replica must evaluate."""
         for write in writes:
             request_id = write.request_id
             if request_id in self._origin_seats:
@@ -59,13 +59,13 @@ class Draft:
                     self.to_try.append(write)
 
     def add_repeated(self, entry: pb.JournalEntry) -> None:
-        """The entry of `repeated_slot`."""
+        """Copy the results of retried writes from `entry`, the entry in `retried_slot`."""
         self.results.update(zip(entry.request_ids, pb.JournalBody.FromString(entry.body).verdicts, strict=True))
 
     def add_tried(self, tried: Mapping[int, pb.TriedWrite], large_bytes_max: int) -> int:
-        """Take as many as the entry has room for; how many it has looked at."""
+        """Add evaluated writes until the entry is full. Returns the number of writes examined."""
         size_bytes = large_bytes = 0
-        # Later writes of these items were judged against a result that is not in the entry.
+        # The keys of skipped writes. Later writes to them were evaluated against a result that is not in the entry.
         left_out: set[bytes] = set()
         for taken, place in enumerate(sorted(tried)):
             if size_bytes >= BATCH_BYTES_MAX:
@@ -95,7 +95,7 @@ class Draft:
         self.results[write.request_id] = verdict
 
     def entry(self) -> pb.JournalEntry | None:
-        """None: there is no new verdict."""
+        """Return the finished entry, or None if it records no write."""
         self._entry.body = self._body.SerializeToString()
         self._entry.size_bytes = len(self._entry.body)
         return self._entry if self._entry.request_ids else None

@@ -1,7 +1,7 @@
-"""Carries the writes of one process to the proposer of their journal, and has its own region take over from a lost one.
+"""Forwards a process's writes to the journal's proposer, and has the local region take over if the proposer is lost.
 
-Invariants: a write in doubt ends with a verdict or as UNKNOWN, never as if nothing had happened; small writes do not
-wait for large ones; a write that would still be waiting at its deadline is refused at once.
+Invariants: a write in doubt ends with its result or as UNKNOWN, never as if it had not happened. Small writes do not
+wait for large ones. A write that would still be queued at its deadline is rejected immediately.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from wire import data_pb2
 from wire import journal_pb2 as pb
 
 DATE_S: Final = 1.0
-# Of small writes, and of large ones.
+# The number of submissions in flight, for small and for large writes.
 SUBMISSIONS_MAX: Final = 8
 LARGE_SUBMISSIONS_MAX: Final = 4
-# A write may wait for a carrier if it is then left with so many times what a submission takes.
+# A write is queued only if, after the expected wait, it has this multiple of a submission's duration left.
 RESERVE: Final = 1.5
-# Of each kind.
+# These limits apply to each lane.
 WAITING_MAX: Final = 8192
 WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
 
@@ -53,7 +53,7 @@ class _Write:
         self.ended(Failure.UNKNOWN if self.in_doubt else failure)
 
     def take(self, result: data_pb2.Result) -> bool:
-        """Whether this has ended it."""
+        """Handle the result of one attempt. Returns True if the write is finished, and False if it must be retried."""
         match result.status:
             case data_pb2.UNKNOWN:
                 self.in_doubt = True
@@ -75,7 +75,7 @@ class _Write:
 
 
 class _Lane:
-    """Writes that wait for a carrier, a task that sees one submission through."""
+    """A queue of writes waiting for a carrier, which is a task that sends one submission at a time to completion."""
 
     def __init__(self, carriers_max: int) -> None:
         self.waiting: deque[_Write] = deque()
@@ -112,7 +112,7 @@ class _Lane:
 
 
 def _share(write: _Write) -> float:
-    """The part of a submission that a write takes."""
+    """Return the fraction of a submission's capacity that a write uses."""
     return min(1.0, max(write.size_bytes / SUBMISSION_BYTES_MAX, 1 / BATCH_WRITES_MAX))
 
 
@@ -122,11 +122,11 @@ class Forwarder:
         self._quorum = quorum
         self._small, self._large = _Lane(SUBMISSIONS_MAX), _Lane(LARGE_SUBMISSIONS_MAX)
         self._dated_s = -math.inf
-        # By seat, its ballot that this region was to take over from.
+        # By member index, the member's ballot that this region last tried to take over from.
         self._ousted: dict[int, int] = {}
 
     def write(self, operation: data_pb2.Operation, deadline_s: float, ended: Callable[[Outcome], None]) -> None:
-        """`ended` is called once. The operation has a request id."""
+        """Queue a write, which must have a request id. `ended` is called exactly once with its outcome."""
         write = _Write(operation, operation.ByteSize(), deadline_s, ended)
         lane = self._large if write.size_bytes >= LARGE_WRITE_BYTES else self._small
         is_late = lane.wait_s > 0 and self._site.now_s() + lane.wait_s + RESERVE * lane.carry_s > deadline_s
@@ -164,10 +164,10 @@ class Forwarder:
         return [write for write in writes if write.deadline_s > now_s]
 
     async def _dated(self, writes: list[_Write]) -> list[_Write]:
-        """Without those of clients that the table may have taken before it had a journal.
+        """Fail the client writes that the table may have applied before it had a journal, and return the others.
 
-        Asking also moves the time on that this router tells clients: their next writes are dated later than these.
-        And a router that was idle learns who proposes, and a slot that is not forgotten.
+        Querying the local acceptor also advances the time that this router gives to clients, so their next writes have
+        later timestamps. A router that was idle also learns the current proposer and a slot that is not yet forgotten.
         """
         site, quorum = self._site, self._quorum
         if site.now_s() - self._dated_s < DATE_S and not any(write.operation.owner for write in writes):
@@ -186,7 +186,11 @@ class Forwarder:
         return []
 
     def _successor(self, failed_ballot: int) -> int:
-        """The own region; but a rival that has come back may be cut off from this one only, and reach the third."""
+        """Return the index of the member that should take over from `failed_ballot`, normally the local one.
+
+        If the failed proposer has won a newer ballot since an earlier takeover, it may be cut off from this region
+        only. The third replica is then chosen, because both may be able to reach it.
+        """
         site, rival = self._site, failed_ballot % SEATS
         if not failed_ballot or self._ousted.setdefault(rival, failed_ballot) >= failed_ballot:
             return site.seat
@@ -198,7 +202,8 @@ class Forwarder:
         after_slot = 0
         failed_seat: int | None = None
         while writes := self._in_time(writes):
-            # Refusing a write in doubt gains nothing: only its verdict can settle it.
+            # Send no time limit with a write in doubt. Rejecting it would gain nothing, since only its result resolves
+            # it.
             time_left_ms = 0
             if not any(write.in_doubt for write in writes):
                 after_slot = quorum.chosen.slot
@@ -223,6 +228,6 @@ class Forwarder:
                     self._ousted[failed_seat] = failed_ballot
             elif len(left) == len(writes) and quorum.ballot == ballot:
                 await asyncio.sleep(RETRY_S)
-                # A region that cannot take over has the other to hope for.
+                # If this region could not take over, try the current proposer again.
                 failed_seat = None
             writes = left

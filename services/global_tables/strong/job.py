@@ -1,6 +1,7 @@
-"""The job of a replica of a strong table: it follows the journal, trims it, and forgets versions.
+"""The job of a strong table's replica, which applies and trims the journal and drops old item versions.
 
-Invariant: once a replica has its base, writes and strong reads need no job; eventual reads, indexes and streams do.
+Invariant: once a replica has its base, writes and strong reads do not depend on the job. Eventually consistent reads,
+indexes and streams do.
 """
 
 from __future__ import annotations
@@ -29,13 +30,13 @@ from wire import journal_pb2 as pb
 
 FOLLOW_S: Final = 0.1
 LOOK_S: Final = 1.0
-# Each look is a round of a partition's replicas. A table that nobody has written for so long gets fewer.
+# Each poll costs a round trip between a partition's replicas, so a table without recent writes is polled less often.
 IDLE_AFTER_S: Final = 10.0
 IDLE_FOLLOW_S: Final = 0.5
 
 
 async def run(context: Context, lease: Lease, table_id: int) -> None:
-    """Until cancelled."""
+    """Follow and maintain the table's journal until cancelled."""
     while (table := context.copy.strong_tables.get(table_id)) is None:
         await context.job_list.next_poll()
     follower, roles = _Follower(context.cluster, lease, table), roles_of(context.cluster, table)
@@ -55,7 +56,7 @@ async def _repeat(step: Callable[[], Awaitable[object]], pause_s: float) -> None
 
 
 async def keep_following(roles: Roles, follow: Callable[[], Awaitable[object]]) -> None:
-    """Repeat `follow` until cancelled, often while the journal grows."""
+    """Call `follow` repeatedly until cancelled, more often while the journal is growing."""
     slot, grown_s = 0, 0.0
     while True:
         now_s = roles.site.now_s()
@@ -67,13 +68,13 @@ async def keep_following(roles: Roles, follow: Callable[[], Awaitable[object]]) 
 
 
 async def _settle(roles: Roles) -> None:
-    """An entry may have been answered by a proposer that could tell nobody else."""
+    """Decide any slot that is accepted but not known to be chosen. An isolated proposer may have acknowledged it."""
     if any(head.last.slot > roles.quorum.chosen.slot for head in roles.quorum.heads):
         await roles.barrier.find_end()
 
 
 async def _end_of_direct_writes(cluster: Cluster, outbox_id: int) -> int:
-    """A time behind every write that did not go through the journal, when all of them are applied."""
+    """Wait until all writes that bypassed the journal are applied, and return a time at or after the last of them."""
 
     async def marked_states() -> dict[int, data_pb2.RecordingState]:
         await cluster.submit_to_all(data_pb2.RECORDING_MARK, outbox_id)
@@ -84,18 +85,18 @@ async def _end_of_direct_writes(cluster: Cluster, outbox_id: int) -> int:
         if all(state.opened_time for state in states.values()):
             break
         await asyncio.sleep(FOLLOW_S)
-    # What a leader judged while the opening was under way is in the log before a mark; a transaction ends later.
+    # Writes evaluated while the outbox was opening precede this mark in the log, but transactions can finish later.
     judged = await marked_states()
     while True:
         states = await marked_states()
-        # A child that was born since then has no open transaction.
+        # A child partition created since then has no open transaction.
         if all(states[partition].closed_time > state.applied_time for partition, state in judged.items()):
             return max(state.applied_time for state in states.values())
         await asyncio.sleep(FOLLOW_S)
 
 
 class _Follower:
-    """Every step raises DynamoError."""
+    """The periodic steps of a strong replica's job. Each step may raise DynamoError."""
 
     def __init__(self, cluster: Cluster, lease: Lease, table: TableInfo) -> None:
         assert table.global_table is not None
@@ -105,13 +106,13 @@ class _Follower:
         self._members = ordered_members(table.global_table)
         roles = roles_of(cluster, table)
         self._site, self._quorum, self._learner = roles.site, roles.quorum, roles.learner
-        # By seat: why it did not answer; a slot that it lacks, and since when that is known.
+        # By member index: the last error, and a slot that the member lacks with the time at which that was noticed.
         self._problems: dict[int, str] = {}
         self._lacking: dict[int, tuple[int, float]] = {}
         self._horizon = BASE_SLOT
 
     async def follow(self) -> None:
-        """Apply what is known to be chosen."""
+        """Apply all entries known to be chosen, copying another replica if they have been trimmed."""
         seat, quorum, learner = self._site.seat, self._quorum, self._learner
         await learner.save()
         if not learner.applied_slot and not self._members[seat].source_id:
@@ -126,7 +127,7 @@ class _Follower:
             await learner.save()
 
     async def look_at(self, seat: int) -> None:
-        """Tell an acceptor what may go, and hear how far its replica is."""
+        """Send the trimmable slot to a member's acceptor, and record how far that member's replica has applied."""
         quorum, site = self._quorum, self._site
         news = pb.JournalHead(trimmed_slot=slot_to_trim(quorum.heads, site.replica_seats, self._problems))
         try:
@@ -151,7 +152,9 @@ class _Follower:
         }
 
     async def forget(self) -> None:
-        """Drop the versions that every replica has: one that needs a copy learns of deletes from the others."""
+        """Drop the item versions that all replicas have applied. Newer ones must stay so that a copy includes
+        deletes.
+        """
         horizon = min(self._quorum.heads[seat].applied_slot for seat in self._site.replica_seats)
         if horizon > self._horizon:
             await forget_versions(self._cluster, outbox_id_of(self._cluster, self._table), horizon)

@@ -1,4 +1,4 @@
-"""The beginning and the end of a journal, for the control plane. Everything may be repeated, and raises DynamoError."""
+"""Opens, seals and closes journals for the control plane. All functions are idempotent and may raise DynamoError."""
 
 from __future__ import annotations
 
@@ -14,29 +14,29 @@ from wire import journal_pb2 as pb
 
 
 async def open_journal(cluster: Cluster, source_region: str, member: catalog_pb2.Member) -> None:
-    """Let a member vote, unless it was closed."""
+    """Open a member's acceptor so that it can vote. A closed acceptor stays closed."""
     await ask_member(cluster, source_region, member, pb.JournalRequest(open=True))
 
 
 async def close_journal(cluster: Cluster, source_region: str, member: catalog_pb2.Member) -> None:
-    """Delete a member's entries. It never votes again."""
+    """Delete a member's journal entries and permanently stop its acceptor from voting."""
     while (await ask_member(cluster, source_region, member, pb.JournalRequest(close=True))).head.size_bytes:
         pass
 
 
 async def has_base(cluster: Cluster, table: TableInfo) -> bool:
-    """Whether a replica has what the table held when it became global."""
+    """Whether the local replica has the base: the data that the table held when it became global."""
     roles = roles_of(cluster, table)
     return (await roles.quorum.ask(roles.site.seat, pb.JournalRequest())).head.applied_slot >= BASE_SLOT
 
 
 async def try_to_catch_up(cluster: Cluster, table: TableInfo) -> None:
-    """Return when a replica has every answered write, or when a strong read would have been refused."""
+    """Wait until the local replica has every acknowledged write, or until a strong read would have failed."""
     roles, ended = roles_of(cluster, table), asyncio.Event()
     roles.barrier.wait(roles.site.now_s() + 2 * roles.site.patience_s(), lambda _failure: ended.set())
     await ended.wait()
 
 
 async def seal(cluster: Cluster, table: TableInfo) -> None:
-    """Return when no region can write or read strongly any more, and this replica has every write."""
+    """Stop writes and strong reads in all regions, and wait until the local replica has every write."""
     await roles_of(cluster, table).seal()

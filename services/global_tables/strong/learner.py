@@ -1,7 +1,7 @@
 """Brings a replica up to date with its journal. Any number of processes may do so at once.
 
-Invariants: only what is chosen is merged, and in the order of the journal, so that a stream misses no write; the
-version of a row is its slot and its place there.
+Invariants: only chosen entries are merged, and in journal order, so that a stream misses no write. A row's version is
+its slot and its position in the entry.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from wire import data_pb2
 from wire import journal_pb2 as pb
 from wire.versions import encode_version
 
-# In a row; then a copy begins anew, perhaps of the other replica.
+# After this many consecutive failures the copy restarts, possibly from the other replica.
 PAGE_FAILURES_MAX: Final = 8
 
 
 class Learner:
-    """That of one process. Everything raises DynamoError."""
+    """The Paxos learner of one process. Its coroutines may raise DynamoError."""
 
     def __init__(self, site: Site, quorum: Quorum) -> None:
         self._site = site
@@ -32,11 +32,11 @@ class Learner:
 
     @property
     def applied_slot(self) -> int:
-        """The replica is known to have everything up to here."""
+        """The highest slot that the local replica is known to have applied."""
         return max(self._applied_slot, self._quorum.heads[self._site.seat].applied_slot)
 
     async def apply(self, entries: Sequence[pb.JournalEntry]) -> None:
-        """Chosen entries that follow what the replica has without a gap."""
+        """Merge chosen entries into the replica. They must follow the applied slot without a gap."""
         merged = data_pb2.VersionedRows()
         for entry in entries:
             rows = pb.JournalBody.FromString(entry.body).rows
@@ -48,36 +48,37 @@ class Learner:
         self._applied_slot = max(self._applied_slot, entries[-1].slot)
 
     async def catch_up(self, slot: int) -> None:
-        """Up to a slot that the quorum knows to be chosen. Raises Trimmed."""
+        """Apply entries up to `slot`, which must be known to be chosen. Raises Trimmed."""
         while self.applied_slot < slot:
             async with self._turn:
                 if self.applied_slot + 1 < slot:
-                    # Another process may have done it.
+                    # Refresh the applied slot, because another process may have applied these entries.
                     await self._quorum.ask(self._site.seat, pb.JournalRequest())
                 if self.applied_slot < slot:
                     await self.step()
 
     async def step(self) -> None:
-        """Apply one page; more must be chosen than is applied. Raises Trimmed."""
+        """Apply one page of entries. At least one chosen entry must be unapplied. Raises Trimmed."""
         after_slot, chosen = self.applied_slot, self._quorum.chosen
         read = pb.JournalRead(after_slot=after_slot, until_slot=chosen.slot, with_bodies=True)
         own = await self._quorum.ask(self._site.seat, pb.JournalRequest(read=read))
         entries = []
         for slot, entry in enumerate(own.entries, after_slot + 1):
-            # All that a ballot proposed before a chosen entry was chosen. Of others only a majority can tell.
+            # Earlier entries of the chosen entry's ballot are chosen too. Entries of other ballots need a majority
+            # read.
             if (entry.slot, entry.ballot) != (slot, chosen.ballot):
                 break
             entries.append(entry)
         await self.apply(entries or await self._quorum.read(after_slot, chosen.slot, with_bodies=True))
 
     async def heal(self) -> None:
-        """Copy another replica that the journal follows on from."""
+        """Copy the items of a replica that has applied all trimmed entries. Raises Trimmed if there is none."""
         heads = self._quorum.heads
         needed_slot = max(self.applied_slot + 1, *(head.trimmed_slot for head in heads))
         sources = [seat for seat in self._site.replica_seats if heads[seat].applied_slot >= needed_slot]
         if not sources:
             raise Trimmed
-        # By chance: the one that is furthest may be lost since it said so.
+        # Choose at random, because the most advanced replica may have failed since it last reported.
         source = self._site.rng.choice(sources)
         slot = heads[source].applied_slot
         # Current routers present their ring as one partition. Older releases count their real ones.
@@ -100,6 +101,6 @@ class Learner:
         self._applied_slot = max(self._applied_slot, slot)
 
     async def save(self, *, is_complete: bool = False) -> None:
-        """Let the own acceptor tell everybody how far the replica is."""
+        """Store the applied slot in the local acceptor, which reports it to the other members."""
         news = pb.JournalHead(applied_slot=self.applied_slot, is_complete=is_complete)
         await self._quorum.ask(self._site.seat, pb.JournalRequest(news=news))

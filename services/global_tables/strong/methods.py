@@ -1,4 +1,4 @@
-"""What a region does for the other members of a strong table."""
+"""Handles the journal, submit and copy calls from the other members of a strong table."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from topology.catalog.tables import TableInfo
 from wire import data_pb2
 from wire import journal_pb2 as pb
 
-# A copy asks this many partitions at once while it finds only empty ones.
+# While it finds only empty partitions, a copy reads up to this many at once.
 PARTITIONS_ASKED_MAX: Final = 16
 
 
@@ -53,7 +53,7 @@ async def _copy(cluster: Cluster, call: RegionCall) -> bytes:
 
 
 async def _rows_after(cluster: Cluster, outbox_id: int, after: bytes) -> data_pb2.VersionedRows:
-    """The next items and tombstones in the order of the ring; none at its end."""
+    """Return the next page of items and tombstones in ring order. The page is empty at the end of the ring."""
     while True:
         with suppress(PartitionMoved):
             return await _rows_by_one_map(cluster, outbox_id, after)

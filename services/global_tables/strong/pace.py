@@ -1,6 +1,6 @@
-"""What a proposer has learned about the cost of its rounds: how much to put into one, and how long it will take. Pure.
+"""Estimates the cost of a proposer's rounds, to decide how much to put into one and how long it will take. Pure.
 
-Invariant: rounds are sized to take a quarter of a sender's patience, so a small write never waits long behind large
+Invariant: rounds are sized to take a quarter of the submission timeout, so a small write never waits long behind large
 ones.
 """
 
@@ -12,7 +12,7 @@ from services.global_tables.strong.site import BATCH_BYTES_MAX, LARGE_WRITE_BYTE
 from wire import data_pb2
 
 ROUNDS_PER_PATIENCE: Final = 4
-# A write starts only with time for so many rounds: its own may be slow, and a lost reply takes another one.
+# A write starts only with time left for this many rounds: its own may be slow, and a lost reply costs another.
 ROUNDS_IN_RESERVE: Final = 3
 # A slow round raises the estimate at once; each later round lowers it by this factor at most.
 DECAY: Final = 0.8
@@ -22,13 +22,14 @@ LARGE_ITEMS_MAX: Final = 4096
 class Pace:
     def __init__(self) -> None:
         self.round_s = 0.0
-        # For the small writes of a round, and again for the large ones. One submission may exceed it.
+        # A round's budget, which applies separately to small and to large writes. One submission may exceed it.
         self.room_bytes = SUBMISSION_BYTES_MAX
-        # By key, least recently written first: a small update of a large item makes a large entry.
+        # The sizes of large items by key, least recently written first. A small update of a large item makes a large
+        # entry.
         self._large_items: dict[bytes, int] = {}
 
     def note_round(self, seconds: float, size_bytes: int, patience_s: float) -> None:
-        """A round with an entry of this size has been chosen and applied."""
+        """Record the duration and entry size of a completed round, and adjust the budget."""
         self.round_s = max(seconds, DECAY * self.round_s)
         target_s = patience_s / ROUNDS_PER_PATIENCE
         if self.round_s > target_s:
@@ -37,7 +38,7 @@ class Pace:
             self.room_bytes = min(BATCH_BYTES_MAX, self.room_bytes + SUBMISSION_BYTES_MAX)
 
     def note_write(self, key: bytes, size_bytes: int) -> None:
-        """A write of this item was found to need so much of an entry."""
+        """Record how many bytes of an entry a write to this item needed."""
         self._large_items.pop(key, None)
         if size_bytes >= LARGE_WRITE_BYTES:
             self._large_items[key] = size_bytes
@@ -45,12 +46,12 @@ class Pace:
                 del self._large_items[next(iter(self._large_items))]
 
     def size_of(self, write: data_pb2.Operation) -> int:
-        """How much of an entry a write is expected to need."""
+        """Return the number of bytes that a write is expected to need in an entry."""
         return max(write.ByteSize(), self._large_items.get(write.key, 0))
 
     def is_in_time(self, time_left_s: float, patience_s: float) -> bool:
         """Whether a write can be expected to finish if it starts now.
 
-        Half of an operation's time is always enough to try: otherwise one slow round would stop all later ones.
+        A full submission timeout is always enough to try. Otherwise one slow round would block all later ones.
         """
         return time_left_s >= min(ROUNDS_IN_RESERVE * self.round_s, patience_s)

@@ -1,6 +1,7 @@
-"""Stands before the dispatcher, and sends the writes and strong reads of strong tables by way of their journals.
+"""Wraps the dispatcher, and routes the writes and strong reads of strong tables through their journals.
 
-Invariant: operations do not know of it; they get the verdicts that a partition would give, and REPLICATED_CONFLICT.
+Invariant: this is transparent to operations. They get the results that a partition would return, or
+REPLICATED_CONFLICT.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from services.jobs.cluster import Cluster
 from topology.catalog.tables import TableInfo
 from wire import data_pb2
 
-# How often the roles of a table are asked whether they are still needed.
+# The interval between checks for whether a table's Roles can be dropped.
 SWEEP_MS: Final = 10_000
 
 
@@ -35,7 +36,7 @@ def _end(pending: Pending, outcome: Outcome) -> None:
 
 
 class StrongPort:
-    """A SubmitPort."""
+    """A SubmitPort that diverts operations on strong tables to the journal and dispatches all others."""
 
     _cluster: Cluster
 
@@ -45,11 +46,13 @@ class StrongPort:
         self._copy = copy
         self._tasks = tasks
         self._rng = rng
-        # By member id.
+        # Keyed by member id.
         self._roles: dict[int, Roles] = {}
 
     def attach(self, cluster: Cluster) -> None:
-        """Before the first operation: the cluster is made of this port."""
+        """Set the cluster, before the first operation. It cannot be a constructor argument because it needs this
+        port.
+        """
         self._cluster = cluster
 
     def new_deadline_s(self) -> float:
@@ -59,7 +62,7 @@ class StrongPort:
         self._dispatcher.call_later(delay_ms, callback)
 
     def submit(self, pending: Pending) -> None:
-        """As SubmitPort. Hot path."""
+        """Dispatch an operation, or divert it if its table is strong. Hot path."""
         strong = self._copy.strong_tables
         if strong and pending.table_id in strong:
             self._divert(strong[pending.table_id], pending)
@@ -67,7 +70,7 @@ class StrongPort:
             self._dispatch(pending)
 
     def roles_of(self, table: TableInfo) -> Roles:
-        """What this process is to a strong table."""
+        """Return this process's Paxos roles for a strong table, creating them on first use."""
         assert table.global_table is not None
         member_id = table.global_table.own_id
         if member_id not in self._roles:
@@ -87,7 +90,7 @@ class StrongPort:
         deadline_s = roles.site.now_s() + 2 * roles.site.patience_s()
         match pending.kind:
             case data_pb2.PUT | data_pb2.UPDATE | data_pb2.DELETE:
-                # Their ids mean nothing in the region that evaluates the write.
+                # Local index ids are meaningless in the region that evaluates the write.
                 pending.exhausted_indexes = ()
                 frame = data_pb2.RouterFrame()
                 pending.write_to(frame.operations.add)
@@ -95,7 +98,8 @@ class StrongPort:
                 write.key = public_key(table.key_schema, write.key)
                 roles.forwarder.write(write, deadline_s, partial(_end, pending))
             case data_pb2.WRITE_ROWS:
-                # Each for itself: one may conflict. Later, for its batch is still going through its parts.
+                # Have the batch send its writes one by one, since each may conflict. Deferred because the batch is
+                # still iterating over its parts.
                 self.call_later(0, partial(_end, pending, data_pb2.Result(status=data_pb2.TABLE_INDEXED)))
             case data_pb2.GET_STRONG | data_pb2.RANGE_STRONG if pending.follows_read:
                 self._read(pending, None)
@@ -109,13 +113,13 @@ class StrongPort:
             _end(pending, failure)
             return
         pending.flags |= data_pb2.BEHIND_JOURNAL
-        # The way to other regions is not taken from the time that the partition has.
+        # Reset the deadline, so that the round trip to other regions does not use up the partition's time.
         pending.deadline_s = 0.0
         self._dispatch(pending)
 
 
 def roles_of(cluster: Cluster, table: TableInfo) -> Roles:
-    """What the process of `cluster` is to a strong table."""
+    """Return the Paxos roles for a strong table in the process that owns `cluster`."""
     port = cluster.services.port
     assert isinstance(port, StrongPort), "server.core has wired it"
     return port.roles_of(table)

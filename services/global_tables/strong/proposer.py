@@ -1,8 +1,8 @@
-"""Puts the writes of all regions into a journal, one entry at a time, while it has the highest ballot.
+"""The Paxos proposer, which appends the writes of all regions to the journal while it holds the highest ballot.
 
-Invariants: an entry is judged by a replica that has all entries before it; a ballot is given up with the first error,
-so it never proposes two entries for one slot; nothing runs while nobody writes; a write that cannot be expected to
-finish before its sender's deadline is refused before it starts.
+Invariants: writes are evaluated by a replica that has applied all earlier entries. A ballot is abandoned at the first
+error, so it never proposes two entries for one slot. No task runs while there are no writes. A write that is not
+expected to finish before its sender's deadline is rejected before it starts.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ log = get_logger()
 
 WAITING_MAX: Final = 256
 WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
-# Reached only while one replica alone applies the journal: trimming it then could lose writes with that replica.
+# Reached only while a single replica applies the journal. Trimming then would lose writes if that replica failed.
 JOURNAL_BYTES_MAX: Final = 8 << 30
 LOSSES_MAX: Final = 1024
-# So many round trips a rival needs to take over and to have an entry chosen.
+# The round trips that a rival proposer needs to take over and get an entry chosen.
 RIVAL_ROUND_TRIPS: Final = 4
 
 
@@ -39,18 +39,18 @@ RIVAL_ROUND_TRIPS: Final = 4
 class _Waiting:
     submission: pb.Submission
     held_bytes: int
-    # Those of its writes that are to be tried, and how much of an entry they are expected to need.
+    # The submission's writes to attempt now, and the bytes that they are expected to need in an entry.
     writes: list[data_pb2.Operation]
     size_bytes: int
     is_large: bool
-    # When its writes are given up; None: they are to be tried however late.
+    # When the sender gives up on the writes. None: attempt them however late it is.
     deadline_s: float | None
     reply_by_s: float
-    # Of its writes: those that go on, and those that another region was writing when it came.
+    # The keys of the writes that proceed, and the keys that another region was writing when the submission arrived.
     keys: set[bytes]
     contested_keys: set[bytes] = field(default_factory=set)
     results: dict[bytes, data_pb2.Result] = field(default_factory=dict)
-    # Of the writes that have no result.
+    # The status to report for writes that have no result.
     status: data_pb2.ResultStatus = data_pb2.UNAVAILABLE
     ended: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -63,7 +63,7 @@ class Proposer:
         self._waiting: deque[_Waiting] = deque()
         self._taken: list[_Waiting] = []
         self._is_running = False
-        # 0: it has none.
+        # 0 while this proposer holds no ballot.
         self._ballot = 0
         self._receipts = Receipts()
         self._pace = Pace()
@@ -71,11 +71,11 @@ class Proposer:
         self._journal_bytes = 0
         self._tried_max = BATCH_WRITES_MAX
         self._served_s = self._quiet_until_s = site.now_s()
-        # Seats and keys whose last write was contested, oldest first.
+        # The (member index, key) pairs whose last write lost a conflict, oldest first.
         self._losses: dict[tuple[int, bytes], None] = {}
 
     async def serve(self, submission: pb.Submission) -> pb.SubmissionReply:
-        """The reply, within the sender's patience."""
+        """Process a submission, and return the reply within the submission's timeout."""
         waiting = self._classify(submission)
         rounds = self._rounds
         self._quorum.hear(submission.failed_ballot, self._quorum.chosen)
@@ -93,7 +93,9 @@ class Proposer:
         )
 
     def _classify(self, submission: pb.Submission) -> _Waiting:
-        """Small writes go ahead. Large ones that came with them get no result, and the sender submits them again."""
+        """Select a submission's small writes, if it has any. Its large writes then get no result and are
+        resubmitted.
+        """
         under_way = {write.request_id for one in self._taken for write in one.writes}
         small: list[data_pb2.Operation] = []
         small_bytes = all_bytes = 0
@@ -129,7 +131,10 @@ class Proposer:
         return pace.is_in_time(new.deadline_s - starts_s, self._site.patience_s())
 
     def _contest(self, new: _Waiting) -> None:
-        """Find its conflicts. No region loses twice in a row, or a nearer one could keep an item for ever."""
+        """Mark the keys that another region is currently writing as conflicts.
+
+        No region loses the same key twice in a row. Otherwise a closer region could monopolize an item.
+        """
         seat = new.submission.origin_seat
         others = [one.keys for one in (*self._taken, *self._waiting) if one.submission.origin_seat != seat]
         met = {key for keys in others for key in keys & new.keys}
@@ -183,7 +188,7 @@ class Proposer:
         if self._ballot:
             log.info("journal_proposer_ended", seat=self._site.seat, ballot=self._ballot, reason=reason)
         self._ballot, self._receipts = 0, Receipts()
-        # Two regions that reach only the third would outbid each other for ever.
+        # Back off at random. Two regions that can reach only the third would otherwise preempt each other forever.
         pause_s = min(RETRY_S + RIVAL_ROUND_TRIPS * self._quorum.round_trip_s, self._site.patience_s() / 2)
         self._quiet_until_s = since_s + pause_s * self._site.rng.uniform(1, 2)
 
@@ -193,12 +198,12 @@ class Proposer:
         return any(is_own or one.submission.failed_ballot >= ballot for one in self._waiting)
 
     async def _take_over(self) -> bool:
-        """False: the senders have to try another region's proposer first."""
+        """Win a ballot and load the receipts. Returns False if the senders must try another region's proposer first."""
         site, quorum = self._site, self._quorum
         if not self._may_take_over():
             return False
         await asyncio.sleep(max(0.0, self._quiet_until_s - site.now_s()))
-        # Before it outbids anybody: a region that is cut off or far behind could not serve.
+        # Catch up before preempting another proposer: a region that is cut off or far behind could not serve writes.
         await quorum.majority(pb.JournalRequest())
         await self._learner.catch_up(quorum.chosen.slot)
         if not self._may_take_over():
@@ -208,7 +213,8 @@ class Proposer:
         while last and receipts.last_slot < last.slot:
             for entry in await quorum.read(receipts.last_slot, last.slot, with_bodies=False):
                 receipts.add(entry, site.now_s())
-        # Rivals that take turns may have one entry each: it has to say what is forgotten, or each would read ever more.
+        # Evict old receipts now. Competing proposers may get only one entry each, and unless it advances `forgotten`,
+        # each takeover would read more of the journal.
         receipts.forget(site.now_s())
         await self._learner.catch_up(receipts.last_slot)
         self._ballot, self._receipts, self._served_s = ballot, receipts, site.now_s()
@@ -217,7 +223,7 @@ class Proposer:
 
     def _draft(self) -> Draft:
         draft = Draft(self._receipts, self._ballot, is_full=self._journal_bytes >= JOURNAL_BYTES_MAX)
-        # What is submitted again has the least time left, or is in doubt.
+        # Earliest deadline first. This favors resubmitted writes, which have the least time left or are in doubt.
         ordered = sorted(self._waiting, key=lambda one: one.deadline_s or 0.0)
         for is_large in (False, True):
             writes = size_bytes = 0
@@ -233,14 +239,14 @@ class Proposer:
         return draft
 
     def _turn_away(self, waiting: _Waiting) -> bool:
-        """End a submission that would be left in doubt if it started now; false if it can start."""
+        """Reject a submission that would end in doubt if it started now. Returns whether it was rejected."""
         now_s, patience_s = self._site.now_s(), self._site.patience_s()
         if waiting.deadline_s is None:
             return False
         if not self._pace.is_in_time(waiting.deadline_s - now_s, patience_s):
             waiting.status = data_pb2.OVERLOADED
         elif waiting.is_large and waiting.reply_by_s - now_s < min(1.5 * self._pace.round_s, patience_s / 2):
-            # Its sender submits it again with new patience, and must not think that this proposer is stuck.
+            # Count a round, so that the sender resubmits with a new timeout and does not consider this proposer stuck.
             self._rounds += 1
         else:
             return False
@@ -249,7 +255,7 @@ class Proposer:
         return True
 
     async def _try(self, draft: Draft) -> None:
-        """Fill the draft with verdicts. If that fails, nothing has been proposed and no write is in doubt."""
+        """Evaluate the draft's writes. If that fails, nothing has been proposed and no write is in doubt."""
         try:
             if slot := draft.repeated_slot:
                 draft.add_repeated((await self._quorum.read(slot - 1, slot, with_bodies=True))[0])
@@ -263,7 +269,7 @@ class Proposer:
             self._pace.note_write(to_try[place].key, outcome.ByteSize())
         if to_try:
             taken = draft.add_tried(tried, self._pace.room_bytes)
-            # Small writes of large items: most of a full trial would be thrown away.
+            # Adapt the trial size. With small writes to large items, most of a full trial would be discarded.
             self._tried_max = min(BATCH_WRITES_MAX, 2 * (taken if taken < len(to_try) else self._tried_max))
 
     async def _round(self) -> None:
@@ -285,5 +291,5 @@ class Proposer:
             await self._learner.apply([entry])
             self._pace.note_round(self._site.now_s() - began_s, entry.size_bytes, self._site.patience_s())
             if not self._waiting:
-                # Else the next entry says so.
+                # Announce the chosen slot now, because there is no next entry to carry it.
                 quorum.tell(pb.JournalRequest(news=quorum.news))

@@ -1,6 +1,7 @@
-"""The three acceptors of a journal, and what one process has heard from them.
+"""Sends requests to the three acceptors of a journal, and tracks the state that they report to this process.
 
-Invariant: nobody waits for the third. What is under way to a member that hangs is bounded: it gets gaps instead.
+Invariant: no request waits for the third acceptor. The data in flight to a hung member is bounded, so that member gets
+gaps in its journal instead.
 """
 
 from __future__ import annotations
@@ -14,46 +15,46 @@ from services.global_tables.strong.site import MAJORITY, SEATS, Site
 from topology.base.journals import BASE_SLOT
 from wire import journal_pb2 as pb
 
-# To one member; a small call counts as CALL_BYTES.
+# The limit per member. Each call counts as CALL_BYTES plus the size of its entry.
 UNDER_WAY_BYTES_MAX: Final = 16 * 1024 * 1024
 CALL_BYTES: Final = 16 * 1024
 
 
 class Trimmed(DynamoError):
-    """The entries that are asked for are gone."""
+    """The requested journal entries have been trimmed."""
 
     def __init__(self) -> None:
         super().__init__("ServiceUnavailable", "This replica waits for a copy of another one", status=503)
 
 
 def latest_entries(replies: Iterable[pb.JournalReply]) -> dict[int, pb.JournalEntry]:
-    """By slot the one of the highest ballot. Among a majority that is the chosen one, if one was chosen before."""
+    """Return the highest-ballot entry of each slot. Among a majority's replies, that is the chosen entry, if any."""
     entries = [entry for reply in replies for entry in reply.entries]
     return {entry.slot: entry for entry in sorted(entries, key=lambda entry: entry.ballot)}
 
 
 class Quorum:
-    """Everything raises DynamoError when too few agree."""
+    """A client of a journal's acceptors. Its coroutines raise DynamoError if too few acceptors agree."""
 
     def __init__(self, site: Site) -> None:
         self._site = site
         self._under_way_bytes = [0] * SEATS
-        # By seat, as heard last.
+        # The last head that each acceptor reported, by member index.
         self.heads = [pb.JournalHead() for _ in range(SEATS)]
-        # The highest that were heard of. `chosen` is replaced, never changed.
+        # The highest ballot and chosen slot seen so far. `chosen` is replaced, never mutated.
         self.ballot = 0
         self.chosen = pb.SlotBallot(slot=BASE_SLOT)
         self.round_trip_s = 0.0
-        # Of the last entry that this process has had chosen. One that is only accepted may give way to another.
+        # From the last entry that this process got chosen. An entry that is merely accepted may still be replaced.
         self.forgotten_slot = 0
 
     @property
     def news(self) -> pb.JournalHead:
-        """What a proposer has to tell."""
+        """The chosen and forgotten slots that a proposer announces to the acceptors."""
         return pb.JournalHead(chosen=self.chosen, forgotten_slot=self.forgotten_slot)
 
     def hear(self, ballot: int, chosen: pb.SlotBallot) -> None:
-        """Somebody has this ballot, and this is chosen."""
+        """Advance the highest known ballot and chosen slot."""
         self.ballot = max(self.ballot, ballot)
         if chosen.slot > self.chosen.slot:
             self.chosen = pb.SlotBallot(slot=chosen.slot, ballot=chosen.ballot)
@@ -69,7 +70,7 @@ class Quorum:
         return reply
 
     def tell(self, request: pb.JournalRequest) -> asyncio.Queue[pb.JournalReply | None]:
-        """Send to all. The queue gets the reply of each; None for a failure or a refusal."""
+        """Send a request to all acceptors. The queue receives each reply, or None for a failure or a refusal."""
         replies: asyncio.Queue[pb.JournalReply | None] = asyncio.Queue(SEATS)
         for seat in range(SEATS):
             self._site.start(self._deliver(seat, request, replies))
@@ -92,7 +93,7 @@ class Quorum:
             self._under_way_bytes[seat] -= size_bytes
 
     async def majority(self, request: pb.JournalRequest) -> list[pb.JournalReply]:
-        """The replies of the first two that agree."""
+        """Send a request to all acceptors, and return the first two replies that are not refusals."""
         began_s, replies = self._site.now_s(), self.tell(request)
         ballot = request.prepare or request.accept.ballot
         agreed: list[pb.JournalReply] = []
@@ -107,7 +108,7 @@ class Quorum:
         raise service_unavailable("Two of the table's three regions have to agree")
 
     async def read(self, after_slot: int, until_slot: int, *, with_bodies: bool) -> list[pb.JournalEntry]:
-        """The first entries of a range that is known to be chosen, at least one. Raises Trimmed."""
+        """Return a non-empty prefix of the entries in a range that is known to be chosen. Raises Trimmed."""
         read = pb.JournalRead(after_slot=after_slot, until_slot=until_slot, with_bodies=with_bodies)
         replies = await self.majority(pb.JournalRequest(read=read))
         if any(reply.head.trimmed_slot > after_slot for reply in replies):

@@ -1,7 +1,7 @@
-"""The request ids in the last entries of a journal: what lets a write whose outcome is not known be sent again. Pure.
+"""Tracks the request ids in a journal's recent entries, so that a write in doubt can be retried safely. Pure.
 
-Invariants: every entry says what was forgotten before it, so the next proposer knows what to read; a time is compared
-only with those of its own region.
+Invariants: every entry records which earlier receipts were evicted (`forgotten`), so the next proposer can tell what to
+read. A timestamp is compared only with timestamps from the same region.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from topology.base.request_ids import REQUEST_MEMORY_MS
 from wire import data_pb2
 from wire import journal_pb2 as pb
 
-# A new proposer reads so much before it serves.
+# These limits bound how much a new proposer reads before it can serve.
 ENTRIES_MAX: Final = 2048
 REQUESTS_MAX: Final = 1 << 16
-# Of the bodies, which the acceptors have to keep for the verdicts in them.
+# The total size of the entry bodies, which acceptors must keep because they hold the results.
 BODY_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
@@ -34,13 +34,13 @@ class Receipts:
     def __init__(self, forgotten: pb.ForgottenWrites | None = None) -> None:
         self.forgotten = forgotten or pb.ForgottenWrites(slot=BASE_SLOT, issued_at=[0] * SEATS)
         self.last_slot = self.forgotten.slot
-        # By request id.
+        # The slot of each write, by request id.
         self.slots: dict[bytes, int] = {}
         self._kept: deque[_Kept] = deque()
         self._size_bytes = 0
 
     def add(self, entry: pb.JournalEntry, now_s: float) -> None:
-        """The next chosen entry."""
+        """Record the request ids of the next chosen entry."""
         assert entry.slot == self.last_slot + 1
         kept = _Kept(entry.slot, entry.request_ids[:], entry.issued_at[:], entry.size_bytes, now_s)
         self._kept.append(kept)
@@ -49,7 +49,9 @@ class Receipts:
         self.last_slot = entry.slot
 
     def forget(self, now_s: float) -> None:
-        """What is too old or too much; never the last entry, which the next proposer has to find."""
+        """Evict receipts that are too old or exceed a limit. The last entry is kept, as the next proposer must find
+        it.
+        """
         while len(self._kept) > 1 and (
             len(self._kept) > ENTRIES_MAX
             or len(self.slots) > REQUESTS_MAX
@@ -64,7 +66,7 @@ class Receipts:
             self.forgotten = pb.ForgottenWrites(slot=oldest.slot, issued_at=issued_at)
 
     def may_have_forgotten(self, submission: pb.Submission, write: data_pb2.Operation) -> bool:
-        """Whether another sending of a write may be in an entry that is forgotten."""
+        """Whether an earlier attempt of the write may be in an entry whose receipts were evicted."""
         if write.owner:
             return write.issued_at <= self.forgotten.issued_at[submission.origin_seat]
         return submission.after_slot < self.forgotten.slot

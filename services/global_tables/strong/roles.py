@@ -1,4 +1,4 @@
-"""All that one process is to one replica of a strong table."""
+"""Bundles the Paxos roles that one process has for one replica of a strong table."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from wire import journal_pb2 as pb
 
 
 class Roles:
-    """Nothing in them has to outlive the process."""
+    """The learner, proposer, forwarder and read barrier of one replica. None of them has durable state."""
 
     def __init__(self, site: Site) -> None:
         self.site = site
@@ -24,10 +24,10 @@ class Roles:
         self.barrier = Barrier(site, self.quorum, self.learner, self.forwarder)
 
     async def seal(self) -> None:
-        """End the journal, and return when this replica has all of it. Raises DynamoError; may be repeated."""
+        """Seal the journal, and wait until this replica has applied all of it. Idempotent. Raises DynamoError."""
         if (await self.quorum.ask(self.site.seat, pb.JournalRequest())).head.is_complete:
             return
-        # Writes go on for as long as this replica is far behind.
+        # Catch up before sealing, so that writes can continue while this replica is far behind.
         await self.quorum.majority(pb.JournalRequest())
         await self.learner.catch_up(self.quorum.chosen.slot)
         await win_ballot(self.quorum, self.site.seat, seals=True)

@@ -1,7 +1,8 @@
-"""What the protocol of a strong table needs of the process and the region that it runs in.
+"""The interface between the strong table protocol and the process and region that it runs in.
 
-A member's *seat* is its place in topology.base.journals.seated. A ballot belongs to the seat `ballot % SEATS`. All item
-keys in the protocol have the public hash (services.global_tables.hashes).
+A member's index (`origin_seat` on the wire) is its position among the members, sorted by id. A ballot belongs to the
+member with index `ballot % MEMBER_COUNT`. All item keys in the protocol use the public hash
+(services.global_tables.hashes).
 """
 
 from __future__ import annotations
@@ -15,10 +16,10 @@ from wire import journal_pb2 as pb
 
 SEATS: Final = 3
 MAJORITY: Final = 2
-# Of an entry or a trial; exceeded by one write at most.
+# The limits of a journal entry or a trial. The byte limit is exceeded by one write at most.
 BATCH_BYTES_MAX: Final = 1024 * 1024
 BATCH_WRITES_MAX: Final = 512
-# The same for a submission.
+# A submission may also exceed its limit by one write.
 SUBMISSION_BYTES_MAX: Final = BATCH_BYTES_MAX // 4
 # Writes of this size or more have queues of their own, so that small ones do not wait behind them.
 LARGE_WRITE_BYTES: Final = 16 * 1024
@@ -26,41 +27,44 @@ RETRY_S: Final = 0.05
 
 
 class Site(Protocol):
-    """One replica of one table. What is awaited ends in bounded time, or raises DynamoError."""
+    """The environment of one replica of one table. Each coroutine returns in bounded time or raises DynamoError."""
 
     seat: int
-    # Those that are no witness.
+    # The indexes of the members that are not witnesses.
     replica_seats: Sequence[int]
     rng: random.Random
 
     def now_s(self) -> float:
-        """Monotonic."""
+        """Return the monotonic time."""
         ...
 
     def patience_s(self) -> float:
-        """So long a proposer may take for a write."""
+        """Return how long a proposer may take for a write."""
         ...
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run in the background."""
+        """Run `work` in a background task."""
         ...
 
     async def ask(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
-        """An acceptor. The own one lets the time of this cluster pass `issued_at`."""
+        """Call a member's acceptor. A call to the local acceptor also advances the cluster's time past `issued_at`."""
         ...
 
     async def submit(self, seat: int, submission: pb.Submission) -> pb.SubmissionReply:
-        """A proposer. What is lost on the way is a result too, UNKNOWN or UNAVAILABLE: this raises nothing."""
+        """Call a member's proposer. Never raises: a failed call yields UNKNOWN or UNAVAILABLE results."""
         ...
 
     async def try_writes(self, writes: Sequence[data_pb2.Operation]) -> dict[int, pb.TriedWrite]:
-        """What writes would do to the replica, by their ids. Behind one that is left out, all of its item are."""
+        """Evaluate writes on the replica without applying them, and return the results by write id.
+
+        If a write is omitted from the results, all later writes to the same item are omitted too.
+        """
         ...
 
     async def merge(self, rows: data_pb2.VersionedRows) -> None:
-        """Into the replica, in their order."""
+        """Merge rows into the local replica, in order."""
         ...
 
     async def copy_page(self, seat: int, request: pb.CopyRequest) -> pb.CopyPage:
-        """Of another replica, as it is at the call or later."""
+        """Read a page of another replica's items, as of the time of the call or later."""
         ...

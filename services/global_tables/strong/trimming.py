@@ -1,6 +1,6 @@
-"""How much of a journal may go. Pure.
+"""Decides how much of a journal can be trimmed. Pure.
 
-Invariant: an entry goes only when two replicas have applied it, so that the loss of any one region loses no write.
+Invariant: an entry is trimmed only after two replicas have applied it, so losing any one region loses no write.
 """
 
 from __future__ import annotations
@@ -11,13 +11,14 @@ from typing import Final
 from services.global_tables.strong.proposer import JOURNAL_BYTES_MAX
 from wire import journal_pb2 as pb
 
-# So much is kept for a third replica; then it needs a copy. Far more for one that answers: it may be copying.
+# The journal size that is retained for a lagging third replica. Beyond it, that replica needs a full copy. A reachable
+# replica gets a much higher limit, because it may already be copying.
 AWAY_BYTES_MAX: Final = 256 * 1024 * 1024
 BEHIND_BYTES_MAX: Final = JOURNAL_BYTES_MAX // 2
 
 
 def slot_to_trim(heads: Sequence[pb.JournalHead], replica_seats: Sequence[int], away_seats: Container[int]) -> int:
-    """By the heads of all seats, however old."""
+    """Return the highest slot that can be trimmed, based on each member's last known head, which may be stale."""
     by_progress = sorted(replica_seats, key=lambda seat: heads[seat].applied_slot)
     bytes_max = AWAY_BYTES_MAX if by_progress[0] in away_seats else BEHIND_BYTES_MAX
     size_bytes = max((head.size_bytes for seat, head in enumerate(heads) if seat not in away_seats), default=0)
