@@ -12,17 +12,17 @@ from dataclasses import replace
 from typing import Any
 
 from chaos import victims
-from chaos.faults.base import Rules, Steps
+from chaos.faults.base import FaultServices, Steps
 from chaos.result import Event
 from chaos.targets.base import Target, TargetError
-from chaos.victims import View
+from chaos.victims import ClusterView
 
 # Starting a process that is alive already, or waiting for a fact, is looked at this often.
-LOOK_INTERVAL_S = 0.1
+POLL_INTERVAL_S = 0.1
 
 
 class RunArena:
-    def __init__(self, target: Target, injection: Rules | None) -> None:
+    def __init__(self, target: Target, injection: FaultServices | None) -> None:
         self.target = target
         # Replaced for every injection: chaos.executor.
         self.rng = random.Random(0)
@@ -44,12 +44,12 @@ class RunArena:
         """Seconds since the load began."""
         return time.monotonic() - self._zero_s
 
-    def view(self) -> View:
+    def view(self) -> ClusterView:
         """The cluster as it is now."""
         leaders = {partition.id: partition.leader for partition in self.target.status().partitions}
         roster = self.target.roster
         replicas = {partition.id: partition.replicas for partition in roster.layout.partitions}
-        return View(roster.members, leaders, self.hit, former=roster.former, replicas=replicas)
+        return ClusterView(roster.members, leaders, self.hit, former=roster.former, replicas=replicas)
 
     def pick(self, text: str) -> list[str]:
         """The victims named by `text`, now."""

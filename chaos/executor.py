@@ -11,38 +11,38 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from chaos.arena import RunArena
-from chaos.faults.base import State, Steps
-from chaos.faults.registry import word_of
+from chaos.faults.base import FaultState, Steps
+from chaos.faults.registry import type_name_of
 from chaos.result import FaultSpan
-from chaos.schedule import Planned
+from chaos.schedule import PlannedFault
 from chaos.targets.base import TargetError
 from chaos.victims import NoLeader, NoVictim
 from local.base.errors import CommandError
 
 STEP_INTERVAL_S = 0.05
 # Rules of faults that end by themselves may stay for so long.
-STEPS_S = 60.0
-SETTLE_S = 90.0
+DEFAULT_DURATION_S = 60.0
+SETTLE_TIMEOUT_S = 90.0
 # How long a fault of a partition's leader waits for one: elections take long on a busy machine.
-LEADER_S = 20.0
+LEADER_TIMEOUT_S = 20.0
 # What a fault may raise when the cluster does not do what it was asked to.
-TROUBLE = (TargetError, CommandError, NoVictim, OSError)
+FAULT_ERRORS = (TargetError, CommandError, NoVictim, OSError)
 
 
 @dataclass(slots=True, eq=False)
-class Running:
+class InjectedFault:
     """One injection under way, or over."""
 
-    planned: Planned
+    planned: PlannedFault
     began_s: float
-    state: State = field(default_factory=State)
+    state: FaultState = field(default_factory=FaultState)
     steps: Steps | None = None
     ended_s: float | None = None
 
     @property
     def word(self) -> str:
         """kill, pause, ..."""
-        return self.state.word or word_of(type(self.planned.fault))
+        return self.state.word or type_name_of(type(self.planned.fault))
 
 
 class Executor:
@@ -51,7 +51,7 @@ class Executor:
     def __init__(
         self,
         arena: RunArena,
-        planned: Sequence[Planned],
+        planned: Sequence[PlannedFault],
         on_idle: Callable[[], None],
         is_settled: Callable[[], bool] = lambda: True,
     ) -> None:
@@ -60,10 +60,10 @@ class Executor:
         self._arena = arena
         self._left = list(planned)
         self._on_idle = on_idle
-        self._running: list[Running] = []
-        self.done: list[Running] = []
+        self._running: list[InjectedFault] = []
+        self.done: list[InjectedFault] = []
         # Over, but not mended yet.
-        self.unhealed: list[Running] = []
+        self.unhealed: list[InjectedFault] = []
         self.troubles: list[str] = []
         self._waited_since_s: float | None = None
         self._leaderless_since_s: float | None = None
@@ -85,16 +85,18 @@ class Executor:
                 self._advance(running)
             time.sleep(self._pause_s())
 
-    def _may_come(self, planned: Planned) -> bool:
-        """A fault that waits for a calm cluster waits for SETTLE_S at most, and is then told as a trouble."""
+    def _may_come(self, planned: PlannedFault) -> bool:
+        """A fault that waits for a calm cluster waits for SETTLE_TIMEOUT_S at most, and is then told as a trouble."""
         if not planned.fault.when_settled or (not self._running and self._is_settled()):
             self._waited_since_s = None
             return True
         now_s = self._arena.now_s()
         if self._waited_since_s is None:
             self._waited_since_s = now_s
-        if now_s - self._waited_since_s > SETTLE_S:
-            self._trouble(f"the cluster did not settle within {SETTLE_S:g} s before {word_of(type(planned.fault))}")
+        if now_s - self._waited_since_s > SETTLE_TIMEOUT_S:
+            self._trouble(
+                f"the cluster did not settle within {SETTLE_TIMEOUT_S:g} s before {type_name_of(type(planned.fault))}"
+            )
             self._waited_since_s = None
             return True
         return False
@@ -106,20 +108,20 @@ class Executor:
         # A fault that waits for a calm cluster is due already: that must not become a tight circle.
         return min(STEP_INTERVAL_S, next_s) if next_s > 0 else STEP_INTERVAL_S / 5
 
-    def _inject(self, planned: Planned) -> bool:
+    def _inject(self, planned: PlannedFault) -> bool:
         """False: it has to be tried again, for the partition that it is for has no leader now."""
         arena, fault = self._arena, planned.fault
         arena.rng = planned.rng
-        running = Running(planned, arena.now_s())
+        running = InjectedFault(planned, arena.now_s())
         running.state.id = f"chaos-{planned.number}"
-        running.state.for_s = planned.for_s if planned.for_s is not None else STEPS_S
+        running.state.for_s = planned.for_s if planned.for_s is not None else DEFAULT_DURATION_S
         # Known before it begins: what it breaks half way is healed too.
         self._running.append(running)
         try:
             running.steps = fault.inject(arena, running.state)
             if running.steps is not None:
                 next(running.steps, None)
-        except TROUBLE as error:
+        except FAULT_ERRORS as error:
             if isinstance(error, NoLeader) and self._may_wait_for_leader():
                 self._running.remove(running)
                 return False
@@ -139,15 +141,15 @@ class Executor:
         now_s = self._arena.now_s()
         if self._leaderless_since_s is None:
             self._leaderless_since_s = now_s
-        return now_s - self._leaderless_since_s < LEADER_S
+        return now_s - self._leaderless_since_s < LEADER_TIMEOUT_S
 
-    def _advance(self, running: Running) -> None:
+    def _advance(self, running: InjectedFault) -> None:
         if running.steps is not None:
             try:
                 next(running.steps)
             except StopIteration:
                 running.steps = None
-            except TROUBLE as error:
+            except FAULT_ERRORS as error:
                 running.steps = None
                 self._trouble(f"{running.word}: {error}")
             if running.steps is not None:
@@ -158,13 +160,13 @@ class Executor:
         if self._arena.now_s() >= running.began_s + (running.planned.for_s or 0.0):
             self._finish(running)
 
-    def _finish(self, running: Running) -> None:
+    def _finish(self, running: InjectedFault) -> None:
         """Its time is over: heal it. One that cannot be healed is kept for `heal_all`, and lasts until then."""
         self._running.remove(running)
         self.done.append(running)
         self._heal(running)
 
-    def _heal(self, running: Running) -> None:
+    def _heal(self, running: InjectedFault) -> None:
         running.steps = None
         try:
             running.planned.fault.heal(self._arena, running.state)

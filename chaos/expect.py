@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 
 from chaos.result import Expectation, FaultSpan, Gap, LeaderChange, Locks, Total
 from chaos.scenario import Bounds, Effect, Expectations
-from chaos.splits import Relief
+from chaos.splits import HotThrottling
 from runtime.plurals import counted
 from testbed.histories.percentiles import percentile
 
 
 @dataclass(slots=True)
-class Measured:
+class Measurements:
     """What expectations are held against."""
 
     faults: Sequence[FaultSpan] = ()
@@ -38,12 +38,12 @@ class Measured:
     # Troubles with injecting and healing, and what was left behind.
     troubles: Sequence[str] = ()
     # None: no hot partition has split.
-    relief: Relief | None = None
+    relief: HotThrottling | None = None
 
 
-def judge(expect: Expectations, seen: Measured) -> list[Expectation]:
+def evaluate(expect: Expectations, seen: Measurements) -> list[Expectation]:
     """Every expectation with its figure."""
-    found = [_troubles(seen), _converged(expect, seen), _exits(expect, seen)]
+    found = [_problems(seen), _converged(expect, seen), _exits(expect, seen)]
     for kind, name in (("write", "write_gap_ms"), ("read", "read_gap_ms"), ("eventual", "eventual_gap_ms")):
         bounds: Bounds | None = getattr(expect, name)
         if bounds is not None:
@@ -51,18 +51,18 @@ def judge(expect: Expectations, seen: Measured) -> list[Expectation]:
     found += _locks(expect, seen.locks)
     if expect.elections is not None:
         held = seen.elections is not None and seen.elections <= expect.elections
-        found.append(_line("elections", f"at most {expect.elections}", str(seen.elections), held))
+        found.append(_expectation("elections", f"at most {expect.elections}", str(seen.elections), held))
     if expect.failed_requests is not None:
         failed = sum(total.failed + total.unknown + total.not_sent for total in seen.totals)
         wanted = f"at most {expect.failed_requests}"
-        found.append(_line("failed_requests", wanted, str(failed), failed <= expect.failed_requests))
+        found.append(_expectation("failed_requests", wanted, str(failed), failed <= expect.failed_requests))
     if expect.throttled_percent_after_split is not None:
         found += _throttling(expect.throttled_percent_after_split, seen.relief)
     for name in expect.rebuilt:
         victims = list(seen.hit.get(name, ()))
         held = bool(victims) and all(victim in seen.rebuilt for victim in victims)
         measured = f"rebuilt: {', '.join(seen.rebuilt) or 'none'}"
-        found.append(_line("rebuilt", f"{', '.join(victims) or 'no victims'} ({name})", measured, held))
+        found.append(_expectation("rebuilt", f"{', '.join(victims) or 'no victims'} ({name})", measured, held))
     for label, effect in expect.effects.items():
         found += _effects(label, effect, seen)
     return found
@@ -72,40 +72,42 @@ def _locks(expect: Expectations, locks: Locks | None) -> list[Expectation]:
     """What transactions lock is free again, and in time."""
     if locks is None:
         wanted = expect.locked_ms is not None or expect.recovered_transactions is not None
-        return [_line("locks", "transaction locks are measured", "not measured", False)] if wanted else []
+        return [_expectation("locks", "transaction locks are measured", "not measured", False)] if wanted else []
     left = f"{counted(locks.open_at_end, 'lock')} still held" if locks.open_at_end else "no locks held"
-    found = [_line("locks", "no item stays locked", left, not locks.open_at_end)]
+    found = [_expectation("locks", "no item stays locked", left, not locks.open_at_end)]
     for figure, limit in expect.locked_ms.model_dump().items() if expect.locked_ms is not None else ():
         if limit is not None:
             value: float = getattr(locks, f"{figure}_ms")
             measured = f"{value:.0f} ms over {counted(locks.seen, 'lock')}" if locks.seen else "not measured"
             found.append(
-                _line("locked_ms", f"{figure} at most {limit:g} ms", measured, bool(locks.seen) and value <= limit)
+                _expectation(
+                    "locked_ms", f"{figure} at most {limit:g} ms", measured, bool(locks.seen) and value <= limit
+                )
             )
     if expect.recovered_transactions is not None:
         wanted_text = f"at least {expect.recovered_transactions} finished by a leader instead of a router"
         held = locks.recovered >= expect.recovered_transactions
-        found.append(_line("recovered_transactions", wanted_text, str(locks.recovered), held))
+        found.append(_expectation("recovered_transactions", wanted_text, str(locks.recovered), held))
     return found
 
 
-def _throttling(percent_max: float, relief: Relief | None) -> list[Expectation]:
+def _throttling(percent_max: float, relief: HotThrottling | None) -> list[Expectation]:
     """The hot partition was throttled until it split, and hardly at all afterwards."""
     wanted = "at least one hot write before its partition splits"
     if relief is None:
-        return [_line("throttled", wanted, "the partition did not split", False)]
+        return [_expectation("throttled", wanted, "the partition did not split", False)]
     before, after = (
         f"{throttled} of {counted(count, 'hot write')} ({throttled / max(1, count):.1%})"
         for throttled, count in ((relief.throttled_before, relief.before), (relief.throttled_after, relief.after))
     )
     has_ended = relief.after > 0 and 100 * relief.throttled_after <= percent_max * relief.after
     return [
-        _line("throttled", wanted, before, relief.throttled_before > 0),
-        _line("throttled_percent_after_split", f"at most {percent_max:g}%", after, has_ended),
+        _expectation("throttled", wanted, before, relief.throttled_before > 0),
+        _expectation("throttled_percent_after_split", f"at most {percent_max:g}%", after, has_ended),
     ]
 
 
-def _line(name: str, wanted: str, measured: str, held: bool) -> Expectation:
+def _expectation(name: str, wanted: str, measured: str, held: bool) -> Expectation:
     return Expectation(name=name, wanted=wanted, measured=measured, held=held)
 
 
@@ -121,7 +123,7 @@ def _worst_by_fault(gaps: Sequence[Gap]) -> dict[int, float]:
     return worst
 
 
-def _effects(label: str, effect: Effect, seen: Measured) -> list[Expectation]:
+def _effects(label: str, effect: Effect, seen: Measurements) -> list[Expectation]:
     """Every injection of the fault called `label` did what it must do at least."""
     numbers = [number for number, fault in enumerate(seen.faults) if fault.label == label]
     gaps = _worst_by_fault([gap for gap in seen.gaps if gap.kind == "write"])
@@ -135,12 +137,12 @@ def _effects(label: str, effect: Effect, seen: Measured) -> list[Expectation]:
             figures = [values.get(number, 0.0) for number in numbers]
             measured = ", ".join(f"{figure:.0f} ms" for figure in figures) or "not measured"
             held = bool(figures) and min(figures) >= least_ms
-            found.append(_line(name, f"at least {least_ms:g} ms each time ({label})", measured, held))
+            found.append(_expectation(name, f"at least {least_ms:g} ms each time ({label})", measured, held))
     if effect.leads_again:
         back = [_leads_again(seen.faults[number], seen.leaders) for number in numbers]
         measured = ", ".join(back) or "not measured"
         found.append(
-            _line("leads_again", f"a victim becomes leader again ({label})", measured, bool(back) and all(back))
+            _expectation("leads_again", f"a victim becomes leader again ({label})", measured, bool(back) and all(back))
         )
     return found
 
@@ -158,27 +160,27 @@ def _gaps(name: str, bounds: Bounds, gaps: Sequence[Gap]) -> list[Expectation]:
         if limit is not None:
             measured = f"{figures[figure]:.0f} ms over {counted(len(values), 'fault')}" if values else "not measured"
             held = bool(values) and figures[figure] <= limit
-            found.append(_line(name, f"{figure} at most {limit:g} ms", measured, held))
+            found.append(_expectation(name, f"{figure} at most {limit:g} ms", measured, held))
     return found
 
 
-def _troubles(seen: Measured) -> Expectation:
+def _problems(seen: Measurements) -> Expectation:
     measured = "; ".join(seen.troubles) or "no problems"
-    return _line("faults", "all injected, healed and cleaned up", measured, not seen.troubles)
+    return _expectation("faults", "all injected, healed and cleaned up", measured, not seen.troubles)
 
 
-def _converged(expect: Expectations, seen: Measured) -> Expectation:
+def _converged(expect: Expectations, seen: Measurements) -> Expectation:
     wanted = f"all replicas catch up within {expect.converged_s:g} s"
     if seen.converged_s is None:
-        return _line("converged", wanted, "timed out", False)
-    return _line("converged", wanted, f"{seen.converged_s:.1f} s", seen.converged_s <= expect.converged_s)
+        return _expectation("converged", wanted, "timed out", False)
+    return _expectation("converged", wanted, f"{seen.converged_s:.1f} s", seen.converged_s <= expect.converged_s)
 
 
-def _exits(expect: Expectations, seen: Measured) -> Expectation:
+def _exits(expect: Expectations, seen: Measurements) -> Expectation:
     """Exactly the processes that had to end by themselves did, with the right status."""
     due = sorted((victim, status) for label, status in expect.node_exits.items() for victim in seen.hit.get(label, ()))
     wanted = ", ".join(f"{name} with status {status}" for name, status in due) or "no process exits on its own"
     came = sorted((name, -1 if status is None else status) for name, status in seen.exits)
     measured = ", ".join(f"{name} with status {status}" for name, status in came) or "no exits"
     labels_hit = all(seen.hit.get(label) for label in expect.node_exits)
-    return _line("ends", wanted, measured, labels_hit and came == due)
+    return _expectation("ends", wanted, measured, labels_hit and came == due)

@@ -15,7 +15,7 @@ from topology.base.addresses import join_address
 from wire import faults_pb2
 
 
-class Injection:
+class FaultServiceClients:
     """Clients of the fault services, made when first used."""
 
     def __init__(self, target: Target) -> None:

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 import uvloop
 
 from chaos.clients.log import ClientLog
-from chaos.clients.placement import ask_partition
+from chaos.clients.placement import find_partition
 from chaos.clients.session import TABLE, Session
 from chaos.result import Verdict
 from chaos.scenario import WorkloadSpec
@@ -26,7 +26,7 @@ from chaos.targets.regions import regions_of
 from chaos.workloads.agreement import replicas_agree
 from chaos.workloads.backups import Backups
 from chaos.workloads.bank import Bank
-from chaos.workloads.base import Unreadable, Workload
+from chaos.workloads.base import Workload, WorkloadError
 from chaos.workloads.counters import Counters
 from chaos.workloads.encryption import Encryption
 from chaos.workloads.eventual import EventualReaders
@@ -52,7 +52,7 @@ TABLE_PAUSE_S = 0.2
 Result = TypeVar("Result")
 
 
-class Load:
+class WorkloadRunner:
     """The clients of one run."""
 
     def __init__(
@@ -77,7 +77,7 @@ class Load:
         self._thread.start()
         try:
             self._await(self._setup(), SETUP_TIMEOUT_S)
-        except Unreadable as error:
+        except WorkloadError as error:
             raise TargetError(str(error)) from error
 
     def start(self, zero_s: float) -> None:
@@ -102,7 +102,7 @@ class Load:
         """What the workloads say when all is healed. Raises TargetError."""
         try:
             return self._await(self._check(), CHECK_TIMEOUT_S)
-        except Unreadable as error:
+        except WorkloadError as error:
             raise TargetError(str(error)) from error
 
     def close(self) -> None:
@@ -156,7 +156,7 @@ class Load:
         """They choose their keys when they are made, which takes requests if the table was created encrypted."""
         with _first_router(self._target) as http:
             if self._encrypts_all:
-                session.locate = partial(ask_partition, http, session.region, TABLE, session.partitions)
+                session.locate = partial(find_partition, http, session.region, TABLE, session.partitions)
             return make_workloads(self._spec, session, self._target.roster.zones, self._seed)
 
     async def _run(self) -> None:

@@ -22,11 +22,11 @@ from wire.tls import Certificates
 from wire.transaction_reports import fetch_transactions
 
 # A node remembers its last hundred ends: they are read before others take their place.
-LOOK_INTERVAL_S = 0.1
-ANSWER_TIMEOUT_S = 0.4
+POLL_INTERVAL_S = 0.1
+RESPONSE_TIMEOUT_S = 0.4
 END_TIMEOUT_S = 10.0
 # What is locked for so long after the last client has ended stays locked.
-STAYS_S = 3.0
+RELEASE_TIMEOUT_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,20 +71,20 @@ class LockWatch:
             self._thread.join(END_TIMEOUT_S)
             self._look()
             # Clients are told of a cancelled transaction while its items are being freed.
-            until_s = time.monotonic() + STAYS_S
+            until_s = time.monotonic() + RELEASE_TIMEOUT_S
             while self._open and time.monotonic() < until_s:
-                time.sleep(LOOK_INTERVAL_S)
+                time.sleep(POLL_INTERVAL_S)
                 self._look()
         self._channels.close()
 
     def _run(self) -> None:
-        while not self._ending.wait(LOOK_INTERVAL_S):
+        while not self._ending.wait(POLL_INTERVAL_S):
             self._look()
 
     def _look(self) -> None:
         nodes = [member.name for member in self._target.members if not member.is_router]
         self._channels.set_addresses({node: join_address(*self._target.grpc_address(node)) for node in nodes})
-        answers = fetch_transactions(self._channels, self._cluster_id, ANSWER_TIMEOUT_S)
+        answers = fetch_transactions(self._channels, self._cluster_id, RESPONSE_TIMEOUT_S)
         self.note([answer for answer in answers.values() if not isinstance(answer, str)], time.time_ns() // 1_000_000)
 
     def note(self, replies: Iterable[pb.TransactionsReply], wall_ms: int) -> None:
@@ -115,11 +115,11 @@ class LockWatch:
             max_ms=times_ms[-1] if times_ms else 0.0,
             recovered=self.recovered,
             open_at_end=len(self._open),
-            after_faults=tuple(_after(number, fault, locks) for number, fault in enumerate(faults)),
+            after_faults=tuple(_longest_lock(number, fault, locks) for number, fault in enumerate(faults)),
         )
 
 
-def _after(number: int, fault: FaultSpan, locks: Iterable[Lock]) -> FaultLock:
+def _longest_lock(number: int, fault: FaultSpan, locks: Iterable[Lock]) -> FaultLock:
     """The longest lock that a fault may have lengthened."""
     until_s = fault.ended_s + AFTERMATH_S
     times_ms = [lock.locked_ms for lock in locks if lock.ended_s >= fault.began_s and lock.began_s <= until_s]

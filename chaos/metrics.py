@@ -13,7 +13,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import TypedDict
 
-from chaos.clients.log import Operation, Told
+from chaos.clients.log import CallOutcome, Operation
 from chaos.result import FaultSpan, Gap, Move, Sample, Total
 from testbed.histories.percentiles import percentile
 
@@ -31,7 +31,7 @@ def samples(operations: Iterable[Operation]) -> list[Sample]:
     found = []
     for (number, kind), ended in sorted(slices.items()):
         at_s, throttled = round(number * SAMPLE_S, 3), sum(one.is_throttled for one in ended)
-        found.append(Sample(at_s=at_s, width_s=SAMPLE_S, kind=kind, throttled=throttled, **_figures(ended)))
+        found.append(Sample(at_s=at_s, width_s=SAMPLE_S, kind=kind, throttled=throttled, **_statistics(ended)))
     return found
 
 
@@ -39,17 +39,17 @@ def totals(operations: Sequence[Operation]) -> list[Total]:
     """All operations by kind."""
     kinds = (*KINDS, *sorted({operation.kind for operation in operations} - set(KINDS)))
     by_kind = {kind: [operation for operation in operations if operation.kind == kind] for kind in kinds}
-    return [Total(kind=kind, **_figures(own)) for kind, own in by_kind.items() if own]
+    return [Total(kind=kind, **_statistics(own)) for kind, own in by_kind.items() if own]
 
 
 def with_requests(move: Move, operations: Iterable[Operation]) -> Move:
     """The move with the figures of the requests that were in flight during it."""
     during = [one for one in operations if one.began_s <= move.ended_s and one.ended_s >= move.began_s]
-    figures = _figures(during)
+    figures = _statistics(during)
     return replace(move, requests=len(during), failed_requests=len(during) - figures["ok"], p99_ms=figures["p99_ms"])
 
 
-class _Figures(TypedDict):
+class _Statistics(TypedDict):
     """What a slice and a total say alike."""
 
     ok: int
@@ -61,20 +61,20 @@ class _Figures(TypedDict):
     max_ms: float
 
 
-def _figures(operations: Iterable[Operation]) -> _Figures:
+def _statistics(operations: Iterable[Operation]) -> _Statistics:
     failed = unknown = not_sent = 0
     times = []
     for operation in operations:
-        if operation.told is Told.OK:
+        if operation.told is CallOutcome.OK:
             times.append((operation.ended_s - operation.began_s) * 1000)
         elif not operation.was_sent:
             not_sent += 1
-        elif operation.told is Told.FAILED:
+        elif operation.told is CallOutcome.FAILED:
             failed += 1
         else:
             unknown += 1
     times.sort()
-    return _Figures(
+    return _Statistics(
         ok=len(times),
         failed=failed,
         unknown=unknown,
@@ -99,7 +99,7 @@ def gaps(
     for operation in operations:
         if operation.is_probe:
             moments = successes[operation.kind, operation.partition].setdefault(operation.key, [])
-            if operation.told is Told.OK:
+            if operation.told is CallOutcome.OK:
                 moments.append(operation.ended_s)
     for by_key in successes.values():
         for moments in by_key.values():
@@ -132,7 +132,7 @@ def slowest_writes(
         led = led_by_victims.get(number, frozenset())
         for one in operations:
             is_inside = fault.began_s <= one.began_s and one.ended_s <= fault.ended_s
-            if is_inside and one.kind == "write" and one.told is Told.OK and one.partition in led:
+            if is_inside and one.kind == "write" and one.told is CallOutcome.OK and one.partition in led:
                 times[one.partition].append((one.ended_s - one.began_s) * 1000)
         if times:
             found[number] = max(percentile(sorted(own), 0.99) for own in times.values())

@@ -19,9 +19,9 @@ from chaos.splits import SplitLog
 from chaos.targets.base import Target
 from local.status.cluster_status import ClusterStatus
 
-LOOK_INTERVAL_S = 0.15
+POLL_INTERVAL_S = 0.15
 # A paused node must not hold up what is seen of the others for long.
-ANSWER_TIMEOUT_S = 0.4
+RESPONSE_TIMEOUT_S = 0.4
 END_TIMEOUT_S = 10.0
 
 
@@ -84,11 +84,11 @@ class Monitor:
         return frozenset(found)
 
     def _run(self) -> None:
-        while not self._ending.wait(LOOK_INTERVAL_S):
+        while not self._ending.wait(POLL_INTERVAL_S):
             self._look()
 
     def _look(self) -> None:
-        status = self._target.status(ANSWER_TIMEOUT_S)
+        status = self._target.status(RESPONSE_TIMEOUT_S)
         with self._lock:
             self._note(status)
 

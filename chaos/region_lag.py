@@ -54,7 +54,7 @@ def still_behind(lags: Iterable[RegionLag], moment_s: float) -> str:
     return ", ".join(f"{one.target} is behind {one.source}" for one in late)
 
 
-def went_on(outages: Sequence[Outage], beats: Mapping[str, Sequence[Beat]], lags: Sequence[RegionLag]) -> Verdict:
+def check_outages(outages: Sequence[Outage], beats: Mapping[str, Sequence[Beat]], lags: Sequence[RegionLag]) -> Verdict:
     """During each outage every region that was there took writes, and got those of the others that were."""
     wrong, gaps_s = [], []
     pairs = by_pair(lags)

@@ -21,18 +21,18 @@ from chaos import expect, metrics, verdicts
 from chaos.arena import RunArena
 from chaos.clients.log import ClientLog
 from chaos.executor import Executor
-from chaos.faults.base import Rules
-from chaos.load import Load
+from chaos.faults.base import FaultServices
+from chaos.load import WorkloadRunner
 from chaos.locks import LockWatch
 from chaos.monitor import Monitor
 from chaos.region_lag import still_behind
 from chaos.result import FORMAT, Cluster, Event, FaultSpan, RunResult, Verdict
-from chaos.saved import Saved
+from chaos.saved import RunFolder
 from chaos.scenario import Scenario
 from chaos.schedule import plan
-from chaos.splits import relief, with_throttling
+from chaos.splits import hot_throttling, with_throttling
 from chaos.staleness import by_zone
-from chaos.targets.base import Target, TargetError, behind
+from chaos.targets.base import Target, TargetError, lagging_replicas
 from chaos.targets.local import LocalTarget
 from local.base.errors import CommandError
 from runtime.plurals import counted
@@ -41,19 +41,19 @@ from testbed.reports.machine_load import MachineLoad
 from topology.placement.nodes import state_name
 from topology.placement.splits import has_plans
 
-WHOLE_TIMEOUT_S = 60.0
+HEALTHY_TIMEOUT_S = 60.0
 # Load before the first fault's time begins to count: caches and connections are warm.
 WARM_UP_S = 1.0
 # Load after everything is healed: what is only then broken shows too.
 COOL_DOWN_S = 2.0
-CONVERGED_LOOK_S = 0.1
+POLL_INTERVAL_S = 0.1
 # Leaders that have not moved for so long stay: longer than a node waits before it hands one over.
 SETTLED_S = 2.5
 SETTLED_TIMEOUT_S = 20.0
 
 
 @dataclass(slots=True)
-class Live:
+class RunProgress:
     """What the progress display reads while the run goes on."""
 
     phase: str = "starting the cluster"
@@ -74,14 +74,14 @@ class Run:
         folder: Path,
         *,
         command: str,
-        rules: Rules | None = None,
+        rules: FaultServices | None = None,
         on_event: Callable[[Event], None] = lambda _event: None,
     ) -> None:
         """`folder` receives the result; `rules` are the fault services of the target, where it has them."""
         self._scenario = scenario
         self._seed = seed
         self._target = target
-        self._saved = Saved(folder)
+        self._saved = RunFolder(folder)
         self._command = command
         self._rules = rules
         self._log = ClientLog()
@@ -89,7 +89,7 @@ class Run:
         self._arena.on_event = on_event
         self._monitor: Monitor | None = None
         self._locks: LockWatch | None = None
-        self._load: Load | None = None
+        self._load: WorkloadRunner | None = None
         self._machine: MachineWatch | None = None
         self._executor = Executor(self._arena, plan(scenario, seed), self._look_for_ends, self._is_settled)
         self._exits: list[tuple[str, int | None]] = []
@@ -99,7 +99,7 @@ class Run:
         self._broke = ""
         self._cluster: Cluster | None = None
         self._rebuilt: list[str] = []
-        self.live = Live(log=self._log, arena=self._arena, seconds=scenario.seconds)
+        self.live = RunProgress(log=self._log, arena=self._arena, seconds=scenario.seconds)
 
     def run(self) -> RunResult:
         """The whole run. KeyboardInterrupt is raised on when everything has been cleaned up and saved."""
@@ -135,9 +135,9 @@ class Run:
         target = self._target
         target.start()
         self.live.phase = "waiting for the cluster to become healthy"
-        target.wait_whole(WHOLE_TIMEOUT_S)
+        target.wait_whole(HEALTHY_TIMEOUT_S)
         self._cluster = _describe(target)
-        self._load = Load(
+        self._load = WorkloadRunner(
             target, self._scenario.workload, self._seed, self._log, encrypts_all=self._scenario.encrypts_all
         )
         self._load.setup()
@@ -165,22 +165,22 @@ class Run:
         if self._locks is not None:
             self._locks.stop()
         self.live.phase = "checking the client history"
-        target.wait_whole(WHOLE_TIMEOUT_S)
+        target.wait_whole(HEALTHY_TIMEOUT_S)
         self._look_for_ends()
         self._verdicts += self._load.check()
         self._verdicts += [
             *verdicts.of_history(self._log.calls, self._log.totals),
-            verdicts.expected_answers(self._log.unexpected),
+            verdicts.check_responses(self._log.unexpected),
         ]
 
     def _is_settled(self) -> bool:
-        return self._monitor is not None and self._monitor.quiet_s() >= SETTLED_S and not lacking(self._target)
+        return self._monitor is not None and self._monitor.quiet_s() >= SETTLED_S and not unhealthy_reason(self._target)
 
     def _await_settled(self, monitor: Monitor) -> None:
         """A new cluster spreads its leaders first: that is no effect of a fault."""
         deadline_s = time.monotonic() + SETTLED_TIMEOUT_S
         while monitor.quiet_s() < SETTLED_S and time.monotonic() < deadline_s:
-            self._pause(CONVERGED_LOOK_S)
+            self._pause(POLL_INTERVAL_S)
 
     def _begin(self) -> None:
         assert self._load is not None, "the play has made it"
@@ -205,7 +205,7 @@ class Run:
         healed_s = self._arena.now_s()
         while (missing := self._lacking(healed_s)) and time.monotonic() < deadline_s:
             self._look_for_ends()
-            time.sleep(CONVERGED_LOOK_S)
+            time.sleep(POLL_INTERVAL_S)
         if missing:
             self._arena.say("error", f"replicas did not catch up in time: {missing}")
             return
@@ -213,7 +213,7 @@ class Run:
         self._arena.say("note", f"all replicas caught up {self._converged_s:.1f} s after the last fault")
 
     def _lacking(self, healed_s: float) -> str:
-        return lacking(self._target) or still_behind(self._log.region_lags, healed_s)
+        return unhealthy_reason(self._target) or still_behind(self._log.region_lags, healed_s)
 
     def _pause(self, seconds: float) -> None:
         deadline_s = time.monotonic() + seconds
@@ -284,7 +284,7 @@ class Run:
         totals = metrics.totals(operations)
         locks = self._locks.result(spans) if self._locks is not None else None
         splits = list(self._monitor.split_log.by_child.values()) if self._monitor is not None else []
-        seen = expect.Measured(
+        seen = expect.Measurements(
             faults=spans,
             gaps=gaps,
             slowest_writes_ms=metrics.slowest_writes(operations, spans, led),
@@ -297,10 +297,10 @@ class Run:
             hit=self._arena.hit,
             rebuilt=self._rebuilt,
             troubles=self._executor.troubles,
-            relief=relief(splits, operations),
+            relief=hot_throttling(splits, operations),
         )
         moves = self._monitor.move_log.moves if self._monitor is not None else []
-        judged = expect.judge(self._scenario.expect, seen)
+        judged = expect.evaluate(self._scenario.expect, seen)
         held = all(line.held for line in judged) and all(one.held for one in self._verdicts) and bool(self._verdicts)
         return RunResult(
             format=FORMAT,
@@ -311,7 +311,7 @@ class Run:
             began_at=began_at,
             # Broken off before the load began: there was none.
             seconds=round(self._loaded_s or (max(0.0, self._arena.now_s()) if operations else 0.0), 3),
-            cluster=self._cluster or _nothing(self._target.kind),
+            cluster=self._cluster or _empty_cluster(self._target.kind),
             passed=held and not self._broke,
             verdicts=tuple(self._verdicts),
             expectations=tuple(judged),
@@ -323,7 +323,7 @@ class Run:
             leaders=tuple(self._monitor.changes) if self._monitor is not None else (),
             staleness=tuple(by_zone(self._log.calls)),
             events=tuple(self._arena.events),
-            history_file=Saved.HISTORY,
+            history_file=RunFolder.HISTORY,
             logs=tuple(self._saved.log_names),
             broke=self._broke,
             locks=locks,
@@ -348,7 +348,7 @@ class Run:
         }
 
 
-def lacking(target: Target) -> str:
+def unhealthy_reason(target: Target) -> str:
     """What is missing until every process runs and every replica is close behind its leader; empty for nothing."""
     down = [member.name for member in target.members if not target.is_running(member.name)]
     if down:
@@ -365,7 +365,7 @@ def lacking(target: Target) -> str:
     apart = [node.id for node in status.nodes if len(node.peers) < len(status.nodes) - 1 or node.routers < routers]
     if apart:
         return f"not connected to all other processes: {', '.join(apart)}"
-    late = [f"{node} in partition {partition}" for node, partition in behind(status)]
+    late = [f"{node} in partition {partition}" for node, partition in lagging_replicas(status)]
     return f"lagging: {', '.join(late)}" if late else ""
 
 
@@ -389,5 +389,5 @@ def _describe(target: Target) -> Cluster:
     )
 
 
-def _nothing(kind: str) -> Cluster:
+def _empty_cluster(kind: str) -> Cluster:
     return Cluster(against=kind, nodes={}, routers={}, partitions=0, machine="", version="")

@@ -22,7 +22,7 @@ from testbed.reports.results import ResultUnreadable
 LOG_BYTES_MAX = 8 * 1024 * 1024
 
 
-class Saved:
+class RunFolder:
     """The folder of one run."""
 
     RESULT = "result.json"

@@ -14,10 +14,10 @@ from pydantic import Field, ValidationError
 from pydantic_core import ErrorDetails
 
 from chaos import victims
-from chaos.faults.base import Fault
+from chaos.faults.base import ChaosFault
 from chaos.faults.membership import REPLACE_AFTER_MS_MAX, AddNode, LoseNode, RemoveNode
 from chaos.faults.regions import KillRegion
-from chaos.faults.registry import FAULTS, word_of
+from chaos.faults.registry import FAULTS, type_name_of
 from local.settings.region_layout import REGIONS_MAX
 from testbed.harness.settings import settings_text
 from topology.settings.cluster import ClusterSettings, MembershipSettings, SettingsError, load_settings
@@ -214,7 +214,7 @@ class Scenario(Section):
     seconds: float = Field(gt=0, le=SECONDS_MAX)
     settings: dict[str, Any] = Field(default_factory=dict)
     workload: WorkloadSpec
-    faults: tuple[Fault, ...] = ()
+    faults: tuple[ChaosFault, ...] = ()
     expect: Expectations = Expectations()
 
     @property
@@ -285,10 +285,10 @@ def names() -> list[str]:
     return sorted(path.stem for path in FOLDER.glob("*.yaml"))
 
 
-def _faults(document: Document, given: Any) -> tuple[list[Fault], list[Problem]]:
+def _faults(document: Document, given: Any) -> tuple[list[ChaosFault], list[Problem]]:
     if not isinstance(given, list | tuple):
         return [], [Problem(document.line_of(("faults",)), ("faults",), "must be a list")]
-    made: list[Fault] = []
+    made: list[ChaosFault] = []
     problems: list[Problem] = []
     for number, values in enumerate(given):
         path: KeyPath = ("faults", number)
@@ -412,7 +412,7 @@ def _cluster_settings(given: dict[str, Any]) -> ClusterSettings:
     return load_settings(settings_text(nodes=3, routers=1, overrides=given, data_folders={}), "settings")
 
 
-def _wrong_victims(fault: Fault, labels: Sequence[str]) -> list[str]:
+def _wrong_victims(fault: ChaosFault, labels: Sequence[str]) -> list[str]:
     """What is wrong with the victims of a fault, or of those that it chooses from; `labels`: faults before it."""
     reasons = []
     for part in fault.parts:
@@ -420,7 +420,7 @@ def _wrong_victims(fault: Fault, labels: Sequence[str]) -> list[str]:
         named = [label for label in map(victims.label_in, texts) if label and label not in labels]
         reasons += [f"no earlier fault is named {label!r}" for label in named]
         if part.hits_nodes and victims.is_router(texts[0]):
-            reasons.append(f"{word_of(type(part))} applies only to nodes, but {texts[0]} is a router")
+            reasons.append(f"{type_name_of(type(part))} applies only to nodes, but {texts[0]} is a router")
     return reasons
 
 

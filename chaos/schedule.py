@@ -9,23 +9,23 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass
 
-from chaos.faults.base import Fault
+from chaos.faults.base import ChaosFault
 from chaos.scenario import Scenario
 
 
 @dataclass(frozen=True, slots=True)
-class Planned:
+class PlannedFault:
     number: int
-    fault: Fault
+    fault: ChaosFault
     at_s: float
     # Seconds until it is healed; None: it ends by itself.
     for_s: float | None
     rng: random.Random
 
 
-def plan(scenario: Scenario, seed: int) -> list[Planned]:
+def plan(scenario: Scenario, seed: int) -> list[PlannedFault]:
     """Every injection of a run, in order of time."""
-    drawn: list[tuple[float, float | None, Fault, random.Random]] = []
+    drawn: list[tuple[float, float | None, ChaosFault, random.Random]] = []
     for number, fault in enumerate(scenario.faults):
         rng = random.Random(f"{seed}/schedule/{number}")
         at_s = fault.at.draw(rng)
@@ -34,4 +34,4 @@ def plan(scenario: Scenario, seed: int) -> list[Planned]:
             drawn.append((at_s, for_s, fault, random.Random(f"{seed}/victim/{number}/{time}")))
             at_s += fault.every.draw(rng) if fault.every is not None else 0.0
     drawn.sort(key=lambda entry: entry[0])
-    return [Planned(number, fault, at_s, for_s, rng) for number, (at_s, for_s, fault, rng) in enumerate(drawn)]
+    return [PlannedFault(number, fault, at_s, for_s, rng) for number, (at_s, for_s, fault, rng) in enumerate(drawn)]

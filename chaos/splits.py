@@ -19,7 +19,7 @@ from wire import catalog_pb2 as pb
 # The report counts the throttled requests of this long before and after each split.
 AROUND_S = 5.0
 # Routers get this long to draw from the buckets of both halves.
-RELIEF_S = 1.0
+SPLIT_GRACE_S = 1.0
 
 
 class SplitLog:
@@ -50,7 +50,7 @@ def with_throttling(split: Split, operations: Iterable[Operation]) -> Split:
     return replace(split, throttled_before=before, throttled_after=sum(0 <= one < AROUND_S for one in offsets_s))
 
 
-class Relief(NamedTuple):
+class HotThrottling(NamedTuple):
     """The writes of the `hot` workload before and after the first split of its partition."""
 
     before: int
@@ -59,12 +59,12 @@ class Relief(NamedTuple):
     throttled_after: int
 
 
-def relief(splits: Iterable[Split], operations: Sequence[Operation]) -> Relief | None:
+def hot_throttling(splits: Iterable[Split], operations: Sequence[Operation]) -> HotThrottling | None:
     """None if there is no such workload, or if its partition has not split."""
     hot = [one for one in operations if one.kind == HOT]
     at_s = min((split.at_s for split in splits if hot and split.parent == hot[0].partition), default=None)
     if at_s is None:
         return None
     before = [one.is_throttled for one in hot if one.began_s < at_s]
-    after = [one.is_throttled for one in hot if one.began_s >= at_s + RELIEF_S]
-    return Relief(len(before), sum(before), len(after), sum(after))
+    after = [one.is_throttled for one in hot if one.began_s >= at_s + SPLIT_GRACE_S]
+    return HotThrottling(len(before), sum(before), len(after), sum(after))

@@ -13,7 +13,7 @@ from testbed.histories.check import check_history
 from testbed.histories.judgement import Verdict as Found
 from testbed.histories.records import Call
 
-ANSWERS_SHOWN_MAX = 5
+RESPONSES_SHOWN_MAX = 5
 LINES_SHOWN_MAX = 50
 
 
@@ -31,11 +31,11 @@ def of_history(calls: Sequence[Call], totals: Mapping[str, int]) -> list[Verdict
     ]
 
 
-def expected_answers(unexpected: Sequence[str]) -> Verdict:
+def check_responses(unexpected: Sequence[str]) -> Verdict:
     """Clients were told nothing that no fault explains."""
     return Verdict(
         name="answers",
         held=not unexpected,
         detail="every error was a refused request or an unknown outcome",
-        violations=tuple(unexpected[:ANSWERS_SHOWN_MAX]),
+        violations=tuple(unexpected[:RESPONSES_SHOWN_MAX]),
     )

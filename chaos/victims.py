@@ -40,7 +40,7 @@ class NoLeader(NoVictim):
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class ClusterView:
     """The cluster as it is now."""
 
     members: Sequence[Member]
@@ -84,14 +84,14 @@ class View:
         return [member.name for member in self.members if member.az == az]
 
 
-_Rule = tuple[re.Pattern[str], Callable[[View, re.Match[str], random.Random], list[str]]]
+_Rule = tuple[re.Pattern[str], Callable[[ClusterView, re.Match[str], random.Random], list[str]]]
 
 
 def _partition(match: re.Match[str]) -> int:
     return CATALOG_PARTITION if match["catalog"] else int(match["partition"])
 
 
-def _leader(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
+def _leader(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[str]:
     del rng
     partition = _partition(match)
     leader = view.leaders.get(partition, "")
@@ -100,13 +100,13 @@ def _leader(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
     return [leader]
 
 
-def _follower(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
+def _follower(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[str]:
     leader = _leader(view, match, rng)[0]
     holders = view.replicas.get(_partition(match), view.nodes)
     return [_choose(view.up([name for name in view.nodes if name != leader and name in holders]), rng)]
 
 
-def _any(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
+def _any(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[str]:
     wanted = match["wanted"]
     if wanted == "node":
         return [_choose(view.up(view.nodes), rng)]
@@ -119,32 +119,32 @@ def _any(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
     return [_choose(sorted(led), rng)]
 
 
-def _az_of(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
+def _az_of(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[str]:
     return view.in_az(view.az_of(choose(match["rest"], view, rng)[0]))
 
 
-def _node_in(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
+def _node_in(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[str]:
     nodes = set(view.nodes)
     return [name for name in choose(match["rest"], view, rng) if name in nodes]
 
 
-def _hit(view: View, label: str) -> Sequence[str]:
+def _victims_of(view: ClusterView, label: str) -> Sequence[str]:
     if label not in view.hit:
         raise NoVictim(f"no fault named {label!r} has been injected yet")
     return view.hit[label]
 
 
-def _same(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
+def _same(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[str]:
     del rng
-    return list(_hit(view, match["label"]))
+    return list(_victims_of(view, match["label"]))
 
 
-def _other(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
-    zones = {view.az_of(name) for name in _hit(view, match["label"])}
+def _other(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[str]:
+    zones = {view.az_of(name) for name in _victims_of(view, match["label"])}
     return [_choose([name for name in view.nodes if view.az_of(name) not in zones], rng)]
 
 
-def _named(view: View, match: re.Match[str], rng: random.Random) -> list[str]:
+def _named(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[str]:
     del rng
     name = match["name"]
     if name in view.zones:
@@ -166,7 +166,7 @@ _RULES: tuple[_Rule, ...] = (
 )
 
 
-def choose(text: str, view: View, rng: random.Random) -> list[str]:
+def choose(text: str, view: ClusterView, rng: random.Random) -> list[str]:
     """The processes that `text` names now. Raises NoVictim."""
     for pattern, rule in _RULES:
         match = pattern.fullmatch(text)
@@ -178,12 +178,12 @@ def choose(text: str, view: View, rng: random.Random) -> list[str]:
     raise NoVictim(f"invalid victim {text!r}; expected {GRAMMAR}")
 
 
-def is_understood(text: str) -> bool:
+def is_valid(text: str) -> bool:
     """Does `text` follow the grammar?"""
     for pattern, rule in _RULES:
         match = pattern.fullmatch(text)
         if match is not None:
-            return is_understood(match["rest"]) if rule in (_az_of, _node_in) else True
+            return is_valid(match["rest"]) if rule in (_az_of, _node_in) else True
     return False
 
 

@@ -33,7 +33,7 @@ BUILD_TIMEOUT_S = 1800.0
 # On a busy machine with slow packages a quarter of an hour was not enough.
 DEBOOTSTRAP_TIMEOUT_S = 2400.0
 # Of Debian, what no container reads: it halves the image.
-LEFT_OUT = ("var/cache/apt/*", "var/lib/apt/lists/*", "usr/share/doc/*", "usr/share/man/*", "usr/share/locale/*")
+EXCLUDED_PATHS = ("var/cache/apt/*", "var/lib/apt/lists/*", "usr/share/doc/*", "usr/share/man/*", "usr/share/locale/*")
 
 Say = Callable[[str], None]
 
@@ -189,7 +189,7 @@ def _make_debian(name: str, packages: Sequence[str], say: Say, archive: Path, pr
         )
         prepare(root)
         beside = Path(folder) / "image.tar"
-        left_out = [f"--exclude=./{pattern}" for pattern in LEFT_OUT]
+        left_out = [f"--exclude=./{pattern}" for pattern in EXCLUDED_PATHS]
         run(["tar", "--create", "--file", str(beside), *left_out, "--directory", str(root), "."], timeout_s=300)
         beside.rename(archive)
 

@@ -27,7 +27,7 @@ SCALE_TIMEOUT_S = 900.0
 EXTRA_SERVICES = {"az-a": "extra-a", "az-b": "extra-b", "az-c": "extra-c"}
 NODE_PORT = 7101
 # Networks by which an AZ is reached from the others, see compose.yaml.
-WAY_IN = "into-"
+INBOUND_PREFIX = "into-"
 CALLS_MAX = 8
 REMOVE_ROUNDS = 2
 
@@ -255,7 +255,7 @@ class Project:
         )
 
     def _ways(self, services: Sequence[str]) -> list[Attachment]:
-        prefix = f"{self.name}_{WAY_IN}"
+        prefix = f"{self.name}_{INBOUND_PREFIX}"
         return [one for one in self._attachments if one.service in services and one.network.startswith(prefix)]
 
     def _networks_of(self, service: str) -> frozenset[str]:

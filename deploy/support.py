@@ -27,7 +27,7 @@ PROMETHEUS_FOLDER, PROMETHEUS_USER = "prometheus", 65534
 
 
 @dataclass(frozen=True, slots=True)
-class Beside:
+class SupportImages:
     """What was found: the image of each service, and why the others have none."""
 
     images: dict[str, str]
@@ -43,13 +43,13 @@ def published_image(service: str) -> str:
     return found[1]
 
 
-def ensure_beside(say: Say, cache: Path) -> Beside:
+def ensure_support_images(say: Say, cache: Path) -> SupportImages:
     """An image for every service that can have one, and why the others have none."""
-    found = Beside({}, {})
+    found = SupportImages({}, {})
     packaged = []
     for service in SERVICES:
         name = os.environ.get(f"TRIZONE_{service.upper()}_IMAGE") or published_image(service)
-        reason = _reason_without(name)
+        reason = _unavailable_reason(name)
         if not reason:
             found.images[service] = name
         elif service in PACKAGES:
@@ -64,7 +64,7 @@ def ensure_beside(say: Say, cache: Path) -> Beside:
     return found
 
 
-def _reason_without(name: str) -> str:
+def _unavailable_reason(name: str) -> str:
     if has_image(name):
         return ""
     try:

@@ -22,12 +22,12 @@ ROOT = Path(__file__).resolve().parents[1]
 PAGE, PICTURE = ROOT / "docs" / "reference" / "operating_under_fault.md", ROOT / "docs" / "images" / "az_lost.svg"
 README = ROOT / "README.md"
 # How the row of README.md begins that repeats figures of the page, and whose.
-REPEATED = "| Longest write outage in 50 AZ crashes, and in 50 AZ network partitions |"
-MEASURED = ("failover-killed-50", "failover-silent-50")
+README_ROW_START = "| Longest write outage in 50 AZ crashes, and in 50 AZ network partitions |"
+README_SCENARIOS = ("failover-killed-50", "failover-silent-50")
 # The column of the longest time without writes.
-LONGEST = 6
+WRITE_GAP_COLUMN = 6
 # Whose run is drawn.
-DRAWN = "az-lost-and-back"
+PICTURE_SCENARIO = "az-lost-and-back"
 HEADING = "Client requests per second while an availability zone fails and recovers"
 TITLES = {"write": "writes", "read": "strong reads", "eventual": "eventual reads"}
 _WIDTH, _HEIGHT, _LEFT, _RIGHT, _TOP, _BOTTOM = 860, 300, 48, 16, 64, 40
@@ -57,11 +57,13 @@ def with_rows(page: str, results: Iterable[RunResult]) -> str:
     return page
 
 
-def repeated(page: str) -> str:
+def readme_row(page: str) -> str:
     """The row of README.md, from the page's text."""
-    rows = {cells[1].strip(" `"): cells for line in page.splitlines() if len(cells := line.split("|")) > LONGEST}
-    longest = ", ".join(f"{rows[name][LONGEST].strip()} ms" for name in MEASURED)
-    return f"{REPEATED} {longest} ([details](docs/reference/operating_under_fault.md)) |"
+    rows = {
+        cells[1].strip(" `"): cells for line in page.splitlines() if len(cells := line.split("|")) > WRITE_GAP_COLUMN
+    }
+    longest = ", ".join(f"{rows[name][WRITE_GAP_COLUMN].strip()} ms" for name in README_SCENARIOS)
+    return f"{README_ROW_START} {longest} ([details](docs/reference/operating_under_fault.md)) |"
 
 
 def picture(result: RunResult) -> str:
@@ -94,7 +96,7 @@ def picture(result: RunResult) -> str:
         parts.append(
             f'<rect x="{begin}" y="{_TOP}" width="{round(end - begin, 1)}" height="{_HEIGHT - _TOP - _BOTTOM}" '
             f'fill="#d55e00" fill-opacity="0.13"/><text x="{begin}" y="{_TOP - 5}" fill="#a04000">'
-            f"{escape(_words(result, fault))}</text>"
+            f"{escape(_fault_label(result, fault))}</text>"
         )
     for rate in range(0, int(most) + 1, _grid(most)):
         parts.append(
@@ -114,7 +116,7 @@ def picture(result: RunResult) -> str:
     return "\n".join([*parts, "</svg>"]) + "\n"
 
 
-def _words(result: RunResult, fault: FaultSpan) -> str:
+def _fault_label(result: RunResult, fault: FaultSpan) -> str:
     """`az-c is down (n3, r3)`."""
     zones = result.node_zones | result.cluster.routers
     hit = sorted({zones[victim] for victim in fault.victims if victim in zones})
@@ -133,10 +135,10 @@ def main(folders: list[str]) -> None:
     page = with_rows(PAGE.read_text(encoding="utf-8"), results)
     PAGE.write_text(page, encoding="utf-8")
     rows = README.read_text(encoding="utf-8").split("\n")
-    text = "\n".join(repeated(page) if line.startswith(REPEATED) else line for line in rows)
+    text = "\n".join(readme_row(page) if line.startswith(README_ROW_START) else line for line in rows)
     README.write_text(text, encoding="utf-8")
     for result in results:
-        if result.scenario == DRAWN:
+        if result.scenario == PICTURE_SCENARIO:
             PICTURE.write_text(picture(result), encoding="utf-8")
 
 

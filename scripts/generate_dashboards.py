@@ -17,7 +17,7 @@ import yaml
 from runtime.json_type import Json
 
 FOLDER = Path(__file__).parents[1] / "deploy" / "monitoring"
-TABLES = FOLDER / "dashboards.yaml"
+SOURCE = FOLDER / "dashboards.yaml"
 OUTPUT = FOLDER / "dashboards"
 DATA_SOURCE = {"type": "prometheus", "uid": "trizone"}
 # Grafana's grid has 24 columns.
@@ -148,7 +148,7 @@ def _target(letter: str, kind: str, legend: str, query: str) -> Json:
 
 def render_all() -> dict[str, str]:
     """The text of every file by its name."""
-    document = yaml.safe_load(TABLES.read_text(encoding="utf-8"))
+    document = yaml.safe_load(SOURCE.read_text(encoding="utf-8"))
     return {f"{name}.json": json.dumps(render(name, document), indent=1) + "\n" for name in document["dashboards"]}
 
 

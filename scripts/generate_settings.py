@@ -16,7 +16,7 @@ from typing import Any, Literal, get_args, get_origin
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from scripts.setting_remarks import REMARKS, TOGETHER
+from scripts.setting_remarks import CONFLICTS, REMARKS
 from topology.settings.cluster import LISTS, ClusterSettings, SettingsError, load_settings
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "settings.md"
@@ -53,7 +53,7 @@ def _file(**sections: Any) -> dict[str, Any]:
     return {"nodes": nodes, "routers": routers, **others} | sections
 
 
-def _refusals(document: Mapping[str, Any]) -> list[str]:
+def _errors(document: Mapping[str, Any]) -> list[str]:
     """`key: reason` of each problem that the loader finds. Raises ValueError when there is none."""
     try:
         load_settings(json.dumps(document), "cluster.yaml")
@@ -90,7 +90,7 @@ def _kind(name: str, field: FieldInfo) -> str:
     return unit if least is None or most is None else f"{unit}, {least:,} to {most:,}"
 
 
-def _wrong(name: str, field: FieldInfo) -> object:
+def _invalid_value(name: str, field: FieldInfo) -> object:
     """A value that the key cannot have."""
     least, most = _limits(field)
     if field.annotation is int:
@@ -111,7 +111,7 @@ def _default(field: FieldInfo) -> str:
 
 
 def _row(section: str, name: str, field: FieldInfo) -> str:
-    wrong = _wrong(name, field)
+    wrong = _invalid_value(name, field)
     if section in LISTS:
         document = _file()
         outer, _, inner = section.partition(".")
@@ -119,7 +119,7 @@ def _row(section: str, name: str, field: FieldInfo) -> str:
         entries[0][name] = wrong
     else:
         document = _file(**({section: {name: wrong}} if section else {name: wrong}))
-    said = _refusals(document)[0].partition(": ")[2].replace("|", "\\|")
+    said = _errors(document)[0].partition(": ")[2].replace("|", "\\|")
     remark = REMARKS[f"{section}.{name}".lstrip(".")]
     return f"| `{name}` | {_kind(name, field)} | {_default(field)} | {remark} | {said} |"
 
@@ -153,11 +153,11 @@ def page() -> str:
         text += [_row(section, name, field) for name, field in fields.items()]
         text.append("")
     text.append("## Conflicting values\n\n| Setting | Error |\n|---|---|")
-    for sections in TOGETHER:
+    for sections in CONFLICTS:
         asked = ", ".join(
             f"{section}.{key}: {value}" for section, keys in sections.items() for key, value in keys.items()
         )
-        text.append(f"| `{asked}` | {'; '.join(_refusals(_file(**sections)))} |")
+        text.append(f"| `{asked}` | {'; '.join(_errors(_file(**sections)))} |")
     return "\n".join(text) + "\n"
 
 

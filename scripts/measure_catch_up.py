@@ -21,7 +21,7 @@ import uvloop
 
 from chaos.clients.session import TABLE
 from chaos.load import make_table
-from chaos.runner import lacking
+from chaos.runner import unhealthy_reason
 from chaos.targets.base import TargetError
 from chaos.targets.local import LocalTarget
 from cli.interrupts import raise_them
@@ -37,7 +37,7 @@ CONNECTIONS = 16
 VALUE = "x" * 100
 CALL_TIMEOUT_S = 10.0
 RETRY_PAUSE_S = 0.05
-WHOLE_TIMEOUT_S = 60.0
+HEALTHY_TIMEOUT_S = 60.0
 CAUGHT_UP_TIMEOUT_S = 900.0
 VICTIM = "n2"
 
@@ -86,7 +86,7 @@ class Writer:
 def catch_up(target: LocalTarget, writes: int) -> tuple[float, float, float, bool]:
     """(seconds of writing, seconds until the node answered, seconds until it had caught up, a snapshot was needed)."""
     make_table(target)
-    target.wait_whole(WHOLE_TIMEOUT_S)
+    target.wait_whole(HEALTHY_TIMEOUT_S)
     target.kill([VICTIM])
     address = target.http_address("r1")
     began_s = time.monotonic()
@@ -101,7 +101,7 @@ def catch_up(target: LocalTarget, writes: int) -> tuple[float, float, float, boo
         nonlocal installing
         rows = [row for part in target.status().partitions for row in part.replicas if row.node == VICTIM]
         installing = installing or any(row.role == "installing" for row in rows)
-        return bool(rows) and all(row.lag == 0 for row in rows) and not lacking(target)
+        return bool(rows) and all(row.lag == 0 for row in rows) and not unhealthy_reason(target)
 
     wait_until(caught_up, timeout_s=CAUGHT_UP_TIMEOUT_S, what=f"{VICTIM} has caught up")
     return written_s, answered_s, time.monotonic() - began_s, installing

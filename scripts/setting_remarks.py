@@ -255,7 +255,7 @@ REMARKS: Mapping[str, str] = MappingProxyType(
 )
 
 # Values that are valid on their own but conflict with other settings. The page shows the error for each.
-TOGETHER: tuple[Mapping[str, Any], ...] = (
+CONFLICTS: tuple[Mapping[str, Any], ...] = (
     {"replication": {"heartbeat_ms": 200}},
     {"replication": {"election_timeout_max_ms": 500}},
     {"replication": {"log_entries_kept": 100}},

@@ -15,7 +15,7 @@ from chaos.result import RegionLag
 from testbed.histories.records import Call
 
 
-class Told(enum.Enum):
+class CallOutcome(enum.Enum):
     """How an operation ended for its client."""
 
     OK = "ok"  # it has happened (or was a condition that failed: that is an answer too)
@@ -33,7 +33,7 @@ class Operation:
     # Of an open loop: when it was due, not when it could be sent.
     began_s: float
     ended_s: float
-    told: Told
+    told: CallOutcome
     router: str
     is_probe: bool
     # False: no router took a connection, or the client was too far behind to send it.
@@ -43,7 +43,7 @@ class Operation:
 
 
 @dataclass(slots=True)
-class Live:
+class LiveCounters:
     """Counters for the progress display."""
 
     ended: int = 0
@@ -65,10 +65,10 @@ class ClientLog:
     errors: Counter[str] = field(default_factory=Counter)
     # Answers that no fault explains.
     unexpected: list[str] = field(default_factory=list)
-    live: Live = field(default_factory=Live)
+    live: LiveCounters = field(default_factory=LiveCounters)
 
     def add(self, operation: Operation) -> None:
         self.operations.append(operation)
         self.live.ended += 1
-        if operation.told is not Told.OK:
+        if operation.told is not CallOutcome.OK:
             self.live.errors += 1

@@ -9,7 +9,7 @@ from chaos.targets.base import TargetError
 from testbed.harness.http import ConnectionLost, HttpConnection
 
 
-def ask_partition(http: HttpConnection, region: str, table: str, partitions: int, key: str) -> int:
+def find_partition(http: HttpConnection, region: str, table: str, partitions: int, key: str) -> int:
     """The partition of the item whose partition key `pk` is `key`. Blocks. Raises TargetError."""
     request = {"TableName": table, "TotalSegments": partitions, "ExclusiveStartKey": {"pk": {"S": key}}, "Limit": 1}
     for segment in range(partitions):

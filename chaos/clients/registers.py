@@ -72,7 +72,7 @@ class Register:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class RegisterReport:
     """What the clients saw."""
 
     violations: tuple[str, ...]
@@ -89,7 +89,7 @@ class Report:
         return f"{done}; failures: {failed or 'none'}"
 
 
-class Load:
+class RegisterLoad:
     """Writers and readers on one table (partition key `pk`, a string)."""
 
     def __init__(self, table: str, address: tuple[str, int], keys: dict[str, int], *, readers: int = 6) -> None:
@@ -113,7 +113,7 @@ class Load:
     # --- life -------------------------------------------------------------------------------------------------------
 
     @contextmanager
-    def running(self) -> Iterator[Load]:
+    def running(self) -> Iterator[RegisterLoad]:
         """The clients run inside; at the end all have stopped, also after a failure of the test."""
         self._began = time.monotonic()
         self._threads = [
@@ -132,10 +132,10 @@ class Load:
             if any(thread.is_alive() for thread in self._threads):
                 self._violated("a client never received a response")
 
-    def report(self) -> Report:
+    def report(self) -> RegisterReport:
         """What was seen so far."""
         with self._lock:
-            return Report(
+            return RegisterReport(
                 violations=tuple(self._violations),
                 failures=Counter(self._failures),
                 writes=sum(len(register.acknowledged_at) for register in self.registers),

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from access.signing import Credentials
-from chaos.clients.log import ClientLog, Operation, Told
+from chaos.clients.log import CallOutcome, ClientLog, Operation
 from chaos.clients.registers import keys_for_partitions, partition_of_key
 from dynamo.throttling import THROTTLING_CODES
 from router.http.authorization import DEFAULT_REGION
@@ -26,7 +26,7 @@ from testbed.histories.records import Outcome
 TABLE = "chaos"
 TRACE_HEADER = "x-trizone-trace: 1\r\n"
 # A router answers after timeouts.operation_ms at the latest; one that is paused never does.
-ANSWER_TIMEOUT_S = 6.0
+RESPONSE_TIMEOUT_S = 6.0
 UNEXPECTED_MAX = 100
 CONDITION_FAILED = "ConditionalCheckFailedException"
 CANCELLED = "TransactionCanceledException"
@@ -48,10 +48,10 @@ REFUSED = frozenset({(503, "ServiceUnavailable"), *((400, code) for code in THRO
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class CallResult:
     """What one call came to."""
 
-    told: Told
+    told: CallOutcome
     # The answer's JSON document when there was one.
     document: Mapping[str, Any]
     condition_failed: bool
@@ -63,7 +63,7 @@ class Answer:
     @property
     def ok(self) -> bool:
         """Done as asked."""
-        return self.told is Told.OK and not self.condition_failed
+        return self.told is CallOutcome.OK and not self.condition_failed
 
     @property
     def item(self) -> Mapping[str, Any] | None:
@@ -139,7 +139,7 @@ class Session:
         client: int,
         due_s: float | None = None,
         is_probe: bool = False,
-    ) -> Answer:
+    ) -> CallResult:
         """One request about the item `key`. `client` chooses the router; `due_s`: when an open loop wanted it."""
         # Of a transaction each action names its table.
         body = dict(request) if "TransactItems" in request else {"TableName": TABLE, **request}
@@ -149,17 +149,17 @@ class Session:
             operation, json.dumps(body).encode(), region=self.region, headers=headers, credentials=self._credentials
         )
         began_s = self.now_s() if due_s is None else due_s
-        told, label, condition_failed = Told.FAILED, "", False
+        told, label, condition_failed = CallOutcome.FAILED, "", False
         document: dict[str, Any] = {}
         pool, served_by, was_sent = self.pools[client % len(self.pools)], "", True
         try:
-            pool, reply = await self._routers.call(client, data, ANSWER_TIMEOUT_S)
+            pool, reply = await self._routers.call(client, data, RESPONSE_TIMEOUT_S)
             served_by = reply.served_by
-            told, label, document, condition_failed = judge_reply(reply, kind)
+            told, label, document, condition_failed = classify_reply(reply, kind)
         except Unsent as error:
             label, was_sent = f"not sent: {short_reason(error)}", False
         except Lost as error:
-            told = Told.UNKNOWN
+            told = CallOutcome.UNKNOWN
             label = f"no answer: {short_reason(error)}"
         ended_s = self.now_s()
         if label:
@@ -170,19 +170,19 @@ class Session:
         self.log.add(
             Operation(kind, partition, began_s, ended_s, told, pool.name, is_probe, was_sent, key, is_throttled)
         )
-        return Answer(told, document, condition_failed, began_s, ended_s, pool.az, served_by)
+        return CallResult(told, document, condition_failed, began_s, ended_s, pool.az, served_by)
 
     async def ask(self, operation: str, request: Mapping[str, Any], *, client: int) -> stream_writer.Reply:
         """One request as it is, of any number of items or of a stream. It is not logged: the caller judges errors."""
         target = f"DynamoDBStreams_20120810.{operation}" if operation in STREAM_OPERATIONS else operation
         data = request_bytes(target, json.dumps(request).encode(), region=self.region, credentials=self._credentials)
         try:
-            _, reply = await self._routers.call(client, data, ANSWER_TIMEOUT_S)
+            _, reply = await self._routers.call(client, data, RESPONSE_TIMEOUT_S)
         except Unsent:
             return stream_writer.Reply(Outcome.FAILED, {})
         except Lost:
             return stream_writer.Reply(Outcome.UNKNOWN, {})
-        told, label, document, condition_failed = judge_reply(reply, "write")
+        told, label, document, condition_failed = classify_reply(reply, "write")
         code = _code_of(document)
         if condition_failed or code == CONFLICT:
             return stream_writer.Reply(Outcome.FAILED, document)
@@ -194,42 +194,44 @@ class Session:
         self.log.errors[f"{kind} not sent: too many before it have no answer"] += 1
         partition, now_s = self.partition(key), self.now_s()
         self.log.add(
-            Operation(kind, partition, due_s, now_s, Told.FAILED, "", is_probe=kind != HOT, was_sent=False, key=key)
+            Operation(
+                kind, partition, due_s, now_s, CallOutcome.FAILED, "", is_probe=kind != HOT, was_sent=False, key=key
+            )
         )
 
 
-def judge_reply(reply: Reply, kind: str) -> tuple[Told, str, dict[str, Any], bool]:
+def classify_reply(reply: Reply, kind: str) -> tuple[CallOutcome, str, dict[str, Any], bool]:
     """What an answer means: (told, label of an error, document, the condition failed)."""
     try:
         document: dict[str, Any] = json.loads(reply.body) if reply.body else {}
     except ValueError:
-        return Told.UNKNOWN, f"unexpected body {reply.body[:80]!r}", {}, False
+        return CallOutcome.UNKNOWN, f"unexpected body {reply.body[:80]!r}", {}, False
     if reply.status == 200:
-        return Told.OK, "", document, False
+        return CallOutcome.OK, "", document, False
     code = _code_of(document)
     if code == CONDITION_FAILED:
-        return Told.OK, "", document, True
+        return CallOutcome.OK, "", document, True
     if code == CANCELLED:
-        return _judge_cancelled(document)
+        return _classify_cancellation(document)
     label = f"{reply.status} {code}"
     if code == IN_PROGRESS:
-        return Told.UNKNOWN, label, document, False
+        return CallOutcome.UNKNOWN, label, document, False
     if (reply.status, code) in REFUSED:
-        return Told.FAILED, label, document, False
+        return CallOutcome.FAILED, label, document, False
     if (reply.status, code) == (500, "InternalServerError"):
         # A read that failed had no effect either way.
-        return Told.UNKNOWN if kind in WRITES else Told.FAILED, label, document, False
-    return Told.UNKNOWN, f"unexpected {label}", document, False
+        return CallOutcome.UNKNOWN if kind in WRITES else CallOutcome.FAILED, label, document, False
+    return CallOutcome.UNKNOWN, f"unexpected {label}", document, False
 
 
 def _code_of(document: Mapping[str, Any]) -> str:
     return str(document.get("__type", "")).rpartition("#")[2]
 
 
-def _judge_cancelled(document: dict[str, Any]) -> tuple[Told, str, dict[str, Any], bool]:
+def _classify_cancellation(document: dict[str, Any]) -> tuple[CallOutcome, str, dict[str, Any], bool]:
     """An answer as a failed condition is: nothing happened. Counted by its reasons."""
     reasons = sorted({str(reason["Code"]) for reason in document.get("CancellationReasons", ())} - {"None"})
     label = f"cancelled: {', '.join(reasons)}"
     if not reasons or not CANCELLATIONS.issuperset(reasons):
-        return Told.UNKNOWN, f"unexpected {label}", document, False
-    return Told.OK, label, document, True
+        return CallOutcome.UNKNOWN, f"unexpected {label}", document, False
+    return CallOutcome.OK, label, document, True

@@ -10,7 +10,7 @@ from typing import ClassVar, Literal
 
 import psutil
 
-from chaos.faults.base import Arena, Fault, State, Steps
+from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
 from chaos.targets.base import NotSupported, Target
 from chaos.targets.local import LocalTarget
 
@@ -18,7 +18,7 @@ from chaos.targets.local import LocalTarget
 WORKER_TIMEOUT_S = 45.0
 
 
-class _LocalFault(Fault):
+class _LocalFault(ChaosFault):
     @property
     def needs_local(self) -> bool:
         return True
@@ -31,7 +31,7 @@ class KillWorkers(_LocalFault):
 
     fault: Literal["kill_workers"]
 
-    def inject(self, arena: Arena, state: State) -> Steps:
+    def inject(self, arena: Arena, state: FaultState) -> Steps:
         """As soon as there is one."""
         state.shown = "every worker"
         yield from arena.wait(lambda: bool(_workers(arena.target)), "a worker is running", WORKER_TIMEOUT_S)
@@ -39,7 +39,7 @@ class KillWorkers(_LocalFault):
             with suppress(psutil.NoSuchProcess):
                 worker.kill()
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """Their routers start them."""
 
 
@@ -48,7 +48,7 @@ class ArchiveAway(_LocalFault):
 
     fault: Literal["archive_away"]
 
-    def inject(self, arena: Arena, state: State) -> None:
+    def inject(self, arena: Arena, state: FaultState) -> None:
         """A file takes its place: permissions would not stop root."""
         state.shown = "the archive"
         if not isinstance(arena.target, LocalTarget):
@@ -58,7 +58,7 @@ class ArchiveAway(_LocalFault):
         state.kept["moved"] = folder, folder.rename(folder.with_suffix(".away"))
         folder.touch()
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         del arena
         if "moved" in state.kept:
             folder, away = state.kept["moved"]

@@ -16,7 +16,7 @@ from pydantic import AfterValidator, Field
 from chaos import victims
 from chaos.spans import SpanField
 from chaos.targets.base import Target, TargetError
-from chaos.victims import View
+from chaos.victims import ClusterView
 from local.base.errors import CommandError
 from topology.settings.values import Section
 
@@ -24,7 +24,7 @@ from topology.settings.values import Section
 Steps = Iterator[None]
 
 
-class Rules(Protocol):
+class FaultServices(Protocol):
     """The fault services of all nodes (chaos.injection)."""
 
     def set_rules(self, node: str, rules: Sequence[Any]) -> None:
@@ -46,7 +46,7 @@ class Arena(Protocol):
     target: Target
     rng: random.Random
 
-    def view(self) -> View:
+    def view(self) -> ClusterView:
         """The cluster as it is now."""
 
     def pick(self, text: str) -> list[str]:
@@ -71,16 +71,16 @@ class Arena(Protocol):
         """Steps until `fact`. Raises TargetError when the time is over."""
 
 
-def _understood(text: str) -> str:
-    if not victims.is_understood(text):
+def _validate_victim(text: str) -> str:
+    if not victims.is_valid(text):
         raise ValueError(f"invalid victim {text!r}; expected {victims.GRAMMAR}")
     return text
 
 
-Victim = Annotated[str, AfterValidator(_understood)]
+Victim = Annotated[str, AfterValidator(_validate_victim)]
 
 
-class Fault(Section):
+class ChaosFault(Section):
     """One fault of a scenario: when, and in the subclasses what.
 
     Written as `fault: kill`, `at: 5`, `for: 4`; with `every` and `times` it comes again.
@@ -111,7 +111,7 @@ class Fault(Section):
         return self.needs_injection
 
     @property
-    def parts(self) -> Sequence[Fault]:
+    def parts(self) -> Sequence[ChaosFault]:
         """The faults that it may turn out to be: itself, or those that a mix chooses from."""
         return (self,)
 
@@ -123,16 +123,16 @@ class Fault(Section):
     def prepare(self, arena: Arena) -> None:
         """Before the load begins."""
 
-    def inject(self, arena: Arena, state: State) -> Steps | None:
+    def inject(self, arena: Arena, state: FaultState) -> Steps | None:
         """Break something; what is broken goes into `state` before it breaks."""
         raise NotImplementedError
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """Mend what `state` says is broken."""
         raise NotImplementedError
 
 
-class State:
+class FaultState:
     """What one injection broke. Filled by `inject`, emptied by `heal`."""
 
     def __init__(self) -> None:
@@ -170,7 +170,7 @@ def on_each(names: Iterable[str], act: Callable[[str], object]) -> None:
         raise TargetError("; ".join(failures))
 
 
-def heal_rules(arena: Arena, state: State) -> None:
+def heal_rules(arena: Arena, state: FaultState) -> None:
     """Clear the rules on every node that was told some; those of a node that does not answer stay for the next try."""
 
     def clear(node: str) -> None:

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import ClassVar, Literal
 
-from chaos.faults.base import Arena, Fault, State, Victim, on_each
+from chaos.faults.base import Arena, ChaosFault, FaultState, Victim, on_each
 
 
-class Disconnect(Fault):
+class Disconnect(ChaosFault):
     """Disconnect an AZ from the networks of the other AZs. Traffic within the AZ continues. Requires containers."""
 
     needs_containers: ClassVar[bool] = True
@@ -20,7 +20,7 @@ class Disconnect(Fault):
     # Everybody in the AZ of these.
     victim: Victim
 
-    def inject(self, arena: Arena, state: State) -> None:
+    def inject(self, arena: Arena, state: FaultState) -> None:
         """Each AZ that has a victim is cut off as a whole."""
         view = arena.view()
         zones = list(dict.fromkeys(view.az_of(name) for name in arena.pick(self.victim)))
@@ -30,6 +30,6 @@ class Disconnect(Fault):
         for az in zones:
             arena.target.cut_az(az)
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """Connect them again."""
         on_each(state.kept.get("zones", ()), arena.target.join_az)

@@ -11,7 +11,7 @@ import random
 from pathlib import Path
 from typing import ClassVar, Literal
 
-from chaos.faults.base import Arena, Fault, State, Steps, Victim, nodes_only
+from chaos.faults.base import Arena, ChaosFault, FaultState, Steps, Victim, nodes_only
 from chaos.targets.base import TargetError, has_caught_up
 from runtime.plurals import counted
 
@@ -22,13 +22,13 @@ LOG_PLACES = 3
 # How a node ends that has met damage, and the event that says so.
 DAMAGE_EXIT = 1
 DAMAGE_EVENT = '"store_damaged"'
-MET_WITHIN_S = 60.0
-REBUILT_WITHIN_S = 120.0
+DETECTION_TIMEOUT_S = 60.0
+REBUILD_TIMEOUT_S = 120.0
 # Steps of the executor within which a node that met damage has ended; one that noticed at its start does not end.
-END_STEPS = 40
+EXIT_WAIT_STEPS = 40
 
 
-class Damage(Fault):
+class Damage(ChaosFault):
     """Kill a node and corrupt or remove its files. It must be rebuilt from its peers and never serve corrupt data."""
 
     needs_length: ClassVar[bool] = False
@@ -44,7 +44,7 @@ class Damage(Fault):
         """It works on files; a node that lost all of them is started in another way, which containers do not offer."""
         return True
 
-    def inject(self, arena: Arena, state: State) -> Steps:
+    def inject(self, arena: Arena, state: FaultState) -> Steps:
         """Kill, damage, start, and wait until the node has noticed and its replicas are whole again."""
         node = nodes_only(arena, arena.pick(self.victim))[0]
         state.victims = [node]
@@ -67,13 +67,15 @@ class Damage(Fault):
             arena.expect_end(node, status=DAMAGE_EXIT, is_counted=False)
             arena.bring_back([node])
             # When it starts, or when it reads what is damaged: then it ends first.
-            yield from arena.wait(lambda: _has_noticed(arena, state, node), f"{node} detects the damage", MET_WITHIN_S)
+            yield from arena.wait(
+                lambda: _has_detected_damage(arena, state, node), f"{node} detects the damage", DETECTION_TIMEOUT_S
+            )
             arena.note(f"{node} detected that its store is damaged")
-            yield from _bring_back_if_ended(arena, node)
-        yield from arena.wait(lambda: has_caught_up(arena.target, node), f"{node} is rebuilt", REBUILT_WITHIN_S)
+            yield from _restart_if_exited(arena, node)
+        yield from arena.wait(lambda: has_caught_up(arena.target, node), f"{node} is rebuilt", REBUILD_TIMEOUT_S)
         arena.note(f"{node} has been rebuilt")
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """Start it if it does not run."""
         for node in state.victims:
             if arena.target.is_running(node):
@@ -84,16 +86,16 @@ class Damage(Fault):
                 arena.bring_back([node])
 
 
-def _bring_back_if_ended(arena: Arena, node: str) -> Steps:
+def _restart_if_exited(arena: Arena, node: str) -> Steps:
     """A node that met damage while it ran ends; started again, it rebuilds itself."""
-    for _ in range(END_STEPS):
+    for _ in range(EXIT_WAIT_STEPS):
         yield
         if not arena.target.is_running(node):
             arena.bring_back([node])
             return
 
 
-def _has_noticed(arena: Arena, state: State, node: str) -> bool:
+def _has_detected_damage(arena: Arena, state: FaultState, node: str) -> bool:
     """Has the node said since its damage that its store is damaged?"""
     return DAMAGE_EVENT in arena.target.log_text(node)[state.kept.get("logged", 0) :]
 

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Literal
 
 from pydantic import Field
 
-from chaos.faults.base import Arena, Fault, State, Steps, Victim, heal_rules, nodes_only
+from chaos.faults.base import Arena, ChaosFault, FaultState, Steps, Victim, heal_rules, nodes_only
 from chaos.faults.network import TTL_MARGIN_S
 from chaos.spans import SpanField
 from chaos.targets.base import TargetError
@@ -19,12 +19,12 @@ from local.clients.faults import machine_rule
 
 # How a node ends that cannot write or sync.
 DISK_EXIT = 1
-ENDS_WITHIN_S = 30.0
+EXIT_TIMEOUT_S = 30.0
 # A disk that has this much left is full within seconds under load.
-ROOM_BYTES = 64 * 1024
+HEADROOM_BYTES = 64 * 1024
 
 
-class _MachineFault(Fault):
+class _MachineFault(ChaosFault):
     """A rule on the victims' own machines."""
 
     needs_injection: ClassVar[bool] = True
@@ -36,7 +36,7 @@ class _MachineFault(Fault):
         """Fields of a machine rule."""
         raise NotImplementedError
 
-    def inject(self, arena: Arena, state: State) -> Steps | None:
+    def inject(self, arena: Arena, state: FaultState) -> Steps | None:
         """Tell the victims' nodes."""
         state.victims = nodes_only(arena, arena.pick(self.victim))
         effects = self.effects(arena)
@@ -47,7 +47,7 @@ class _MachineFault(Fault):
             arena.set_rules(node, [rule])
         return None
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """Clear what was set."""
         heal_rules(arena, state)
 
@@ -89,24 +89,24 @@ class Stall(_MachineFault):
         return {"stall_ms": round(self.ms.draw(arena.rng))}
 
 
-class _DiskDeath(_MachineFault):
+class _FatalDiskFault(_MachineFault):
     """A node that must end itself; started again when healed."""
 
-    def inject(self, arena: Arena, state: State) -> Steps:
+    def inject(self, arena: Arena, state: FaultState) -> Steps:
         """Break the disk, then wait for the end."""
         super().inject(arena, state)
         yield from self._await_end(arena, state)
 
-    def _await_end(self, arena: Arena, state: State) -> Steps:
+    def _await_end(self, arena: Arena, state: FaultState) -> Steps:
         for node in state.victims:
             arena.expect_end(node, status=DISK_EXIT, is_counted=not state.is_chosen)
         yield from arena.wait(
             lambda: not any(arena.target.is_running(node) for node in state.victims),
             f"{state.words} exits because of the disk failure",
-            ENDS_WITHIN_S,
+            EXIT_TIMEOUT_S,
         )
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """The disk works again: start what ended, clear the rule where nothing did."""
         try:
             super().heal(arena, state)
@@ -114,7 +114,7 @@ class _DiskDeath(_MachineFault):
             arena.bring_back(state.victims)
 
 
-class SyncFailure(_DiskDeath):
+class SyncFailure(_FatalDiskFault):
     """Fail the victims' next disk sync. They must exit immediately with status 1, whatever they hold in memory."""
 
     fault: Literal["sync_failure"]
@@ -125,7 +125,7 @@ class SyncFailure(_DiskDeath):
         return {"sync_fails": True}
 
 
-class InjectedDiskFull(_DiskDeath):
+class InjectedDiskFull(_FatalDiskFault):
     """Fail the victims' next write with a disk-full error, simulated in the node's storage layer."""
 
     fault: Literal["write_failure"]
@@ -136,7 +136,7 @@ class InjectedDiskFull(_DiskDeath):
         return {"disk_full": True}
 
 
-class DiskFull(_DiskDeath):
+class DiskFull(_FatalDiskFault):
     """Set an operating system limit on the victims' file sizes, so that writes fail until the victims restart."""
 
     fault: Literal["disk_full"]
@@ -146,13 +146,13 @@ class DiskFull(_DiskDeath):
         """It looks at the victims' files."""
         return True
 
-    def inject(self, arena: Arena, state: State) -> Steps:
+    def inject(self, arena: Arena, state: FaultState) -> Steps:
         """Limit the files to what they are now and a little."""
         state.victims = nodes_only(arena, arena.pick(self.victim))
         for node in state.victims:
-            limit = newest_log_bytes(arena.target.data_folder(node)) + ROOM_BYTES
+            limit = newest_log_bytes(arena.target.data_folder(node)) + HEADROOM_BYTES
             # The rule has to last only until the node exits.
-            rule = machine_rule(for_s=ENDS_WITHIN_S + TTL_MARGIN_S, id=state.id, file_bytes_max=limit)
+            rule = machine_rule(for_s=EXIT_TIMEOUT_S + TTL_MARGIN_S, id=state.id, file_bytes_max=limit)
             state.rules[node] = [rule.id]
             arena.set_rules(node, [rule])
         yield from self._await_end(arena, state)

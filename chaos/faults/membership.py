@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import ClassVar, Literal
 
-from chaos.faults.base import Arena, Fault, State, Steps, Victim, nodes_only
+from chaos.faults.base import Arena, ChaosFault, FaultState, Steps, Victim, nodes_only
 from topology.placement import nodes
 
 MOVES_TIMEOUT_S = 180.0
@@ -18,13 +18,13 @@ EXIT_TIMEOUT_S = 30.0
 REPLACE_AFTER_MS_MAX = 60_000
 
 
-class MembershipStep(Fault):
+class MembershipStep(ChaosFault):
     """A permanent change of the cluster's nodes."""
 
     needs_length: ClassVar[bool] = False
     is_permanent: ClassVar[bool] = True
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """The change stays."""
 
 
@@ -35,7 +35,7 @@ class AddNode(MembershipStep):
     # The default is the AZ with the fewest nodes.
     az: Literal["az-a", "az-b", "az-c"] | None = None
 
-    def inject(self, arena: Arena, state: State) -> Steps:
+    def inject(self, arena: Arena, state: FaultState) -> Steps:
         view = arena.view()
         counts = Counter(map(view.az_of, view.nodes))
         zones = {member.az for member in (*view.members, *view.former)}
@@ -62,7 +62,7 @@ class RemoveNode(MembershipStep):
     fault: Literal["remove_node"]
     victim: Victim
 
-    def inject(self, arena: Arena, state: State) -> Steps:
+    def inject(self, arena: Arena, state: FaultState) -> Steps:
         node = _one_node(arena, self.victim, state)
         arena.target.remove_node(node)
         arena.expect_end(node, status=0, is_counted=False)
@@ -80,7 +80,7 @@ class LoseNode(MembershipStep):
     fault: Literal["lose_node"]
     victim: Victim
 
-    def inject(self, arena: Arena, state: State) -> Steps:
+    def inject(self, arena: Arena, state: FaultState) -> Steps:
         """The node is removed from the catalog only after the rebuild, because a removal would start one too."""
         node = _one_node(arena, self.victim, state)
         roster = arena.target.roster
@@ -98,7 +98,7 @@ class LoseNode(MembershipStep):
         yield from _await_removal(arena, node)
 
 
-def _one_node(arena: Arena, victim: str, state: State) -> str:
+def _one_node(arena: Arena, victim: str, state: FaultState) -> str:
     """Record and return the victim. If it names several nodes, the seed selects one."""
     state.victims = [arena.rng.choice(nodes_only(arena, arena.pick(victim)))]
     return state.victims[0]

@@ -11,14 +11,14 @@ from typing import Any, ClassVar, Literal
 
 from pydantic import field_validator
 
-from chaos.faults.base import Arena, Fault, State, Steps
+from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
 
 
-class Mix(Fault):
+class Mix(ChaosFault):
     """Inject one of several faults, chosen at random each time based on the seed."""
 
     # Filled by chaos.faults.registry, which knows all others.
-    known: ClassVar[dict[str, type[Fault]]] = {}
+    known: ClassVar[dict[str, type[ChaosFault]]] = {}
 
     fault: Literal["mix"]
     # Faults without `at`, `for`, `every` and `times`, which are this one's.
@@ -34,7 +34,7 @@ class Mix(Fault):
         return of
 
     @classmethod
-    def make(cls, values: dict[str, Any]) -> Fault:
+    def make(cls, values: dict[str, Any]) -> ChaosFault:
         """The fault that `values` describe. Raises ValueError."""
         word = values.get("fault")
         if word not in cls.known:
@@ -49,11 +49,11 @@ class Mix(Fault):
         return any(fault.uses_injection for fault in self.parts)
 
     @property
-    def parts(self) -> Sequence[Fault]:
+    def parts(self) -> Sequence[ChaosFault]:
         """All that it chooses from."""
         return [self.make(values) for values in self.of]
 
-    def inject(self, arena: Arena, state: State) -> Steps | None:
+    def inject(self, arena: Arena, state: FaultState) -> Steps | None:
         """Choose, and inject that."""
         chosen = self.make(arena.rng.choice(self.of))
         state.kept["chosen"] = chosen
@@ -61,8 +61,8 @@ class Mix(Fault):
         state.word = str(getattr(chosen, "fault", ""))
         return chosen.inject(arena, state)
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """Heal what was chosen."""
-        chosen: Fault | None = state.kept.get("chosen")
+        chosen: ChaosFault | None = state.kept.get("chosen")
         if chosen is not None:
             chosen.heal(arena, state)

@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Literal
 
 from pydantic import Field
 
-from chaos.faults.base import Arena, Fault, State, Victim, heal_rules
+from chaos.faults.base import Arena, ChaosFault, FaultState, Victim, heal_rules
 from chaos.spans import SpanField
 from chaos.targets.base import TargetError
 from local.clients.faults import BOTH, IN, OUT, link_rule
@@ -18,10 +18,10 @@ from local.clients.faults import BOTH, IN, OUT, link_rule
 # A rule outlives its fault by this much, so that healing is seen and a runner that is killed leaves nothing.
 TTL_MARGIN_S = 15.0
 _DIRECTIONS = {"both": BOTH, "out": OUT, "in": IN}
-_TURNED = {"both": BOTH, "out": IN, "in": OUT}
+_REVERSED_DIRECTIONS = {"both": BOTH, "out": IN, "in": OUT}
 
 
-class _LinkFault(Fault):
+class _LinkFault(ChaosFault):
     """What lies between the victims and `to`, which is everybody else unless it is given."""
 
     needs_injection: ClassVar[bool] = True
@@ -37,7 +37,7 @@ class _LinkFault(Fault):
         """Fields of a link rule."""
         raise NotImplementedError
 
-    def inject(self, arena: Arena, state: State) -> None:
+    def inject(self, arena: Arena, state: FaultState) -> None:
         """Tell every node that has an end of such a link. Raises TargetError when no node could be told."""
         own = arena.pick(self.victim)
         others = self._others(arena, own)
@@ -49,7 +49,7 @@ class _LinkFault(Fault):
         effects = self.effects(arena)
         state.detail = ", ".join(f"{name} {value:g}" for name, value in effects.items() if name != "cut")
         routers = set(arena.view().routers)
-        for side, far, directions in ((own, others, _DIRECTIONS), (others, own, _TURNED)):
+        for side, far, directions in ((own, others, _DIRECTIONS), (others, own, _REVERSED_DIRECTIONS)):
             for node in [name for name in side if name not in routers]:
                 rules = [
                     link_rule(
@@ -75,7 +75,7 @@ class _LinkFault(Fault):
         members = [*view.nodes, *view.routers] if self.only == "all" else getattr(view, self.only)
         return [name for name in members if name not in own]
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """Clear what was set."""
         heal_rules(arena, state)
 

@@ -7,42 +7,42 @@ from __future__ import annotations
 
 from typing import ClassVar, Literal
 
-from chaos.faults.base import Arena, Fault, State, Steps, Victim, on_each, running_only
+from chaos.faults.base import Arena, ChaosFault, FaultState, Steps, Victim, on_each, running_only
 from chaos.targets.base import has_caught_up
-from chaos.victims import View
+from chaos.victims import ClusterView
 
 CATCH_UP_TIMEOUT_S = 60.0
 
 
-class Kill(Fault):
+class Kill(ChaosFault):
     """Send SIGKILL to the victims. They are restarted when the fault is healed."""
 
     fault: Literal["kill"]
     victim: Victim
 
-    def inject(self, arena: Arena, state: State) -> None:
+    def inject(self, arena: Arena, state: FaultState) -> None:
         """All victims at the same moment."""
         state.victims = running_only(arena, arena.pick(self.victim), "kill")
         arena.target.kill(state.victims)
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         arena.bring_back(state.victims)
 
 
-class Pause(Fault):
+class Pause(ChaosFault):
     """Send SIGSTOP to the victims. They stop responding, but their connections stay open."""
 
     fault: Literal["pause"]
     victim: Victim
 
-    def inject(self, arena: Arena, state: State) -> None:
+    def inject(self, arena: Arena, state: FaultState) -> None:
         state.victims = running_only(arena, arena.pick(self.victim), "pause")
         state.kept["paused"] = []
         for name in state.victims:
             state.kept["paused"].append(name)
             arena.target.pause(name)
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """SIGCONT, where the process is still there."""
         paused: list[str] = state.kept.get("paused", [])
 
@@ -54,22 +54,22 @@ class Pause(Fault):
         on_each(paused, resume)
 
 
-class Stop(Fault):
+class Stop(ChaosFault):
     """Send SIGTERM to the victims, which drain (nodes transfer leadership) and exit. Healing restarts them."""
 
     fault: Literal["stop"]
     victim: Victim
 
-    def inject(self, arena: Arena, state: State) -> None:
+    def inject(self, arena: Arena, state: FaultState) -> None:
         state.victims = running_only(arena, arena.pick(self.victim), "stop")
         for name in state.victims:
             arena.target.terminate(name)
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         arena.bring_back(state.victims)
 
 
-class RollingRestart(Fault):
+class RollingRestart(ChaosFault):
     """Gracefully restart all nodes, or all processes, one at a time, and wait for each to catch up."""
 
     needs_length: ClassVar[bool] = False
@@ -77,7 +77,7 @@ class RollingRestart(Fault):
     fault: Literal["rolling_restart"]
     of: Literal["nodes", "all"] = "nodes"
 
-    def inject(self, arena: Arena, state: State) -> Steps:
+    def inject(self, arena: Arena, state: FaultState) -> Steps:
         """A deployment, step by step: other faults may come in between."""
         members = [member for member in arena.target.members if self.of == "all" or not member.is_router]
         state.shown = f"all {len(members)} {'nodes' if self.of == 'nodes' else 'processes'}, one at a time"
@@ -96,19 +96,19 @@ class RollingRestart(Fault):
                 CATCH_UP_TIMEOUT_S,
             )
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """The one that may be down now; those before it may be down by another fault, which brings them back."""
         arena.bring_back(state.kept.get("away", []))
 
 
-class RestartAll(Fault):
+class RestartAll(ChaosFault):
     """Simulate a power outage by killing all processes at once and then restarting them."""
 
     needs_length: ClassVar[bool] = False
 
     fault: Literal["restart_all"]
 
-    def inject(self, arena: Arena, state: State) -> Steps:
+    def inject(self, arena: Arena, state: FaultState) -> Steps:
         """Kill all; the next step starts all."""
         state.victims = [member.name for member in arena.target.members]
         state.shown = "every process"
@@ -116,14 +116,14 @@ class RestartAll(Fault):
         yield
         arena.bring_back(state.victims)
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """Start what is down."""
         arena.bring_back(state.victims)
 
 
 def _caught_up(arena: Arena, name: str) -> bool:
     """Is the node as good as before? A router needs nothing more than to be there, and a former node nothing."""
-    view: View = arena.view()
+    view: ClusterView = arena.view()
     if name not in view.nodes:
         return True
     return has_caught_up(arena.target, name)

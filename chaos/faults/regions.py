@@ -7,22 +7,22 @@ from __future__ import annotations
 
 from typing import Literal
 
-from chaos.faults.base import Arena, Fault, State
+from chaos.faults.base import Arena, ChaosFault, FaultState
 from chaos.targets.regions import regions_of
 
 
-class KillRegion(Fault):
+class KillRegion(ChaosFault):
     """Send SIGKILL to every process in a region. They are restarted when the fault is healed."""
 
     fault: Literal["kill_region"]
     region: str
 
-    def inject(self, arena: Arena, state: State) -> None:
+    def inject(self, arena: Arena, state: FaultState) -> None:
         """All at the same moment."""
         state.shown = self.region
         regions_of(arena.target).kill_region(self.region)
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """Start what is down there."""
         del state
         regions_of(arena.target).start_region(self.region)

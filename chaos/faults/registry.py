@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import get_args
 
 from chaos.faults import background, containers, damage, machine, membership, mix, network, processes, regions, splits
-from chaos.faults.base import Fault
+from chaos.faults.base import ChaosFault
 
-CLASSES: tuple[type[Fault], ...] = (
+CLASSES: tuple[type[ChaosFault], ...] = (
     processes.Kill,
     processes.Pause,
     processes.Stop,
@@ -39,11 +39,11 @@ CLASSES: tuple[type[Fault], ...] = (
 )
 
 
-def word_of(kind: type[Fault]) -> str:
+def type_name_of(kind: type[ChaosFault]) -> str:
     """What `fault:` says for it."""
     word: str = get_args(kind.model_fields["fault"].annotation)[0]
     return word
 
 
-FAULTS: dict[str, type[Fault]] = {word_of(kind): kind for kind in CLASSES}
+FAULTS: dict[str, type[ChaosFault]] = {type_name_of(kind): kind for kind in CLASSES}
 mix.Mix.known = {word: kind for word, kind in FAULTS.items() if kind is not mix.Mix}

@@ -9,7 +9,7 @@ from typing import ClassVar, Literal
 
 from pydantic import Field
 
-from chaos.faults.base import Arena, Fault, State, Steps
+from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
 from chaos.targets.base import TargetError
 from local.clients.node_admin import Operator
 from topology.placement.moves import find
@@ -18,7 +18,7 @@ from topology.placement.splits import middle_of
 SPLIT_TIMEOUT_S = 60.0
 
 
-class SplitPartition(Fault):
+class SplitPartition(ChaosFault):
     """Split a partition in the middle of its range, and wait until the catalog has the new one."""
 
     needs_length: ClassVar[bool] = False
@@ -27,7 +27,7 @@ class SplitPartition(Fault):
     fault: Literal["split"]
     partition: int = Field(ge=1)
 
-    def inject(self, arena: Arena, state: State) -> Steps:
+    def inject(self, arena: Arena, state: FaultState) -> Steps:
         roster = arena.target.roster
         state.shown = f"partition {self.partition}"
         if find(roster.layout, self.partition) is None:
@@ -39,5 +39,5 @@ class SplitPartition(Fault):
         what = f"partition {self.partition} has split"
         yield from arena.wait(lambda: find(roster.layout, child) is not None, what, SPLIT_TIMEOUT_S)
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         """Partitions never merge."""

@@ -123,7 +123,7 @@ def _fault_labels(result: RunResult, letter_share: float) -> tuple[list[dict[str
     )
     placed: list[tuple[str, float, int]] = []
     for names in forms:
-        placed = _placed(names, [fault.began_s for fault in result.faults], time_span(result), letter_share)
+        placed = _place_labels(names, [fault.began_s for fault in result.faults], time_span(result), letter_share)
         if len(placed) == len(names):
             break
     labels = [
@@ -144,7 +144,7 @@ def _fault_labels(result: RunResult, letter_share: float) -> tuple[list[dict[str
     return labels, 1 + max((above for _, _, above in placed), default=0)
 
 
-def _placed(
+def _place_labels(
     names: Sequence[str], begins_s: Sequence[float], span_s: tuple[float, float], letter_share: float
 ) -> list[tuple[str, float, int]]:
     """Each name with its begin and its line, counted upwards; those are left out that would lie upon others."""
@@ -249,7 +249,7 @@ def _lane(partition: int) -> str:
     return "catalog" if partition == 0 else f"p{partition}"
 
 
-def reigns(result: RunResult) -> list[tuple[LeaderChange, float]]:
+def leader_periods(result: RunResult) -> list[tuple[LeaderChange, float]]:
     """Every change with the time at which the next one of its partition came."""
     _, end = time_span(result)
     following: dict[int, float] = {}
@@ -265,7 +265,7 @@ def _lanes(result: RunResult) -> list[Trace]:
     start, _ = time_span(result)
     traces = []
     for node, color in node_colors(result).items():
-        own = [(change, until) for change, until in reigns(result) if change.leader == node and until > start]
+        own = [(change, until) for change, until in leader_periods(result) if change.leader == node and until > start]
         zone = result.node_zones.get(node, "")
         traces.append(
             {

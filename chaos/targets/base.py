@@ -31,7 +31,7 @@ class NotSupported(TargetError):
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class ProcessExit:
     """A process that ended without being asked to by this target."""
 
     name: str
@@ -84,7 +84,7 @@ class Target(Protocol):
     def is_running(self, name: str) -> bool:
         """Does the process exist? A paused one does."""
 
-    def ended(self) -> Sequence[Ended]:
+    def ended(self) -> Sequence[ProcessExit]:
         """Processes that ended by themselves since the last call; each is told once."""
 
     # --- what can be done to one process
@@ -144,7 +144,7 @@ class Target(Protocol):
         """The file with the secret of the fault-injection service (local.clients.faults)."""
 
 
-def behind(status: ClusterStatus) -> list[tuple[str, int]]:
+def lagging_replicas(status: ClusterStatus) -> list[tuple[str, int]]:
     """(node, partition) of every replica that is not an ordinary one close behind its leader."""
     return [
         (replica.node, partition.id)
@@ -158,4 +158,4 @@ def has_caught_up(target: Target, node: str) -> bool:
     """Is every replica of a node close behind its leader, with a leader in every partition?"""
     status = target.status()
     is_up = any(row.id == node and row.up for row in status.nodes)
-    return is_up and status.is_led and all(name != node for name, _ in behind(status))
+    return is_up and status.is_led and all(name != node for name, _ in lagging_replicas(status))

@@ -16,13 +16,13 @@ from pathlib import Path
 import psutil
 import yaml
 
-from chaos.targets.base import Ended, NotSupported, TargetError
-from chaos.targets.exits import Deaths
+from chaos.targets.base import NotSupported, ProcessExit, TargetError
+from chaos.targets.exits import ExitWatcher
 from chaos.targets.roster import Member, Roster
 from deploy.docker import EngineError, docker, reason_without_engine
 from deploy.image import ensure_image
 from deploy.project import EXTRA_SERVICES, SETTINGS_FILE, Ports, Project
-from deploy.support import Beside
+from deploy.support import SupportImages
 from local.base.errors import CommandError
 from local.clients.node_admin import Operator
 from local.clients.status_probe import PROBE_TIMEOUT_S, ask_routers
@@ -42,7 +42,7 @@ SHARED_FOLDER = "/var/lib/trizone/data"
 Say = Callable[[str], None]
 
 
-def unused(_: str) -> None:
+def _ignore(_: str) -> None:
     """Says nothing."""
 
 
@@ -57,8 +57,8 @@ class ComposeTarget:
         *,
         settings: Mapping[str, object] | None = None,
         image: str = "",
-        beside: Beside | None = None,
-        say: Say = unused,
+        beside: SupportImages | None = None,
+        say: Say = _ignore,
     ) -> None:
         """Nothing runs yet. `settings` are further sections of cluster.yaml; `image`: one that the engine has.
 
@@ -78,7 +78,7 @@ class ComposeTarget:
         self._token = secrets.token_hex(32)
         write_atomically(self.fault_token_path(), f"{self._token}\n")
         self.fault_token_path().chmod(0o600)
-        self._beside = beside or Beside({}, {})
+        self._beside = beside or SupportImages({}, {})
         others = [*self._beside.images, "grpc", *(f"{router.id}_console" for router in self.settings.routers)]
         first = free_http_port(folder, len(self.settings.routers) + len(self.settings.nodes) + len(others))
         routers = {router.id: first + number for number, router in enumerate(self.settings.routers)}
@@ -87,7 +87,7 @@ class ComposeTarget:
         self._ports = Ports(nodes, routers, {name: last + number for number, name in enumerate(others)})
         self.name = f"trizone-{secrets.token_hex(4)}"
         self._project: Project | None = None
-        self._deaths: Deaths | None = None
+        self._deaths: ExitWatcher | None = None
         self._cluster_id = ""
         # As the containers are reached from here.
         self._outside = self.settings.model_copy(
@@ -127,7 +127,7 @@ class ComposeTarget:
                 beside=self._beside.images,
             )
             self._project.up()
-            self._deaths = Deaths(self.name)
+            self._deaths = ExitWatcher(self.name)
             self._await("the cluster is ready", lambda: self._is_whole(lags=True), START_TIMEOUT_S)
 
     def wait_whole(self, timeout_s: float) -> None:
@@ -228,12 +228,12 @@ class ComposeTarget:
         with _translated():
             return self._running.inspect(self._service(name), "{{.State.Running}}") == "true"
 
-    def ended(self) -> Sequence[Ended]:
+    def ended(self) -> Sequence[ProcessExit]:
         """Containers that ended by themselves."""
-        return [Ended(self._node_in.get(name, name), status) for name, status in self._told.unasked()]
+        return [ProcessExit(self._node_in.get(name, name), status) for name, status in self._told.unasked()]
 
     @property
-    def _told(self) -> Deaths:
+    def _told(self) -> ExitWatcher:
         if self._deaths is None:
             raise TargetError("the cluster was never started")
         return self._deaths

@@ -16,7 +16,7 @@ from contextlib import contextmanager
 
 from deploy.project import PROJECT_LABEL, container_name
 
-TOLD_TIMEOUT_S = 20.0
+EVENT_TIMEOUT_S = 20.0
 END_TIMEOUT_S = 5.0
 # The engine reports a signal's end as 128 and the signal.
 _SIGNAL_STATUS = 128
@@ -36,7 +36,7 @@ def parse(line: str) -> tuple[str, int] | None:
         return None
 
 
-class Deaths:
+class ExitWatcher:
     """The ends of a project's containers, from now on."""
 
     def __init__(self, project: str) -> None:
@@ -73,7 +73,7 @@ class Deaths:
         try:
             yield
             with self._changed:
-                self._changed.wait_for(lambda: not any(self._expected[one] for one in services), TOLD_TIMEOUT_S)
+                self._changed.wait_for(lambda: not any(self._expected[one] for one in services), EVENT_TIMEOUT_S)
         finally:
             with self._changed:
                 for one in services:

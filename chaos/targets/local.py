@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from chaos.targets.base import Ended, NotSupported, TargetError
+from chaos.targets.base import NotSupported, ProcessExit, TargetError
 from chaos.targets.roster import Member, Roster
 from local.base.errors import CommandError
 from local.base.processes import ProcessRecord
@@ -24,7 +24,7 @@ from topology.settings.archive import ArchiveSettings
 from wire import data_pb2
 
 ROUTERS = 3
-ANSWER_TIMEOUT_S = 30.0
+RESPONSE_TIMEOUT_S = 30.0
 
 Result = TypeVar("Result")
 
@@ -48,7 +48,7 @@ class LocalTarget:
         self._cluster = place
         self._names_archive = bool(ArchiveSettings.model_validate((settings or {}).get("archive") or {}).url)
         self._records: dict[str, ProcessRecord] = {}
-        self._ended: list[Ended] = []
+        self._ended: list[ProcessExit] = []
         self._roster: Roster | None = None
 
     # --- life -------------------------------------------------------------------------------------------------------
@@ -119,7 +119,7 @@ class LocalTarget:
         record = self._records.get(name)
         return record is not None and record.is_alive
 
-    def ended(self) -> Sequence[Ended]:
+    def ended(self) -> Sequence[ProcessExit]:
         """Processes that ended by themselves."""
         self._collect_ended()
         told, self._ended = self._ended, []
@@ -129,7 +129,7 @@ class LocalTarget:
         gone = [record for record in list(self._records.values()) if not record.is_alive]
         for record in gone:
             del self._records[record.name]
-            self._ended.append(Ended(record.name, self._cluster.exit_status(record.name, record)))
+            self._ended.append(ProcessExit(record.name, self._cluster.exit_status(record.name, record)))
 
     # --- one process ------------------------------------------------------------------------------------------------
 
@@ -216,7 +216,7 @@ class LocalTarget:
     def rotate_root_key(self) -> str:
         """Generate a version of the root key and put it in use. Returns its id."""
         try:
-            api = best_api(self._cluster.settings, self._cluster.cluster_id, ANSWER_TIMEOUT_S)
+            api = best_api(self._cluster.settings, self._cluster.cluster_id, RESPONSE_TIMEOUT_S)
             return str(api.post("root-key", {"Generate": True})["RootKeyId"])
         except (Refused, Unanswered) as error:
             raise TargetError(str(error)) from error

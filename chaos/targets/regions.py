@@ -12,8 +12,8 @@ from contextlib import ExitStack
 from itertools import combinations
 from pathlib import Path
 
-from chaos.targets.base import Ended, NotSupported, Target, TargetError
-from chaos.targets.local import ANSWER_TIMEOUT_S, LocalTarget
+from chaos.targets.base import NotSupported, ProcessExit, Target, TargetError
+from chaos.targets.local import RESPONSE_TIMEOUT_S, LocalTarget
 from local.clients.console_api import Refused, Unanswered, best_api
 from testbed.harness.regions import LocalRegions
 
@@ -52,17 +52,17 @@ class RegionsTarget(LocalTarget):
                 stack.callback(other.close)
             super().close()
 
-    def ended(self) -> Sequence[Ended]:
+    def ended(self) -> Sequence[ProcessExit]:
         """Processes that ended by themselves; those of other regions as `us-west-1.n2`."""
         found = list(super().ended())
         for region, other in self.others.items():
-            found += [Ended(f"{region}.{one.name}", one.status) for one in other.ended()]
+            found += [ProcessExit(f"{region}.{one.name}", one.status) for one in other.ended()]
         return found
 
     def delay_links(self, delay_ms: int) -> None:
         """As `trizone region delay`, for each two regions. Raises TargetError."""
         try:
-            api = best_api(self._cluster.settings, self._cluster.cluster_id, ANSWER_TIMEOUT_S)
+            api = best_api(self._cluster.settings, self._cluster.cluster_id, RESPONSE_TIMEOUT_S)
             for first, second in combinations(self.regions, 2):
                 if missed := api.post("links", {"first": first, "second": second, "delay_ms": delay_ms})["missed"]:
                     raise Unanswered("; ".join(missed.values()))

@@ -11,10 +11,10 @@ import asyncio
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from chaos.clients.log import Told
-from chaos.clients.session import Answer, Session
+from chaos.clients.log import CallOutcome
+from chaos.clients.session import CallResult, Session
 from chaos.result import Verdict
-from chaos.workloads.base import FINAL_READ_ATTEMPTS, FINAL_READ_PAUSE_S, Unreadable, final_item, read, verdict
+from chaos.workloads.base import FINAL_READ_ATTEMPTS, FINAL_READ_PAUSE_S, WorkloadError, final_item, read, verdict
 from runtime.plurals import counted
 
 
@@ -51,10 +51,10 @@ def agreement(
     return replace(found, held=False, decided=False, violations=(reason,))
 
 
-async def _nearest(session: Session, key: str, number: int) -> Answer:
+async def _nearest(session: Session, key: str, number: int) -> CallResult:
     for _ in range(FINAL_READ_ATTEMPTS):
         answer = await read(session, key, client=number, strong=False)
-        if answer.told is Told.OK:
+        if answer.told is CallOutcome.OK:
             return answer
         await asyncio.sleep(FINAL_READ_PAUSE_S)
-    raise Unreadable(f"cannot read {key} through {session.pools[number].name}")
+    raise WorkloadError(f"cannot read {key} through {session.pools[number].name}")

@@ -16,7 +16,7 @@ from typing import Any
 
 from chaos.clients.session import TABLE, Session
 from chaos.result import Verdict
-from chaos.workloads.base import Unreadable, verdict
+from chaos.workloads.base import WorkloadError, verdict
 from chaos.workloads.transfers import OPENING_BALANCE, Transfers
 from runtime.json_type import Json
 from runtime.pages import Pages
@@ -28,12 +28,12 @@ POLL_S = 0.25
 SETUP_S_MAX = 40.0
 # Behind the load; less than chaos.load gives to all checks.
 FINISH_S_MAX = 90.0
-UNDER_WAY_MAX = 16
+IN_FLIGHT_MAX = 16
 # A time to restore to has whole milliseconds: this lies between it and what is known to be before and behind it.
 MARGIN_S = 0.005
 
 
-class _Refused(Exception):
+class _UnexpectedError(Exception):
     """An error that no fault explains."""
 
 
@@ -60,8 +60,8 @@ class Backups:
             async with asyncio.timeout(SETUP_S_MAX):
                 await self._ask("UpdateContinuousBackups", TableName=TABLE, PointInTimeRecoverySpecification=wanted)
                 await self._until_restorable(time.time())
-        except (_Refused, TimeoutError) as error:
-            raise Unreadable(f"cannot enable point-in-time recovery during setup: {error!r}") from error
+        except (_UnexpectedError, TimeoutError) as error:
+            raise WorkloadError(f"cannot enable point-in-time recovery during setup: {error!r}") from error
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
         """The one. What it has begun goes on behind the load, until `check`."""
@@ -82,7 +82,7 @@ class Backups:
 
     async def _run(self) -> None:
         for kind in itertools.cycle(("backup", "instant")):
-            if len(self._waits_for) < UNDER_WAY_MAX:
+            if len(self._waits_for) < IN_FLIGHT_MAX:
                 self._tasks.append(asyncio.create_task(self._prove(kind, f"{kind}-{len(self._tasks)}")))
             await self._session.pause(self._every_s / 2)
             if self._session.stopping.is_set():
@@ -106,7 +106,7 @@ class Backups:
                 self._problems += [f"{title}: {one}" for one in bank_problems(bank, accounts, least, most)]
             self._counts[kind] += 1
             await self._ask("DeleteTable", ("ResourceNotFound", "ResourceInUse"), TableName=name)
-        except _Refused as error:
+        except _UnexpectedError as error:
             self._problems.append(f"{title}: {error}")
         del self._waits_for[name]
 
@@ -156,7 +156,7 @@ class Backups:
             if reply.outcome is Outcome.OK or (is_repeat and reply.error.startswith(if_done)):
                 return reply.body
             if reply.error:
-                raise _Refused(f"{operation}: {reply.error}")
+                raise _UnexpectedError(f"{operation}: {reply.error}")
             is_repeat = True
             await asyncio.sleep(POLL_S)
 

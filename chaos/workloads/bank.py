@@ -10,10 +10,10 @@ import random
 from collections.abc import Coroutine, Mapping
 from typing import Any
 
-from chaos.clients.log import Told
-from chaos.clients.session import Answer, Session
+from chaos.clients.log import CallOutcome
+from chaos.clients.session import CallResult, Session
 from chaos.result import Verdict
-from chaos.workloads.base import BACKOFF_S, final_item, key_of, put_surely, randoms, read
+from chaos.workloads.base import BACKOFF_S, final_item, key_of, put_with_retries, randoms, read
 from testbed.histories.records import Action, Call, totals_text
 
 ACCOUNTS = 8
@@ -36,7 +36,7 @@ class Bank:
         """Every account begins with the same balance."""
         for key in self._keys:
             self._session.log.totals[key] = TOTAL
-            await put_surely(self._session, key, {f"a{n}": {"N": str(OPENING_BALANCE)} for n in range(ACCOUNTS)})
+            await put_with_retries(self._session, key, {f"a{n}": {"N": str(OPENING_BALANCE)} for n in range(ACCOUNTS)})
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
         return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
@@ -48,13 +48,13 @@ class Bank:
             if rng.random() < READ_SHARE:
                 strong = rng.random() < 0.5
                 answer = await read(session, key, client=number, strong=strong)
-                if answer.told is Told.OK:
+                if answer.told is CallOutcome.OK:
                     self._record(key, answer, strong=strong, client=f"bank-{number}")
             else:
                 answer = await session.call("UpdateItem", key, self._transfer(rng, key), kind="write", client=number)
-            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is Told.OK else BACKOFF_S)
+            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is CallOutcome.OK else BACKOFF_S)
 
-    def _record(self, key: str, answer: Answer, *, strong: bool, client: str) -> None:
+    def _record(self, key: str, answer: CallResult, *, strong: bool, client: str) -> None:
         self._session.log.calls.append(
             Call(
                 key=key,

@@ -11,8 +11,8 @@ import random
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
-from chaos.clients.log import Told
-from chaos.clients.session import Answer, Session
+from chaos.clients.log import CallOutcome
+from chaos.clients.session import CallResult, Session
 from chaos.result import Verdict
 
 # After a refusal or an unknown outcome: clients that all try again at once would only measure themselves.
@@ -34,7 +34,7 @@ class Workload(Protocol):
         """After the load, when the cluster is whole again: what this workload promises."""
 
 
-class Unreadable(Exception):
+class WorkloadError(Exception):
     """A key could not be read although no fault is active any more."""
 
 
@@ -45,35 +45,35 @@ def key_of(text: str) -> Mapping[str, Any]:
 
 async def read(
     session: Session, key: str, *, client: int, strong: bool = True, due_s: float | None = None, is_probe: bool = False
-) -> Answer:
+) -> CallResult:
     request = {"Key": key_of(key), "ConsistentRead": strong}
     kind = "read" if strong else "eventual"
     return await session.call("GetItem", key, request, kind=kind, client=client, due_s=due_s, is_probe=is_probe)
 
 
-async def put(session: Session, key: str, attributes: Mapping[str, Any], *, client: int, **more: Any) -> Answer:
+async def put(session: Session, key: str, attributes: Mapping[str, Any], *, client: int, **more: Any) -> CallResult:
     """One PutItem; `more` as Session.call takes it."""
     request = {"Item": {**key_of(key), **attributes}}
     return await session.call("PutItem", key, request, kind="write", client=client, **more)
 
 
-async def put_surely(session: Session, key: str, attributes: Mapping[str, Any]) -> None:
+async def put_with_retries(session: Session, key: str, attributes: Mapping[str, Any]) -> None:
     """Write an item before the load begins. Raises Unreadable when it does not work."""
     for attempt in range(FINAL_READ_ATTEMPTS):
         if (await put(session, key, attributes, client=attempt)).ok:
             return
         await asyncio.sleep(FINAL_READ_PAUSE_S)
-    raise Unreadable(f"cannot write {key} during setup")
+    raise WorkloadError(f"cannot write {key} during setup")
 
 
 async def final_item(session: Session, key: str) -> Mapping[str, Any] | None:
     """What a strong read says after everything. Raises Unreadable."""
     for attempt in range(FINAL_READ_ATTEMPTS):
         answer = await read(session, key, client=attempt)
-        if answer.told is Told.OK:
+        if answer.told is CallOutcome.OK:
             return answer.item
         await asyncio.sleep(FINAL_READ_PAUSE_S)
-    raise Unreadable(f"cannot read {key} after all faults were healed")
+    raise WorkloadError(f"cannot read {key} after all faults were healed")
 
 
 async def until(is_done: Callable[[], Awaitable[bool]], otherwise: str) -> None:
@@ -82,7 +82,7 @@ async def until(is_done: Callable[[], Awaitable[bool]], otherwise: str) -> None:
         if await is_done():
             return
         await asyncio.sleep(FINAL_READ_PAUSE_S)
-    raise Unreadable(otherwise)
+    raise WorkloadError(otherwise)
 
 
 def randoms(seed: int, name: str, count: int) -> list[random.Random]:

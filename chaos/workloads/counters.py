@@ -10,7 +10,7 @@ import random
 from collections.abc import Coroutine
 from typing import Any
 
-from chaos.clients.log import Told
+from chaos.clients.log import CallOutcome
 from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, final_item, key_of, randoms
@@ -43,14 +43,14 @@ class Counters:
                 "ReturnValues": "UPDATED_NEW",
             }
             answer = await session.call("UpdateItem", key, request, kind="write", client=number)
-            if answer.told is not Told.FAILED:
+            if answer.told is not CallOutcome.FAILED:
                 call = Call(key=key, action=Action.ADD, invoked_at=answer.began_s, client=f"counter-{number}")
-                if answer.told is Told.OK:
+                if answer.told is CallOutcome.OK:
                     call.returned_at = answer.ended_s
                     call.observed = str(answer.document["Attributes"]["n"]["N"])
                     call.router_az, call.served_by = answer.router_az, answer.served_by
                 session.log.calls.append(call)
-            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is Told.OK else BACKOFF_S)
+            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is CallOutcome.OK else BACKOFF_S)
 
     async def check(self) -> list[Verdict]:
         """The last read of every counter joins the history, which is judged as a whole."""

@@ -25,7 +25,7 @@ POLL_S = 0.25
 FINISH_S_MAX = 60.0
 
 
-class _Refused(Exception):
+class _UnexpectedError(Exception):
     """An error that no fault explains."""
 
 
@@ -71,7 +71,7 @@ class Encryption:
             await asyncio.wait_for(self._task, FINISH_S_MAX)
         except TimeoutError:
             problems.append(f"still waiting for {self._waits_for}")
-        except _Refused as error:
+        except _UnexpectedError as error:
             problems.append(str(error))
         done = f"{counted(self._done['key change'], 'KMS key')} set, {counted(self._done['rotation'], 'rotation')}"
         return [verdict("key changes finish", problems, f"{done} of the root key, {under_load} of them under load")]
@@ -107,5 +107,5 @@ class Encryption:
             if reply.outcome is Outcome.OK or (if_done and if_done in reply.error):
                 return reply.body
             if reply.error and "ResourceInUse" not in reply.error:
-                raise _Refused(f"{operation}: {reply.error}")
+                raise _UnexpectedError(f"{operation}: {reply.error}")
             await asyncio.sleep(POLL_S)

@@ -10,7 +10,7 @@ import random
 from collections.abc import Coroutine, Sequence
 from typing import Any
 
-from chaos.clients.log import Told
+from chaos.clients.log import CallOutcome
 from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, randoms, read
@@ -45,7 +45,7 @@ class EventualReaders:
         while not session.stopping.is_set():
             key = rng.choice(self._keys)
             answer = await read(session, key, client=number, strong=False)
-            if answer.told is Told.OK:
+            if answer.told is CallOutcome.OK:
                 item = answer.item
                 session.log.calls.append(
                     Call(
@@ -61,4 +61,4 @@ class EventualReaders:
                         served_az=self._zones.get(answer.served_by, ""),
                     )
                 )
-            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is Told.OK else BACKOFF_S)
+            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is CallOutcome.OK else BACKOFF_S)

@@ -25,7 +25,7 @@ from chaos.clients.session import TABLE, Session
 from chaos.result import Verdict
 from chaos.workloads import recording_function
 from chaos.workloads.backups import Backups
-from chaos.workloads.base import Unreadable, key_of, verdict
+from chaos.workloads.base import WorkloadError, key_of, verdict
 from dynamo.streams.names import PLACES
 from local.base.processes import module_command
 from runtime.json_type import Json
@@ -37,7 +37,7 @@ from testbed.histories.stream_records import item_text
 from testbed.histories.stream_writer import Reply
 
 # Long enough for a killed worker's lease to run out, and for its successor to catch up.
-PATIENCE_S = 45.0
+CATCH_UP_TIMEOUT_S = 45.0
 
 
 class Everything:
@@ -62,7 +62,7 @@ class Everything:
             sleep=asyncio.sleep,
             gather=asyncio.gather,
             draw=random.Random(f"{seed}/everything"),
-            patience_s=PATIENCE_S,
+            patience_s=CATCH_UP_TIMEOUT_S,
             transaction_keys={item_text(key_of(key)) for bank in backups.transfers.banks for key in bank},
         )
         backups.on_restored = self._table.restored.append
@@ -76,7 +76,7 @@ class Everything:
         try:
             await self._features.enable()
         except GaveUp as error:
-            raise Unreadable(f"cannot enable a feature during setup: {error}") from error
+            raise WorkloadError(f"cannot enable a feature during setup: {error}") from error
         self._session.log.stream_records = self._table.consumers[self._table.home].records
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
@@ -92,7 +92,7 @@ class Everything:
         try:
             findings = await self._features.check()
         except GaveUp as error:
-            raise Unreadable(f"cannot read the table after all faults were healed: {error}") from error
+            raise WorkloadError(f"cannot read the table after all faults were healed: {error}") from error
         return [verdict_of(finding) for finding in findings]
 
 

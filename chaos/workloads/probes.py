@@ -14,12 +14,12 @@ from typing import Any
 
 from chaos.clients.session import Session
 from chaos.result import Verdict
-from chaos.workloads.base import put, put_surely, read
+from chaos.workloads.base import put, put_with_retries, read
 
 # Requests of one stream that may be under way: what is due within the longest answer of a router. More would only make
 # the clients too slow to see anything: on a busy machine an open loop without this limit never recovers.
-UNDER_WAY_S = 4.0
-UNDER_WAY_MIN = 10
+IN_FLIGHT_S = 4.0
+IN_FLIGHT_MIN = 10
 
 # Takes the key, the number of the request and the time at which it is due.
 Send = Callable[[str, int, float], Coroutine[Any, Any, None]]
@@ -36,7 +36,7 @@ class Probes:
     async def setup(self) -> None:
         """Readers must find something."""
         for key in self.keys:
-            await put_surely(self._session, key, {"v": {"N": "0"}})
+            await put_with_retries(self._session, key, {"v": {"N": "0"}})
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
         """One stream for each kind and key. They take turns instead of sending in bursts."""
@@ -86,7 +86,7 @@ async def open_loop(
             await session.pause(wait_s)
             continue
         number += 1
-        if len(under_way) < max(UNDER_WAY_MIN, UNDER_WAY_S / interval_s):
+        if len(under_way) < max(IN_FLIGHT_MIN, IN_FLIGHT_S / interval_s):
             task = asyncio.create_task(send(next(keys), number, due_s))
             under_way.add(task)
             task.add_done_callback(under_way.discard)

@@ -13,13 +13,13 @@ from collections.abc import Coroutine, Sequence
 from functools import partial
 from typing import Any
 
-from chaos.clients.log import Told
+from chaos.clients.log import CallOutcome
 from chaos.clients.session import TABLE, Session
-from chaos.region_lag import Beat, Outage, behind_ms, went_on
+from chaos.region_lag import Beat, Outage, behind_ms, check_outages
 from chaos.result import RegionLag, Verdict
 from chaos.scenario import RegionsSpec
 from chaos.targets.regions import RegionsTarget
-from chaos.workloads.base import Unreadable, key_of, put, randoms, read, until, verdict
+from chaos.workloads.base import WorkloadError, key_of, put, randoms, read, until, verdict
 from runtime.json_type import Json
 from runtime.plurals import counted
 from testbed.histories.records import Action, Call, Outcome
@@ -30,7 +30,7 @@ NEW_KEYS_PER_S = 10
 KEYS_IN_USE = 30
 DELETE_SHARE = 0.4
 BEAT_S = 0.1
-LOOK_S = 0.23  # No multiple of BEAT_S: looks would all fall on the same moment between two beats.
+POLL_S = 0.23  # No multiple of BEAT_S: looks would all fall on the same moment between two beats.
 
 
 class Regions:
@@ -82,7 +82,7 @@ class Regions:
             if answer.ok:
                 old = answer.document.get("Attributes")
                 call.returned_at, call.observed = answer.ended_s, old["v"]["S"] if old else None
-            if answer.told is not Told.FAILED:
+            if answer.told is not CallOutcome.FAILED:
                 self._calls[session.region].append(call)
             await session.pause(rng.uniform(0.5, 1.5) * self._spec.think_ms / 1000 if answer.ok else BEAT_S)
 
@@ -109,13 +109,13 @@ class Regions:
                 is_answered=answer.ok,
             )
             session.log.region_lags.append(look)
-            await session.pause(LOOK_S)
+            await session.pause(POLL_S)
 
     async def check(self) -> list[Verdict]:
         """Whole tables are compared, with the items of other workloads too."""
         try:
             await until(self._are_equal, "cannot read from a region after all faults were healed")
-        except Unreadable:
+        except WorkloadError:
             # That they differ is a verdict.
             if len(self._final) < len(self._sessions):
                 raise
@@ -134,7 +134,7 @@ class Regions:
         ]
         zero_s = first.zero_s
         if outages := [Outage(name, from_s - zero_s, to_s - zero_s) for name, from_s, to_s in self._target.outages]:
-            found.append(went_on(outages, self._beats, first.log.region_lags))
+            found.append(check_outages(outages, self._beats, first.log.region_lags))
         return found
 
     async def _are_equal(self) -> bool:

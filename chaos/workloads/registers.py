@@ -9,8 +9,8 @@ import random
 from collections.abc import Coroutine, Mapping
 from typing import Any
 
-from chaos.clients.log import Told
-from chaos.clients.session import Answer, Session
+from chaos.clients.log import CallOutcome
+from chaos.clients.session import CallResult, Session
 from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, final_item, key_of, randoms, read
 from testbed.histories.records import Action, Call
@@ -58,7 +58,9 @@ class Registers:
             answer = await self._perform(call, number)
             call.invoked_at = answer.began_s
             self._settle(call, answer)
-            await self._session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is Told.OK else BACKOFF_S)
+            await self._session.pause(
+                rng.uniform(0.5, 1.5) * self._think_s if answer.told is CallOutcome.OK else BACKOFF_S
+            )
 
     def _choose(self, rng: random.Random, key: str, value: str) -> Call:
         share = rng.random()
@@ -71,7 +73,7 @@ class Registers:
             return Call(key=key, action=Action.DELETE, invoked_at=0.0, sees_old=True)
         return Call(key=key, action=Action.READ, invoked_at=0.0)
 
-    async def _perform(self, call: Call, client: int) -> Answer:
+    async def _perform(self, call: Call, client: int) -> CallResult:
         session, key = self._session, call.key
         if call.action is Action.READ:
             return await read(session, key, client=client)
@@ -90,11 +92,11 @@ class Registers:
         }
         return await session.call("UpdateItem", key, request, kind="write", client=client)
 
-    def _settle(self, call: Call, answer: Answer) -> None:
+    def _settle(self, call: Call, answer: CallResult) -> None:
         """Put what the client was told into the history."""
-        if answer.told is Told.FAILED:
+        if answer.told is CallOutcome.FAILED:
             return
-        if answer.told is Told.OK:
+        if answer.told is CallOutcome.OK:
             call.returned_at = answer.ended_s
             call.failed = answer.condition_failed
             call.router_az, call.served_by = answer.router_az, answer.served_by

@@ -9,7 +9,7 @@ import random
 from collections.abc import Coroutine
 from typing import Any
 
-from chaos.clients.log import Told
+from chaos.clients.log import CallOutcome
 from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, final_item, key_of, randoms
@@ -51,15 +51,15 @@ class Sets:
                 "ExpressionAttributeValues": {":e": {"SS": [element]}},
             }
             answer = await session.call("UpdateItem", key, request, kind="write", client=number)
-            if answer.told is not Told.FAILED:
+            if answer.told is not CallOutcome.FAILED:
                 call = Call(
                     key=key, action=Action.INSERT, invoked_at=answer.began_s, value=element, client=f"set-{number}"
                 )
-                if answer.told is Told.OK:
+                if answer.told is CallOutcome.OK:
                     call.returned_at = answer.ended_s
                 self._used.add(key)
                 session.log.calls.append(call)
-            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is Told.OK else BACKOFF_S)
+            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is CallOutcome.OK else BACKOFF_S)
 
     async def check(self) -> list[Verdict]:
         """The last read of every set joins the history, which is judged as a whole."""

@@ -14,16 +14,16 @@ from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from chaos.clients.log import Told
-from chaos.clients.session import TABLE, Answer, Session
+from chaos.clients.log import CallOutcome
+from chaos.clients.session import TABLE, CallResult, Session
 from chaos.result import Verdict
 from chaos.workloads.base import (
     BACKOFF_S,
     FINAL_READ_ATTEMPTS,
     FINAL_READ_PAUSE_S,
-    Unreadable,
+    WorkloadError,
     key_of,
-    put_surely,
+    put_with_retries,
     randoms,
     verdict,
 )
@@ -34,7 +34,7 @@ OPENING_BALANCE = 100
 AMOUNT_MAX = 20
 READ_SHARE = 0.3
 # A router or a node that is away comes back, or another takes over, long before.
-REPEAT_S = 12.0
+RETRY_TIMEOUT_S = 12.0
 
 
 @dataclass(slots=True)
@@ -90,7 +90,9 @@ class Transfers:
         for number, bank in enumerate(self.banks):
             self._session.log.totals[f"bank {number}"] = len(bank) * OPENING_BALANCE
             for key in bank:
-                await put_surely(self._session, key, {"balance": {"N": str(OPENING_BALANCE)}, "transfers": {"N": "0"}})
+                await put_with_retries(
+                    self._session, key, {"balance": {"N": str(OPENING_BALANCE)}, "transfers": {"N": "0"}}
+                )
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
         return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
@@ -120,8 +122,8 @@ class Transfers:
                     self._ledgers[key].under_way -= 1
             await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.ok else BACKOFF_S)
 
-    async def _perform(self, transfer: Transfer, client: int) -> Answer:
-        """Until it is known what became of it, or REPEAT_S have passed."""
+    async def _perform(self, transfer: Transfer, client: int) -> CallResult:
+        """Until it is known what became of it, or RETRY_TIMEOUT_S have passed."""
         session, began_s, attempt = self._session, self._session.now_s(), 0
         while True:
             # Each attempt goes through another router.
@@ -132,11 +134,11 @@ class Transfers:
             if answer.ok:
                 self._settle(transfer)
                 return answer
-            transfer.is_doubtful = transfer.is_doubtful or answer.told is Told.UNKNOWN
+            transfer.is_doubtful = transfer.is_doubtful or answer.told is CallOutcome.UNKNOWN
             # A refusal says nothing of an attempt before it that may be under way still.
             if not transfer.is_doubtful:
                 return answer
-            if session.now_s() - began_s > REPEAT_S:
+            if session.now_s() - began_s > RETRY_TIMEOUT_S:
                 self._counts["unknown"] += 1
                 for key in (transfer.giver, transfer.taker):
                     self._ledgers[key].unknown += 1
@@ -150,7 +152,7 @@ class Transfers:
             self._ledgers[key].transfers += 1
             self._ledgers[key].balance += amount
 
-    async def _look(self, bank: int, client: int) -> Answer:
+    async def _look(self, bank: int, client: int) -> CallResult:
         """All accounts of a bank as of one moment."""
         keys = self.banks[bank]
         request = {"TransactItems": [{"Get": {"TableName": TABLE, "Key": key_of(key)}} for key in keys]}
@@ -186,7 +188,7 @@ class Transfers:
                 return _accounts(self.banks[bank], answer)
             # Stopping: `Session.pause` would return at once.
             await asyncio.sleep(FINAL_READ_PAUSE_S)
-        raise Unreadable(f"cannot read bank {bank} after all faults were healed")
+        raise WorkloadError(f"cannot read bank {bank} after all faults were healed")
 
 
 def account_problems(key: str, known: Ledger, balance: int, transfers: int) -> list[str]:
@@ -212,7 +214,7 @@ def _update(key: str, sign: str, amount: int, condition: str) -> dict[str, Any]:
     }
 
 
-def _accounts(keys: Sequence[str], answer: Answer) -> dict[str, tuple[int, int]]:
+def _accounts(keys: Sequence[str], answer: CallResult) -> dict[str, tuple[int, int]]:
     """Balance and number of transfers by account; one that is gone has neither."""
     found = {}
     for key, response in zip(keys, answer.document["Responses"], strict=True):

@@ -26,12 +26,12 @@ from rich.markup import escape
 
 from chaos import result as results
 from chaos import scenario as scenarios
-from chaos.faults.registry import CLASSES, word_of
-from chaos.injection import Injection
+from chaos.faults.registry import CLASSES, type_name_of
+from chaos.injection import FaultServiceClients
 from chaos.report.page import HEADLINES, status_of, summary
 from chaos.result import RunResult
 from chaos.runner import Run
-from chaos.saved import Saved
+from chaos.saved import RunFolder
 from chaos.scenario import Scenario, ScenarioError
 from chaos.targets.base import Target
 from chaos.targets.compose import ComposeTarget
@@ -74,7 +74,7 @@ def list_scenarios(as_json: JsonOption = False) -> None:
     Example: trizone chaos list
     """
     stories = [scenarios.load_file(scenarios.FOLDER / f"{name}.yaml") for name in scenarios.names()]
-    kinds = {word_of(kind): (kind.__doc__ or "").strip().splitlines()[0] for kind in CLASSES}
+    kinds = {type_name_of(kind): (kind.__doc__ or "").strip().splitlines()[0] for kind in CLASSES}
     if as_json:
         told = [{"name": one.name, "seconds": one.seconds, "about": one.about} for one in stories]
         typer.echo(json.dumps({"scenarios": told, "faults": kinds}, indent=2))
@@ -179,7 +179,7 @@ def show_report(
         raise CommandError(f"{path}: {error.strerror}", hint=hint, exit_code=EXIT_USAGE) from error
     except ResultUnreadable as error:
         raise CommandError(str(error), hint="pass the path of a run's result.json", exit_code=EXIT_USAGE) from error
-    Saved(path.parent).write_report(found)
+    RunFolder(path.parent).write_report(found)
     if as_json:
         typer.echo(results.to_json(found).decode())
     else:
@@ -194,7 +194,7 @@ def play(
     """One run with its display."""
     raise_open_files(OPEN_FILES_WANTED)
     progress = Progress(out, quiet=quiet)
-    rules = Injection(target) if scenario.needs_injection else None
+    rules = FaultServiceClients(target) if scenario.needs_injection else None
     one = Run(scenario, seed, target, folder, command=command, rules=rules, on_event=progress.event)
     if not quiet:
         out.print(f"[bold]{scenario.name}[/], seed {seed}: {escape(scenario.about)}", soft_wrap=True)
@@ -223,9 +223,9 @@ def _show(found: RunResult, folder: Path) -> None:
     for subject, verdict, explanation in summary(found):
         out.print(f"  {subject:<12} {verdict}{': ' if explanation else ''}{escape(explanation)}", soft_wrap=True)
     _show_added_nodes(found)
-    out.print(f"result    {folder / Saved.RESULT}", soft_wrap=True)
-    if (folder / Saved.REPORT).exists():
-        out.print(f"report    {folder / Saved.REPORT}", soft_wrap=True)
+    out.print(f"result    {folder / RunFolder.RESULT}", soft_wrap=True)
+    if (folder / RunFolder.REPORT).exists():
+        out.print(f"report    {folder / RunFolder.REPORT}", soft_wrap=True)
     out.print(f"seed      {found.seed}")
     out.print(f"rerun     {found.command}", soft_wrap=True)
 
@@ -234,7 +234,7 @@ def _show_interrupted(folder: Path) -> None:
     out.print(f"interrupted; partial results are in {folder}")
     # There is no result if the run was interrupted before it began.
     with suppress(OSError, ResultUnreadable):
-        _show_added_nodes(results.load(folder / Saved.RESULT))
+        _show_added_nodes(results.load(folder / RunFolder.RESULT))
 
 
 def _show_added_nodes(found: RunResult) -> None:

@@ -10,10 +10,10 @@ from rich.live import Live as LiveDisplay
 from rich.markup import escape
 from rich.text import Text
 
-from chaos.clients.log import Operation, Told
+from chaos.clients.log import CallOutcome, Operation
 from chaos.metrics import KINDS
 from chaos.result import Event, RunResult
-from chaos.runner import Live
+from chaos.runner import RunProgress
 from local.base.text_tables import FittedTable
 from testbed.histories.percentiles import percentile
 
@@ -26,10 +26,10 @@ class Progress:
     def __init__(self, console: Console, *, quiet: bool = False) -> None:
         self._console = console
         self._quiet = quiet
-        self._live: Live | None = None
+        self._live: RunProgress | None = None
         self._display: LiveDisplay | None = None
 
-    def watch(self, live: Live) -> None:
+    def watch(self, live: RunProgress) -> None:
         """Show this run until `end`."""
         self._live = live
         if self._console.is_terminal and not self._quiet:
@@ -62,8 +62,8 @@ class Progress:
         recent = _recent(live.log.operations, now_s - LOOK_BACK_S)
         for kind in KINDS:
             own = [operation for operation in recent if operation.kind == kind]
-            times = sorted((one.ended_s - one.began_s) * 1000 for one in own if one.told is Told.OK)
-            errors = sum(one.told is not Told.OK for one in own)
+            times = sorted((one.ended_s - one.began_s) * 1000 for one in own if one.told is CallOutcome.OK)
+            errors = sum(one.told is not CallOutcome.OK for one in own)
             table.add_row(
                 kind,
                 f"{len(own) / LOOK_BACK_S:.0f}",

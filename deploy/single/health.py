@@ -26,7 +26,7 @@ def problem(link: str) -> str:
         return "the cluster is starting"
     for scheme, host, port in routers:
         try:
-            response = _ask(host, int(port), tls=scheme == "https")
+            response = _get_writes(host, int(port), tls=scheme == "https")
         except OSError as error:
             return f"port {port}: {error}"
         if not response.startswith("HTTP/1.1 200 "):
@@ -34,7 +34,7 @@ def problem(link: str) -> str:
     return ""
 
 
-def _ask(host: str, port: int, *, tls: bool) -> str:
+def _get_writes(host: str, port: int, *, tls: bool) -> str:
     connection = socket.create_connection((host, port), TIMEOUT_S)
     if tls:
         import ssl

@@ -20,7 +20,7 @@ from local.base.processes import identify, last_lines, send, start, wait_for_end
 
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 40.0
-LOOK_INTERVAL_S = 0.2
+POLL_INTERVAL_S = 0.2
 LOG_LINES_SHOWN = 8
 # vfs copies whole layers, but needs nothing of the kernel.
 STORAGE_DRIVERS = ("overlay2", "vfs")
@@ -121,7 +121,7 @@ class PrivateEngine:
                 lines = "\n".join(last_lines(self._log, LOG_LINES_SHOWN))
                 raise EngineError(f"{reason}; last lines of its log:\n{lines}")
             # It tells nobody when it is ready.
-            time.sleep(LOOK_INTERVAL_S)
+            time.sleep(POLL_INTERVAL_S)
 
     def stop(self) -> None:
         """Stop it, and undo what it changed. Raises EngineError when it does not end."""

@@ -15,7 +15,7 @@ from deploy.docker import EngineError, reason_without_engine
 from deploy.image import cache_folder
 from scripts.compose.prove import EXIT_CANNOT, EXIT_FAILED, CannotRun, engine, say
 
-ENDS = (signal.SIGINT, signal.SIGTERM)
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
 def main() -> int:
@@ -26,10 +26,10 @@ def main() -> int:
     try:
         with engine(cache_folder()):
             # Blocked from here on: a signal is waited for, and none interrupts the tidying up.
-            signal.pthread_sigmask(signal.SIG_BLOCK, ENDS)
+            signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
             say(f"the engine is ready. In another terminal, run: export DOCKER_HOST={os.environ['DOCKER_HOST']}")
             say("Ctrl-C stops the engine and its containers; their data is deleted at the next start")
-            signal.sigwait(ENDS)
+            signal.sigwait(STOP_SIGNALS)
     except CannotRun as reason:
         say(f"cannot start a Docker engine: {reason}")
         return EXIT_CANNOT

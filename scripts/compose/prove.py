@@ -20,7 +20,7 @@ from pathlib import Path
 from deploy.docker import PULL_VARIABLE, EngineError, compose_command, docker, reason_without_engine, run
 from deploy.image import ROOT, SINGLE, cache_folder, ensure_image
 from deploy.project import PROJECT_LABEL
-from deploy.support import ensure_beside
+from deploy.support import ensure_support_images
 from scripts.compose.engine import PrivateEngine, reason_not_to_start
 
 EXIT_FAILED = 1
@@ -109,7 +109,7 @@ def prove(scenarios: Sequence[str] = SCENARIOS) -> int:
             # Whatever has to be downloaded is downloaded here, before the tests.
             ensure_image(say)
             ensure_image(say, target=SINGLE)
-            ensure_beside(say, cache_folder())
+            ensure_support_images(say, cache_folder())
             passed = _run("boto3 session and tests", [sys.executable, "-m", "pytest", "-q", "tests/compose"])
             for name in scenarios:
                 command = [sys.executable, "-m", "chaos", "run", name, "--against", "compose", "--report"]

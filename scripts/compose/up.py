@@ -22,7 +22,7 @@ from deploy.docker import EngineError, compose_command, docker, reason_without_e
 from deploy.image import cache_folder, ensure_image
 from deploy.project import FILE
 from deploy.secure import DIRECTORY
-from deploy.support import Beside, ensure_beside
+from deploy.support import SupportImages, ensure_support_images
 from scripts.compose.prove import EXIT_CANNOT, EXIT_FAILED, say
 from wire.http_client import HttpClient, HttpError
 
@@ -37,11 +37,11 @@ DEFAULT_IMAGE = "trizone:dev"
 DETACHED = frozenset({"--detach", "-d"})
 SERVE_TIMEOUT_S = 120.0
 PROBE_TIMEOUT_S = 2.0
-LOOK_INTERVAL_S = 0.5
+POLL_INTERVAL_S = 0.5
 
 
 def call(
-    compose: Sequence[str], options: Sequence[str], image: str, beside: Beside, profiles: str = ""
+    compose: Sequence[str], options: Sequence[str], image: str, beside: SupportImages, profiles: str = ""
 ) -> tuple[list[str], Mapping[str, str]]:
     """The command, and what it needs in its environment: every service but those without an image.
 
@@ -80,7 +80,7 @@ def main(options: Sequence[str], cache: Path | None = None) -> int:
         compose = compose_command()
         cache = cache or cache_folder()
         image = os.environ.get("TRIZONE_IMAGE") or build_image(cache)
-        beside = ensure_beside(say, cache)
+        beside = ensure_support_images(say, cache)
     except EngineError as error:
         say(f"failed: {error}")
         return EXIT_FAILED
@@ -96,7 +96,7 @@ def main(options: Sequence[str], cache: Path | None = None) -> int:
     return done.returncode or wait_until_served(command[: command.index("up")], environment, beside)
 
 
-def wait_until_served(compose: Sequence[str], environment: Mapping[str, str], beside: Beside) -> int:
+def wait_until_served(compose: Sequence[str], environment: Mapping[str, str], beside: SupportImages) -> int:
     """Whoever started it in the background asks it next: return when the clients' port answers; the exit status."""
     door = "balancer" if "balancer" not in beside.missing else "r1"
     try:
@@ -114,7 +114,7 @@ def wait_until_served(compose: Sequence[str], environment: Mapping[str, str], be
         if time.monotonic() > deadline:
             say(f"{endpoint} is not ready after {SERVE_TIMEOUT_S:g} s; see `{' '.join(compose)} logs`")
             return EXIT_FAILED
-        time.sleep(LOOK_INTERVAL_S)
+        time.sleep(POLL_INTERVAL_S)
     say(f"the cluster is ready at {endpoint}")
     return 0
 

@@ -8,7 +8,7 @@ import pytest
 
 from chaos.arena import RunArena
 from chaos.faults.background import ArchiveAway
-from chaos.faults.base import State
+from chaos.faults.base import FaultState
 from chaos.targets.local import LocalTarget
 from chaos.workloads.backups import bank_problems
 from services.archive.folder_store import FolderStore
@@ -34,7 +34,7 @@ def test_a_restored_bank(accounts: dict[str, tuple[int, int]], problems: list[st
 
 def test_the_archive_is_away_and_comes_back_as_it_was(tmp_path: Path) -> None:
     target = LocalTarget(tmp_path)
-    folder, arena, state = target.archive_folder(), RunArena(target, None), State()
+    folder, arena, state = target.archive_folder(), RunArena(target, None), FaultState()
     FolderStore(folder).put("a", b"x")
     fault = ArchiveAway.model_validate({"fault": "archive_away", "at": 0, "for": 1})
     fault.inject(arena, state)

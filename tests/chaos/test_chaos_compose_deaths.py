@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from chaos.targets.exits import Deaths, parse
+from chaos.targets.exits import ExitWatcher, parse
 from deploy.project import SERVICE_LABEL
 
 pytestmark = pytest.mark.unit
@@ -37,15 +37,15 @@ def test_a_line_of_the_engines_events(line: str, expected: tuple[str, int] | Non
 
 
 @pytest.fixture
-def deaths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Deaths:
+def deaths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ExitWatcher:
     """Without an engine: events come from the test."""
     (tmp_path / "docker").write_text("#!/bin/sh\nexit 0\n")
     (tmp_path / "docker").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
-    return Deaths("trizone-test")
+    return ExitWatcher("trizone-test")
 
 
-def test_an_end_that_was_asked_for_is_waited_for_and_not_told(deaths: Deaths) -> None:
+def test_an_end_that_was_asked_for_is_waited_for_and_not_told(deaths: ExitWatcher) -> None:
     with deaths.asked(Counter(["n1"])):
         # The engine tells of it when the command has long returned.
         threading.Timer(0.2, deaths.tell, ("n1", -9)).start()
@@ -57,7 +57,7 @@ def test_an_end_that_was_asked_for_is_waited_for_and_not_told(deaths: Deaths) ->
     deaths.close()
 
 
-def test_a_kill_that_failed_leaves_nothing_expected(deaths: Deaths) -> None:
+def test_a_kill_that_failed_leaves_nothing_expected(deaths: ExitWatcher) -> None:
     with pytest.raises(RuntimeError), deaths.asked(Counter(["n1"])):
         raise RuntimeError
     deaths.tell("n1", 2)

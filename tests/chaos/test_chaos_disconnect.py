@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from chaos import scenario, victims
-from chaos.faults.base import State
+from chaos.faults.base import FaultState
 from chaos.faults.containers import Disconnect
 from chaos.targets.base import NotSupported
 from chaos.targets.compose import ComposeTarget
@@ -27,7 +27,7 @@ MEMBERS = [
     Member("n3", "az-c", False),
     Member("r1", "az-a", True),
 ]
-VIEW = victims.View(MEMBERS, {0: "n3", 3: "n1"})
+VIEW = victims.ClusterView(MEMBERS, {0: "n3", 3: "n1"})
 
 
 class Recorded:
@@ -57,7 +57,7 @@ def fault(victim: str) -> Disconnect:
 
 @pytest.mark.parametrize("victim", ["n1", "az-a", "az of leader of partition 3", "leader of partition 3"])
 def test_the_whole_az_of_the_victim_is_cut_and_connected_again(victim: str) -> None:
-    target, state = Recorded(), State()
+    target, state = Recorded(), FaultState()
     fault(victim).inject(arena(target), state)
     assert state.victims == ["n1", "r1"]
     assert state.words == "networks of az-a"
@@ -66,7 +66,7 @@ def test_the_whole_az_of_the_victim_is_cut_and_connected_again(victim: str) -> N
 
 
 def test_a_cut_that_failed_half_way_is_healed_and_one_that_never_began_is_not() -> None:
-    target, state = Recorded(failing="az-a"), State()
+    target, state = Recorded(failing="az-a"), FaultState()
     fault("n1").heal(arena(target), state)
     assert target.calls == []
     with pytest.raises(RuntimeError):

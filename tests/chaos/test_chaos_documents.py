@@ -31,7 +31,7 @@ def test_every_scenario_that_a_document_runs_exists() -> None:
 
 
 def test_the_readme_repeats_how_long_faults_stop_writes() -> None:
-    row = generate_chaos_page.repeated(generate_chaos_page.PAGE.read_text(encoding="utf-8"))
+    row = generate_chaos_page.readme_row(generate_chaos_page.PAGE.read_text(encoding="utf-8"))
     assert re.search(r"\| [\d,]+ ms, [\d,]+ ms \(", row)
     assert row in generate_chaos_page.README.read_text(encoding="utf-8").splitlines()
 
@@ -61,4 +61,4 @@ def test_the_grammar_of_victims_is_documented_where_it_is_read() -> None:
     for text in re.findall(r"^    ([a-z].*?)  ", str(victims.__doc__), re.MULTILINE):
         for one in text.split(", "):
             example = one.replace("NAME", "first").replace("`", "")
-            assert victims.is_understood(example), example
+            assert victims.is_valid(example), example

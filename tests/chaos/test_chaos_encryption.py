@@ -11,7 +11,7 @@ from in_process_cli import run_trizone
 
 from chaos import result as results
 from chaos import scenario
-from chaos.clients.placement import ask_partition
+from chaos.clients.placement import find_partition
 from chaos.clients.registers import keys_for_partitions
 from runtime import root_key
 from testbed.harness.clients import make_table
@@ -31,7 +31,7 @@ def test_asking_the_cluster_finds_the_partition_of_a_key(shared_cluster: LocalCl
     make_table(shared_cluster.dynamodb(), "located")
     count = shared_cluster.settings.partitions.count
     with shared_cluster.http() as http:
-        asked = keys_for_partitions(count, 2, locate=partial(ask_partition, http, "us-east-1", "located", count))
+        asked = keys_for_partitions(count, 2, locate=partial(find_partition, http, "us-east-1", "located", count))
     assert asked == keys_for_partitions(count, 2)
 
 

@@ -11,9 +11,9 @@ import pytest
 
 from chaos.arena import RunArena
 from chaos.executor import Executor
-from chaos.faults.base import Arena, Fault, State, Steps
+from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
 from chaos.scenario import Scenario, load
-from chaos.schedule import Planned, plan
+from chaos.schedule import PlannedFault, plan
 from chaos.spans import Span
 from chaos.targets.base import TargetError
 from chaos.victims import NoLeader
@@ -34,7 +34,7 @@ def _virtual_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("chaos.executor.time", time)
 
 
-class Scripted(Fault):
+class Scripted(ChaosFault):
     """A fault that writes down what is done with it, and fails where it is told to."""
 
     fault: Literal["scripted"] = "scripted"
@@ -46,7 +46,7 @@ class Scripted(Fault):
     # At each injection, whether there is no victim yet.
     leaderless: Any = iter(())
 
-    def inject(self, arena: Arena, state: State) -> Steps | None:
+    def inject(self, arena: Arena, state: FaultState) -> Steps | None:
         if next(self.leaderless, False):
             raise NoLeader("partition 3 has no leader now")
         state.victims = ["n1"]
@@ -62,7 +62,7 @@ class Scripted(Fault):
                 raise TargetError("a step broke")
             yield
 
-    def heal(self, arena: Arena, state: State) -> None:
+    def heal(self, arena: Arena, state: FaultState) -> None:
         self.story.append(f"heal {self.name}")
         CLOCK.advance(self.healing_s)
         if self.fails_in == "heal":
@@ -75,7 +75,7 @@ class Scripted(Fault):
 
 def executor(*faults: tuple[Scripted, float | None], idle: Callable[[], None] = lambda: None) -> Executor:
     planned = [
-        Planned(number, fault, fault.at.low, for_s, random.Random(number))
+        PlannedFault(number, fault, fault.at.low, for_s, random.Random(number))
         for number, (fault, for_s) in enumerate(faults)
     ]
     target: Any = None  # nothing here asks it

@@ -12,14 +12,14 @@ import pytest
 from chaos import victims
 from chaos.arena import RunArena
 from chaos.executor import Executor
-from chaos.faults.base import Fault, State, Steps
+from chaos.faults.base import ChaosFault, FaultState, Steps
 from chaos.faults.damage import invert, largest
 from chaos.faults.machine import newest_log_bytes
 from chaos.faults.registry import FAULTS
-from chaos.schedule import Planned
+from chaos.schedule import PlannedFault
 from chaos.targets.base import TargetError
 from chaos.targets.roster import Member
-from chaos.victims import View
+from chaos.victims import ClusterView
 from local.clients.faults import BOTH, IN, OUT
 
 pytestmark = pytest.mark.unit
@@ -39,8 +39,8 @@ class Recorder:
         self.asked: list[tuple[str, Any]] = []
         self.rules: dict[str, dict[str, Any]] = {}
 
-    def view(self) -> View:
-        return View(MEMBERS, {0: "n1", 1: "n1", 2: "n2", 3: "n3"}, {})
+    def view(self) -> ClusterView:
+        return ClusterView(MEMBERS, {0: "n1", 1: "n1", 2: "n2", 3: "n3"}, {})
 
     def pick(self, text: str) -> list[str]:
         return victims.choose(text, self.view(), self.rng)
@@ -80,12 +80,12 @@ class Recorder:
         self.asked.append(("note", text))
 
 
-def make(**values: Any) -> Fault:
+def make(**values: Any) -> ChaosFault:
     return FAULTS[values["fault"]].model_validate({"at": 0, "for": 2, **values})
 
 
-def inject(fault: Fault, arena: Any) -> State:
-    state = State()
+def inject(fault: ChaosFault, arena: Any) -> FaultState:
+    state = FaultState()
     state.id, state.for_s = "chaos-7", 2.0
     steps = fault.inject(arena, state)
     if steps is not None:
@@ -209,8 +209,8 @@ def test_a_fault_that_waits_for_calm_does_not_come_into_another_one() -> None:
 
     calm = make(fault="pause", victim="n1", when_settled=True)
     planned = [
-        Planned(0, make(fault="pause", victim="n2"), 0.0, 0.1, random.Random(0)),
-        Planned(1, calm, 0.0, 0.05, random.Random(1)),
+        PlannedFault(0, make(fault="pause", victim="n2"), 0.0, 0.1, random.Random(0)),
+        PlannedFault(1, calm, 0.0, 0.05, random.Random(1)),
     ]
     arena.pick = lambda text: [text]
     executor = Executor(arena, planned, lambda: None, is_settled)

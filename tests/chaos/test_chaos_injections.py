@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from chaos.arena import RunArena
-from chaos.faults.base import State
-from chaos.faults.machine import ROOM_BYTES
+from chaos.faults.base import FaultState
+from chaos.faults.machine import HEADROOM_BYTES
 from chaos.faults.registry import FAULTS
 from chaos.runner import Run
 from chaos.scenario import load
@@ -100,11 +100,11 @@ def stand() -> Stand:
     return Stand()
 
 
-def inject(stand: Stand, word: str, state: State | None = None, **values: Any) -> tuple[Any, Any, State]:
+def inject(stand: Stand, word: str, state: FaultState | None = None, **values: Any) -> tuple[Any, Any, FaultState]:
     fault = FAULTS[word].model_validate({"fault": word, "at": 0, "for": 1, **values})
     arena: Any = RunArena(stand, stand)  # type: ignore[arg-type]
     arena.rng = random.Random(7)
-    state = state or State()
+    state = state or FaultState()
     state.for_s = 1.0
     steps = fault.inject(arena, state)
     if steps is not None:
@@ -180,7 +180,7 @@ def test_a_full_disk_is_a_rule_that_limits_files_to_a_little_more_than_the_log(t
     stand = Stand(tmp_path)
     fault, arena, state = inject(stand, "disk_full", victim="n2")
     assert fault.uses_injection
-    assert [rule.machine.file_bytes_max for rule in stand.rules] == [100 + ROOM_BYTES]
+    assert [rule.machine.file_bytes_max for rule in stand.rules] == [100 + HEADROOM_BYTES]
     fault.heal(arena, state)
     assert stand.story == ["set n2", "clear n2"]
 

@@ -11,8 +11,8 @@ import pytest
 
 from chaos import scenario
 from chaos.arena import RunArena
-from chaos.clients.log import Operation, Told
-from chaos.faults.base import State, Steps
+from chaos.clients.log import CallOutcome, Operation
+from chaos.faults.base import FaultState, Steps
 from chaos.faults.registry import FAULTS
 from chaos.metrics import with_requests
 from chaos.moves import MoveLog
@@ -100,7 +100,7 @@ def arena(target: Any) -> RunArena:
 
 
 def begin(arena: RunArena, word: str, **values: Any) -> Steps:
-    steps = FAULTS[word].model_validate({"fault": word, "at": 0, **values}).inject(arena, State())
+    steps = FAULTS[word].model_validate({"fault": word, "at": 0, **values}).inject(arena, FaultState())
     assert steps is not None
     next(steps)
     return steps
@@ -188,9 +188,14 @@ def test_moves_are_derived_from_layouts(layouts: list[str], expected: list[tuple
 
 
 def test_a_move_counts_the_requests_that_overlap_it() -> None:
-    def request(began_s: float, ended_s: float, told: Told = Told.OK) -> Operation:
+    def request(began_s: float, ended_s: float, told: CallOutcome = CallOutcome.OK) -> Operation:
         return Operation("write", 1, began_s, ended_s, told, "r1", is_probe=False)
 
-    requests = [request(0, 0.9), request(0.9, 1.1), request(1.5, 4, Told.UNKNOWN), request(2.1, 9, Told.FAILED)]
+    requests = [
+        request(0, 0.9),
+        request(0.9, 1.1),
+        request(1.5, 4, CallOutcome.UNKNOWN),
+        request(2.1, 9, CallOutcome.FAILED),
+    ]
     move = with_requests(Move(partition=2, source="n1", destination="n4", began_s=1, ended_s=2), requests)
     assert (move.requests, move.failed_requests, move.p99_ms) == (2, 1, 200)

@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from chaos import expect, metrics
-from chaos.clients.log import ClientLog, Operation, Told
+from chaos.clients.log import CallOutcome, ClientLog, Operation
 from chaos.clients.session import Session
-from chaos.expect import Measured
+from chaos.expect import Measurements
 from chaos.result import FaultSpan, LeaderChange, Locks
 from chaos.scenario import Expectations
 from testbed.harness.connection import Pool, Unsent
@@ -17,7 +17,7 @@ from testbed.harness.connection import Pool, Unsent
 pytestmark = pytest.mark.unit
 
 
-def probe(ended_s: float, told: Told = Told.OK, *, partition: int = 1, kind: str = "write") -> Operation:
+def probe(ended_s: float, told: CallOutcome = CallOutcome.OK, *, partition: int = 1, kind: str = "write") -> Operation:
     return Operation(kind, partition, ended_s - 0.01, ended_s, told, "r1", is_probe=True)
 
 
@@ -43,14 +43,17 @@ def test_gaps_count_probes_that_were_ok_by_partition() -> None:
     operations = [probe(number / 10) for number in range(100) if not 30 <= number < 38]
     operations += [probe(number / 10, partition=2) for number in range(100)]
     # Neither what was refused nor what other clients did hides the gap.
-    operations += [probe(3.4, Told.FAILED), Operation("write", 1, 3.4, 3.5, Told.OK, "r1", is_probe=False)]
+    operations += [
+        probe(3.4, CallOutcome.FAILED),
+        Operation("write", 1, 3.4, 3.5, CallOutcome.OK, "r1", is_probe=False),
+    ]
     found = metrics.gaps(operations, [span(3.0, 5.0)], {0: frozenset({1})})
     assert {(gap.partition, gap.ms, gap.led_by_victim) for gap in found} == {(1, 900.0, True), (2, 100.0, False)}
 
 
 def test_a_partition_that_never_answered_is_the_worst_of_all() -> None:
     operations = [probe(number / 10) for number in range(100)]
-    operations += [probe(number / 10, Told.FAILED, partition=2) for number in range(100)]
+    operations += [probe(number / 10, CallOutcome.FAILED, partition=2) for number in range(100)]
     gaps = metrics.gaps(operations, [span(3.0, 5.0)], {})
     assert {(gap.partition, gap.ms) for gap in gaps} == {(1, 100.0), (2, (2.0 + metrics.AFTERMATH_S) * 1000)}
     assert not judged({"write_gap_ms": {"max": 4000}}, gaps=gaps)["write_gap_ms"]
@@ -64,7 +67,7 @@ def test_requests_that_were_never_sent_are_not_counted_as_refused() -> None:
     session = Session([Unreachable("r1", "az-a", "127.0.0.1", 0)], ClientLog(), partitions=1)
     session.skipped("write", "key", 0.0)
     asyncio.run(session.call("PutItem", "key", {}, kind="write", client=0))
-    operations = [*session.log.operations, probe(0.1, Told.FAILED)]
+    operations = [*session.log.operations, probe(0.1, CallOutcome.FAILED)]
     (total,) = metrics.totals(operations)
     assert (total.failed, total.not_sent) == (1, 2)
     assert sum(sample.not_sent for sample in metrics.samples(operations)) == 2
@@ -78,7 +81,7 @@ def test_each_expectation_is_about_correctness_timing_or_the_effect_of_a_fault()
     wanted = Expectations.model_validate({**limits, **counts, "rebuilt": ("dark",), "effects": effects})
     locks = Locks(seen=1, p50_ms=1, p99_ms=1, max_ms=1, recovered=0, open_at_end=0, after_faults=())
     found = {"correctness": set(), "timing": set(), "effect": set()}
-    for line in expect.judge(wanted, Measured(locks=locks)):
+    for line in expect.evaluate(wanted, Measurements(locks=locks)):
         found[line.category].add(line.name)
     assert found == {
         "correctness": {"faults", "ends", "locks", "rebuilt"},
@@ -88,8 +91,8 @@ def test_each_expectation_is_about_correctness_timing_or_the_effect_of_a_fault()
 
 
 def judged(text: dict[str, object], **seen: object) -> dict[str, bool]:
-    measured = Measured(converged_s=1.0, **seen)  # type: ignore[arg-type]
-    return {line.name: line.held for line in expect.judge(Expectations.model_validate(text), measured)}
+    measured = Measurements(converged_s=1.0, **seen)  # type: ignore[arg-type]
+    return {line.name: line.held for line in expect.evaluate(Expectations.model_validate(text), measured)}
 
 
 def test_an_expectation_without_a_measure_does_not_hold() -> None:
@@ -141,7 +144,7 @@ def test_writes_are_slow_in_the_partitions_that_the_victim_led() -> None:
     faults = [span(3.0, 5.0, "slow")]
 
     def write(began_s: float, ms: float, partition: int) -> Operation:
-        return Operation("write", partition, began_s, began_s + ms / 1000, Told.OK, "r1", is_probe=False)
+        return Operation("write", partition, began_s, began_s + ms / 1000, CallOutcome.OK, "r1", is_probe=False)
 
     inside = [write(3.5, 150, 1), write(3.6, 20, 1), write(3.7, 900, 2)]
     outside = [write(1.0, 700, 1), write(4.9, 700, 1)]

@@ -10,7 +10,7 @@ from in_process_cli import run_trizone
 
 from chaos import result as results
 from chaos import scenario
-from chaos.region_lag import Beat, Outage, behind_ms, still_behind, went_on
+from chaos.region_lag import Beat, Outage, behind_ms, check_outages, still_behind
 from chaos.report import render
 from chaos.result import RegionLag
 from chaos.workloads.regions import differences
@@ -67,7 +67,7 @@ def test_a_region_is_behind_since_the_first_acknowledged_write_that_it_lacks() -
 )
 def test_the_others_must_write_and_hear_each_other(beats: list[Beat], seen: int, violations: tuple[str, ...]) -> None:
     looks = [look("a", "b", seen), look("b", "a", 4)]
-    assert went_on([Outage("c", 2, 6)], {"a": beats, "b": BEATS, "c": []}, looks).violations == violations
+    assert check_outages([Outage("c", 2, 6)], {"a": beats, "b": BEATS, "c": []}, looks).violations == violations
 
 
 def test_an_item_that_one_region_alone_has_is_a_difference() -> None:

@@ -14,10 +14,10 @@ from typer.testing import CliRunner
 
 from chaos import result as results
 from chaos import scenario as scenarios
-from chaos.injection import Injection
+from chaos.injection import FaultServiceClients
 from chaos.result import RunResult
 from chaos.runner import Run
-from chaos.saved import Saved
+from chaos.saved import RunFolder
 from chaos.targets.local import LocalTarget
 from cli.chaos.commands import settings_of
 from cli.history import history
@@ -54,7 +54,7 @@ def play(tmp_path: Path, text: str, seed: int = 7, *, secure: bool = False) -> t
     scenario = scenarios.load(text, "short.yaml")
     target = LocalTarget(tmp_path / "cluster", settings=settings_of(scenario), secure=secure)
     folder = tmp_path / "report"
-    run = Run(scenario, seed, target, folder, command="trizone chaos run short", rules=Injection(target))
+    run = Run(scenario, seed, target, folder, command="trizone chaos run short", rules=FaultServiceClients(target))
     return run.run(), folder
 
 
@@ -62,7 +62,7 @@ def play(tmp_path: Path, text: str, seed: int = 7, *, secure: bool = False) -> t
 def test_a_scenario_runs_from_the_empty_cluster_to_the_saved_result(tmp_path: Path) -> None:
     found, folder = play(tmp_path, SCENARIO % UNREACHABLE_MS)
     assert found.passed, (found.broke, found.expectations, found.verdicts, found.events)
-    assert results.load(folder / Saved.RESULT) == found
+    assert results.load(folder / RunFolder.RESULT) == found
     assert [fault.name for fault in found.faults] == ["kill", "isolate"]
     assert {total.kind for total in found.totals} == {"write", "read", "eventual"}
     assert all(total.ok > 0 for total in found.totals)
@@ -74,7 +74,7 @@ def test_a_scenario_runs_from_the_empty_cluster_to_the_saved_result(tmp_path: Pa
     # Readers in every AZ, each served by somebody.
     assert {row.az for row in found.staleness} == {"az-a", "az-b", "az-c"}
     assert all(row.served_by for row in found.staleness)
-    assert (folder / Saved.HISTORY).stat().st_size > 1000
+    assert (folder / RunFolder.HISTORY).stat().st_size > 1000
     assert not processes_below(tmp_path)
 
 
@@ -101,7 +101,7 @@ def test_transfers_happen_once_and_banks_keep_their_total_on_a_secure_cluster(tm
     assert found.locks is not None
     assert found.locks.seen > 0
     assert found.locks.open_at_end == 0
-    assert "Transaction lock duration" in (folder / Saved.REPORT).read_text()
+    assert "Transaction lock duration" in (folder / RunFolder.REPORT).read_text()
 
 
 def test_a_promise_that_is_not_kept_fails_the_run_and_keeps_the_logs(tmp_path: Path) -> None:
@@ -152,9 +152,9 @@ def test_an_interrupted_run_heals_and_leaves_nothing(tmp_path: Path, number: sig
     assert status == 130, text
     assert "interrupted; partial results are in" in text
     assert "Task was destroyed" not in text
-    found = json.loads((tmp_path / "report" / Saved.RESULT).read_bytes())
+    found = json.loads((tmp_path / "report" / RunFolder.RESULT).read_bytes())
     assert found["broke"] == "interrupted"
-    assert (tmp_path / "report" / Saved.REPORT).exists()
+    assert (tmp_path / "report" / RunFolder.REPORT).exists()
     assert [fault["ended_s"] >= fault["began_s"] for fault in found["faults"]] == ([] if is_early else [True])
     assert not processes_below(tmp_path)
     assert not list(tmp_path.glob("trizone-chaos-*")), "the cluster's folder is removed"
@@ -176,8 +176,8 @@ def test_a_stream_is_judged_and_its_records_can_be_judged_again(tmp_path: Path) 
     found, folder = play(tmp_path, STREAM)
     assert found.passed, (found.broke, found.expectations, found.verdicts, found.events)
     assert {verdict.name for verdict in found.verdicts} >= {"chain of images", "every change once"}
-    assert "chain of images" in (folder / Saved.REPORT).read_text(encoding="utf-8")
-    assert CliRunner().invoke(history, ["check", str(folder / Saved.STREAM)]).exit_code == 0
+    assert "chain of images" in (folder / RunFolder.REPORT).read_text(encoding="utf-8")
+    assert CliRunner().invoke(history, ["check", str(folder / RunFolder.STREAM)]).exit_code == 0
 
 
 REPLACEMENT = """\

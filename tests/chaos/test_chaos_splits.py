@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from chaos import expect, metrics, scenario
-from chaos.clients.log import Operation, Told
+from chaos.clients.log import CallOutcome, Operation
 from chaos.clients.session import HOT
 from chaos.result import FaultSpan, Split
-from chaos.splits import Relief, SplitLog, relief, with_throttling
+from chaos.splits import HotThrottling, SplitLog, hot_throttling, with_throttling
 from wire import catalog_pb2 as pb
 
 pytestmark = pytest.mark.unit
@@ -18,7 +18,9 @@ SPLIT = Split(parent=1, child=7, reason="throttling", at_s=10.0)
 
 
 def hot(at_s, *, is_throttled):
-    return Operation(HOT, 1, at_s, at_s, Told.FAILED if is_throttled else Told.OK, "r1", False, True, "k", is_throttled)
+    return Operation(
+        HOT, 1, at_s, at_s, CallOutcome.FAILED if is_throttled else CallOutcome.OK, "r1", False, True, "k", is_throttled
+    )
 
 
 @pytest.mark.parametrize(
@@ -49,8 +51,10 @@ def test_each_split_is_recorded_once_and_leads_back_to_its_founder():
 def test_throttling_is_counted_on_each_side_of_the_split_of_the_hot_partition():
     writes = [hot(at_s, is_throttled=at_s < 11) for at_s in (2.0, 9.0, 9.5, 10.5, 12.0, 20.0)]
     other = Split(parent=2, child=6, reason="command", at_s=1.0)
-    assert relief([other], writes) is None
-    assert relief([other, SPLIT], writes) == Relief(before=3, throttled_before=3, after=2, throttled_after=0)
+    assert hot_throttling([other], writes) is None
+    assert hot_throttling([other, SPLIT], writes) == HotThrottling(
+        before=3, throttled_before=3, after=2, throttled_after=0
+    )
     counted = with_throttling(SPLIT, writes)
     assert (counted.throttled_before, counted.throttled_after) == (2, 1)
 
@@ -58,22 +62,22 @@ def test_throttling_is_counted_on_each_side_of_the_split_of_the_hot_partition():
 @pytest.mark.parametrize(
     ("measured", "missed"),
     [
-        (Relief(100, 20, 100, 2), []),
-        (Relief(100, 20, 100, 3), ["timing"]),
-        (Relief(100, 20, 0, 0), ["timing"]),
-        (Relief(100, 0, 100, 0), ["effect"]),
+        (HotThrottling(100, 20, 100, 2), []),
+        (HotThrottling(100, 20, 100, 3), ["timing"]),
+        (HotThrottling(100, 20, 0, 0), ["timing"]),
+        (HotThrottling(100, 0, 100, 0), ["effect"]),
         (None, ["effect"]),
     ],
 )
 def test_the_throttling_must_exist_before_the_split_and_end_after_it(measured, missed):
     wanted = scenario.Expectations(throttled_percent_after_split=2)
-    judged = expect.judge(wanted, expect.Measured(converged_s=0, relief=measured))
+    judged = expect.evaluate(wanted, expect.Measurements(converged_s=0, relief=measured))
     assert [one.category for one in judged if not one.held] == missed
 
 
 def test_one_half_of_a_partition_cannot_hide_an_outage_of_the_other():
     def probes(key, moments_s):
-        return [Operation("write", 1, at_s, at_s, Told.OK, "r1", is_probe=True, key=key) for at_s in moments_s]
+        return [Operation("write", 1, at_s, at_s, CallOutcome.OK, "r1", is_probe=True, key=key) for at_s in moments_s]
 
     fault = FaultSpan(name="kill", victim="n1", began_s=1, ended_s=2)
     (gap,) = metrics.gaps(probes("low", range(7)) + probes("high", [0, 1, 4, 5, 6]), [fault], {})

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from chaos import expect
-from chaos.clients.log import Told
-from chaos.clients.session import judge_reply
-from chaos.expect import Measured
+from chaos.clients.log import CallOutcome
+from chaos.clients.session import classify_reply
+from chaos.expect import Measurements
 from chaos.locks import LockWatch
 from chaos.result import FaultSpan, Locks
 from chaos.scenario import Expectations
@@ -47,22 +47,22 @@ def reply(code: str, **members: Any) -> Reply:
 @pytest.mark.parametrize(
     ("reasons", "told", "label"),
     [
-        (["None", "TransactionConflict"], Told.OK, "cancelled: TransactionConflict"),
-        (["ConditionalCheckFailed", "None"], Told.OK, "cancelled: ConditionalCheckFailed"),
-        (["ProvisionedThroughputExceeded"], Told.OK, "cancelled: ProvisionedThroughputExceeded"),
-        (["None", "ThrottlingError"], Told.OK, "cancelled: ThrottlingError"),
-        (["ValidationError"], Told.UNKNOWN, "unexpected cancelled: ValidationError"),
-        ([], Told.UNKNOWN, "unexpected cancelled: "),
+        (["None", "TransactionConflict"], CallOutcome.OK, "cancelled: TransactionConflict"),
+        (["ConditionalCheckFailed", "None"], CallOutcome.OK, "cancelled: ConditionalCheckFailed"),
+        (["ProvisionedThroughputExceeded"], CallOutcome.OK, "cancelled: ProvisionedThroughputExceeded"),
+        (["None", "ThrottlingError"], CallOutcome.OK, "cancelled: ThrottlingError"),
+        (["ValidationError"], CallOutcome.UNKNOWN, "unexpected cancelled: ValidationError"),
+        ([], CallOutcome.UNKNOWN, "unexpected cancelled: "),
     ],
 )
-def test_a_cancelled_transaction_is_an_answer(reasons: list[str], told: Told, label: str) -> None:
+def test_a_cancelled_transaction_is_an_answer(reasons: list[str], told: CallOutcome, label: str) -> None:
     cancelled = reply("TransactionCanceledException", CancellationReasons=[{"Code": reason} for reason in reasons])
-    found = judge_reply(cancelled, "transfer")
-    assert (found[0], found[1], found[3]) == (told, label, told is Told.OK)
+    found = classify_reply(cancelled, "transfer")
+    assert (found[0], found[1], found[3]) == (told, label, told is CallOutcome.OK)
 
 
 def test_an_earlier_request_under_way_says_nothing_of_the_end() -> None:
-    assert judge_reply(reply("TransactionInProgressException"), "transfer")[0] is Told.UNKNOWN
+    assert classify_reply(reply("TransactionInProgressException"), "transfer")[0] is CallOutcome.UNKNOWN
 
 
 def said(node: str, *, recovered: int = 0, **members: Any) -> pb.TransactionsReply:
@@ -112,5 +112,5 @@ LOCKS = Locks(seen=9, p50_ms=5.0, p99_ms=900.0, max_ms=950.0, recovered=2, open_
     ids=["kept", "too long, and nobody's router died", "stays locked", "not measured", "no transactions"],
 )
 def test_what_is_expected_of_locks(given: dict[str, Any], locks: Locks | None, broken: set[str]) -> None:
-    judged = expect.judge(Expectations.model_validate(given), Measured(converged_s=1.0, locks=locks))
+    judged = expect.evaluate(Expectations.model_validate(given), Measurements(converged_s=1.0, locks=locks))
     assert {line.name for line in judged if not line.held} == broken

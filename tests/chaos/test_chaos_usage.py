@@ -10,7 +10,7 @@ import pytest
 
 from chaos import scenario
 from chaos.runner import Run
-from chaos.saved import Saved
+from chaos.saved import RunFolder
 from chaos.scenario import ScenarioError
 from chaos.targets.base import TargetError
 from cli.chaos.commands import run as run_command
@@ -129,7 +129,7 @@ def test_a_folder_that_is_used_again_keeps_no_logs_of_the_run_before(tmp_path: P
     play([])
     # A file that no run of ours has named stays.
     assert os.listdir(tmp_path / "logs") == ["mine.log"]
-    assert Saved.RESULT in os.listdir(tmp_path)
+    assert RunFolder.RESULT in os.listdir(tmp_path)
 
 
 def test_a_measurement_that_is_ended_or_fails_leaves_nothing(

@@ -7,8 +7,8 @@ import math
 import pytest
 
 from chaos import staleness, verdicts
-from chaos.clients.log import Told
-from chaos.clients.session import judge_reply
+from chaos.clients.log import CallOutcome
+from chaos.clients.session import classify_reply
 from chaos.workloads.agreement import agreement
 from chaos.workloads.bank import ACCOUNTS, OPENING_BALANCE, TOTAL, observed
 from testbed.harness.connection import Reply
@@ -137,19 +137,19 @@ def bank(balances: list[int]) -> dict[str, dict[str, str]]:
 @pytest.mark.parametrize(
     ("status", "code", "kind", "told"),
     [
-        (500, "InternalServerError", "write", Told.UNKNOWN),
-        (500, "InternalServerError", "read", Told.FAILED),
-        (503, "ServiceUnavailable", "write", Told.FAILED),
-        (400, "ThrottlingException", "write", Told.FAILED),
-        (400, "ProvisionedThroughputExceededException", "write", Told.FAILED),
-        (400, "RequestLimitExceeded", "write", Told.FAILED),
-        (400, "ConditionalCheckFailedException", "write", Told.OK),
-        (400, "ValidationException", "write", Told.UNKNOWN),
+        (500, "InternalServerError", "write", CallOutcome.UNKNOWN),
+        (500, "InternalServerError", "read", CallOutcome.FAILED),
+        (503, "ServiceUnavailable", "write", CallOutcome.FAILED),
+        (400, "ThrottlingException", "write", CallOutcome.FAILED),
+        (400, "ProvisionedThroughputExceededException", "write", CallOutcome.FAILED),
+        (400, "RequestLimitExceeded", "write", CallOutcome.FAILED),
+        (400, "ConditionalCheckFailedException", "write", CallOutcome.OK),
+        (400, "ValidationException", "write", CallOutcome.UNKNOWN),
     ],
 )
-def test_an_answer_means_what_the_router_promises(status: int, code: str, kind: str, told: Told) -> None:
+def test_an_answer_means_what_the_router_promises(status: int, code: str, kind: str, told: CallOutcome) -> None:
     body = b'{"__type": "com.amazonaws.dynamodb.v20120810#%s"}' % code.encode()
-    found, label, _, condition_failed = judge_reply(Reply(status, body, ""), kind)
+    found, label, _, condition_failed = classify_reply(Reply(status, body, ""), kind)
     assert found is told
     assert label.startswith("unexpected") is (code == "ValidationException")
     assert condition_failed is (code == "ConditionalCheckFailedException")

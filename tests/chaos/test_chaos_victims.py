@@ -8,13 +8,13 @@ import pytest
 
 from chaos import victims
 from chaos.targets.roster import Member
-from chaos.victims import NoVictim, View
+from chaos.victims import ClusterView, NoVictim
 
 pytestmark = pytest.mark.unit
 
 MEMBERS = [Member(f"n{n}", f"az-{az}", False) for n, az in enumerate("abc", 1)]
 MEMBERS += [Member(f"r{n}", f"az-{az}", True) for n, az in enumerate("abc", 1)]
-VIEW = View(MEMBERS, {0: "n1", 1: "n1", 2: "n1", 3: "n2", 4: ""}, {"first": ["n2", "r2"]})
+VIEW = ClusterView(MEMBERS, {0: "n1", 1: "n1", 2: "n1", 3: "n2", 4: ""}, {"first": ["n2", "r2"]})
 
 
 @pytest.mark.parametrize(
@@ -31,7 +31,7 @@ VIEW = View(MEMBERS, {0: "n1", 1: "n1", 2: "n1", 3: "n2", 4: ""}, {"first": ["n2
     ],
 )
 def test_a_role_names_its_processes(text: str, expected: list[str]) -> None:
-    assert victims.is_understood(text)
+    assert victims.is_valid(text)
     assert victims.choose(text, VIEW, random.Random(1)) == expected
 
 
@@ -64,4 +64,4 @@ def test_nobody_is_a_reason_and_not_somebody_else(text: str) -> None:
 
 @pytest.mark.parametrize("text", ["the leader", "leader of partition", "az of", "n1, n2", "node in the sun"])
 def test_what_is_not_in_the_grammar_is_refused(text: str) -> None:
-    assert not victims.is_understood(text)
+    assert not victims.is_valid(text)

@@ -16,7 +16,7 @@ from contextlib import contextmanager
 import pytest
 from in_process_cli import run_on
 
-from chaos.clients.registers import Load, Report, keys_for_partitions
+from chaos.clients.registers import RegisterLoad, RegisterReport, keys_for_partitions
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.http import request_bytes
@@ -39,10 +39,10 @@ def cluster(make_cluster: Callable[..., LocalCluster]) -> LocalCluster:
 
 
 @contextmanager
-def full_load(cluster: LocalCluster, name: str) -> Iterator[Load]:
+def full_load(cluster: LocalCluster, name: str) -> Iterator[RegisterLoad]:
     """Load on keys of its own in every partition; judged at the end, when the cluster is whole again."""
     keys = keys_for_partitions(PARTITIONS, KEYS_EACH, prefix=name)
-    load = Load(TABLE, (HOST, cluster.settings.routers[0].http_port), keys)
+    load = RegisterLoad(TABLE, (HOST, cluster.settings.routers[0].http_port), keys)
     with load.running():
         flows(load)
         yield load
@@ -53,7 +53,7 @@ def full_load(cluster: LocalCluster, name: str) -> Iterator[Load]:
     assert not load.report().violations, load.report()
 
 
-def flows(load: Load, writes: int = 30) -> None:
+def flows(load: RegisterLoad, writes: int = 30) -> None:
     """Until every key had this many further writes acknowledged."""
     before = load.acknowledged()
     wait_until(
@@ -63,7 +63,7 @@ def flows(load: Load, writes: int = 30) -> None:
     )
 
 
-def longest_gaps_s(load: Load, partitions: Iterable[int], since_s: float) -> tuple[float, float]:
+def longest_gaps_s(load: RegisterLoad, partitions: Iterable[int], since_s: float) -> tuple[float, float]:
     """The longest times without a write and without a strong read in any of the partitions."""
     return (
         max(load.longest_write_gap_s(partition, since_s) for partition in partitions),
@@ -171,7 +171,7 @@ def test_nodes_restarted_one_after_the_other_fail_no_request(
             cluster.start_process(name)
             flows(load)
         gap_s = max(longest_gaps_s(load, range(1, PARTITIONS + 1), began))
-    report: Report = load.report()
+    report: RegisterReport = load.report()
     measured(f"SIGTERM of n1, n2, n3 in turn: {gap_s:.2f} s at most without a write or a read; {report}")
     assert not report.failures, report
 

@@ -13,7 +13,7 @@ from scripts.compose.prove import SWITCH
 
 if TYPE_CHECKING:
     from chaos.targets.compose import ComposeTarget
-    from deploy.support import Beside
+    from deploy.support import SupportImages
 
 collect_ignore_glob = [] if os.environ.get(SWITCH) else ["test_*.py"]
 
@@ -25,12 +25,12 @@ def _pull_only_on_request() -> None:
 
 
 @pytest.fixture(scope="session")
-def beside(measured: Callable[[str], None]) -> Beside:
+def beside(measured: Callable[[str], None]) -> SupportImages:
     """Images of the balancer, Prometheus and Grafana, as far as they can be had."""
     from deploy.image import cache_folder
-    from deploy.support import ensure_beside
+    from deploy.support import ensure_support_images
 
-    found = ensure_beside(measured, cache_folder())
+    found = ensure_support_images(measured, cache_folder())
     for service, reason in found.missing.items():
         measured(f"not started: {service}, which has no image here: {reason}")
     return found
@@ -38,7 +38,7 @@ def beside(measured: Callable[[str], None]) -> Beside:
 
 @pytest.fixture(scope="session")
 def containers(
-    tmp_path_factory: pytest.TempPathFactory, beside: Beside, measured: Callable[[str], None]
+    tmp_path_factory: pytest.TempPathFactory, beside: SupportImages, measured: Callable[[str], None]
 ) -> Iterator[ComposeTarget]:
     """All of compose.yaml, serving; every test leaves it whole."""
     from chaos.targets.compose import ComposeTarget

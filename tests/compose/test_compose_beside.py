@@ -14,7 +14,7 @@ import trizone
 
 from chaos.targets.compose import ComposeTarget
 from deploy.docker import docker
-from deploy.support import Beside
+from deploy.support import SupportImages
 from scripts.generate_dashboards import OUTPUT
 from testbed.harness.clients import client_of, make_table
 from testbed.harness.waiting import wait_until
@@ -125,7 +125,7 @@ def value_of(containers: ComposeTarget, query: str) -> float:
     return float(found[0]["value"][1]) if found else 0
 
 
-def test_grafana_has_the_dashboards(containers: ComposeTarget, beside: Beside) -> None:
+def test_grafana_has_the_dashboards(containers: ComposeTarget, beside: SupportImages) -> None:
     if reason := beside.missing.get("grafana"):
         pytest.skip(f"there is no image of Grafana here: {reason}")
     host, port = containers.beside_address("grafana")
@@ -141,7 +141,7 @@ def test_grafana_has_the_dashboards(containers: ComposeTarget, beside: Beside) -
     wait_until(lambda: sorted(titles()) == wanted, timeout_s=60, what="Grafana shows every dashboard")
 
 
-def test_what_stands_beside_is_healthy_and_confined(containers: ComposeTarget, beside: Beside) -> None:
+def test_what_stands_beside_is_healthy_and_confined(containers: ComposeTarget, beside: SupportImages) -> None:
     for service in beside.images:
         container = containers.container(service)
         wait_until(partial(is_healthy, container), timeout_s=60, what=f"{service} is healthy")

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from chaos.clients.registers import Load, keys_for_partitions
-from chaos.targets.base import Ended, TargetError
+from chaos.clients.registers import RegisterLoad, keys_for_partitions
+from chaos.targets.base import ProcessExit, TargetError
 from chaos.targets.compose import ComposeTarget
 from deploy.docker import docker
 from testbed.harness.clients import client_of
@@ -96,11 +96,11 @@ def test_a_session_of_boto3_through_both_routers(containers: ComposeTarget, tabl
 
 
 def under_load(
-    containers: ComposeTarget, table: str, hurt: Callable[[Load], None], router: str, say: Callable[[str], None]
+    containers: ComposeTarget, table: str, hurt: Callable[[RegisterLoad], None], router: str, say: Callable[[str], None]
 ) -> None:
     """`hurt` while clients of one router write and read strongly; no acknowledged write is lost, no read goes back."""
     address = containers.http_address(router)
-    load = Load(table, address, keys_for_partitions(containers.partitions, 1), readers=2)
+    load = RegisterLoad(table, address, keys_for_partitions(containers.partitions, 1), readers=2)
     with load.running():
         wait_until(lambda: all(load.acknowledged().values()), timeout_s=30, what="every key was written")
         hurt(load)
@@ -118,7 +118,7 @@ def under_load(
     assert containers.ended() == []
 
 
-def advance(load: Load) -> None:
+def advance(load: RegisterLoad) -> None:
     """Until every key was written once more than now."""
     before = load.acknowledged()
     wait_until(
@@ -127,7 +127,7 @@ def advance(load: Load) -> None:
 
 
 def test_a_container_that_is_killed(containers: ComposeTarget, table: str, measured: Callable[[str], None]) -> None:
-    def hurt(load: Load) -> None:
+    def hurt(load: RegisterLoad) -> None:
         containers.kill(["n2"])
         assert not containers.is_running("n2")
         advance(load)
@@ -138,7 +138,7 @@ def test_a_container_that_is_killed(containers: ComposeTarget, table: str, measu
 
 
 def test_an_az_whose_network_is_cut(containers: ComposeTarget, table: str, measured: Callable[[str], None]) -> None:
-    def hurt(load: Load) -> None:
+    def hurt(load: RegisterLoad) -> None:
         containers.cut_az("az-a")
         advance(load)
         # Everybody runs and answers this machine; n1 and its router are alone in their AZ.
@@ -160,7 +160,7 @@ def peers_of(containers: ComposeTarget, node: str) -> tuple[str, ...]:
 
 
 def test_a_container_that_is_paused(containers: ComposeTarget, table: str, measured: Callable[[str], None]) -> None:
-    def hurt(load: Load) -> None:
+    def hurt(load: RegisterLoad) -> None:
         containers.pause("n3")
         assert containers.is_running("n3"), "it is alive, only silent"
         advance(load)
@@ -181,7 +181,7 @@ def test_a_container_that_is_stopped_hands_over(containers: ComposeTarget, table
 def test_an_end_that_nobody_asked_for_is_told_once(containers: ComposeTarget) -> None:
     subprocess.run(["kill", "-9", str(containers.pid("r2"))], check=True)
     told = wait_until(containers.ended, timeout_s=20, what="the end is told")
-    assert told == [Ended("r2", -9)]
+    assert told == [ProcessExit("r2", -9)]
     assert containers.ended() == []
     containers.start_process("r2")
     containers.wait_whole(WHOLE_TIMEOUT_S)

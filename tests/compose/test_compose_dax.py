@@ -20,7 +20,7 @@ from deploy.docker import compose_command, docker
 from deploy.image import ensure_image
 from deploy.project import Ports
 from deploy.secure import DIRECTORY
-from deploy.support import Beside
+from deploy.support import SupportImages
 from scripts.compose.prove import PROJECT_PREFIX
 from scripts.compose.up import DAX_OPTION, SECURE_OPTION, call, wait_until_served
 from testbed.harness.clients import client_of, make_table
@@ -46,7 +46,7 @@ def ports(tmp_path: Path) -> dict[str, int]:
 
 
 @pytest.fixture
-def dc(ports: dict[str, int], beside: Beside, is_secure: bool) -> Iterator[Compose]:
+def dc(ports: dict[str, int], beside: SupportImages, is_secure: bool) -> Iterator[Compose]:
     """Runs Compose commands on a new cluster whose cache nodes are healthy."""
     options = [DAX_OPTION, "--detach", *([SECURE_OPTION] if is_secure else [])]
     up, variables = call(compose_command(), options, ensure_image(lambda _: None), beside)
@@ -74,7 +74,12 @@ def scraped(port: int) -> dict[str, str]:
 
 
 def test_clients_on_the_host_use_the_cache_and_survive_the_loss_of_its_leader(
-    dc: Compose, ports: dict[str, int], beside: Beside, is_secure: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    dc: Compose,
+    ports: dict[str, int],
+    beside: SupportImages,
+    is_secure: bool,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     shell = ("run", "--rm", "-T", "admin") if is_secure else ("exec", "-T", "r1")
     variables = json.loads(dc(*shell, "trizone", "env", "--json"))

@@ -12,7 +12,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from chaos.clients.registers import Load, keys_for_partitions
+from chaos.clients.registers import RegisterLoad, keys_for_partitions
 from deploy.docker import docker
 from deploy.image import ensure_image
 from deploy.project import EXTRA_SERVICES, SCALE_TIMEOUT_S, SETTINGS_FILE, Ports, Project
@@ -111,7 +111,7 @@ def test_three_nodes_grow_to_six_and_back_without_a_failed_request(
     cluster: Cluster, measured: Callable[[str], None]
 ) -> None:
     keys = keys_for_partitions(PARTITIONS, 1)
-    load = Load(TABLE, cluster.address, keys, readers=1)
+    load = RegisterLoad(TABLE, cluster.address, keys, readers=1)
     with load.running():
         cluster.project.scale(dict.fromkeys(EXTRA_SERVICES, 1))
         added = {(node.az, node.address) for node in cluster.settled(6).nodes if node.id not in FOUNDERS}

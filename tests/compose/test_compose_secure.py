@@ -22,7 +22,7 @@ from deploy.docker import compose_command
 from deploy.image import ensure_image
 from deploy.project import Ports
 from deploy.secure import DIRECTORY
-from deploy.support import Beside
+from deploy.support import SupportImages
 from scripts.compose.prove import PROJECT_PREFIX
 from scripts.compose.up import SECURE_OPTION, call, wait_until_served
 from testbed.harness.clients import client_of, make_table
@@ -48,7 +48,7 @@ def ports(tmp_path: Path) -> dict[str, int]:
 
 
 @pytest.fixture
-def dc(ports: dict[str, int], beside: Beside) -> Iterator[Compose]:
+def dc(ports: dict[str, int], beside: SupportImages) -> Iterator[Compose]:
     """Runs Compose commands on a new secure cluster that has one extra node."""
     up, images = call(compose_command(), [SECURE_OPTION, "--detach"], ensure_image(lambda _: None), beside)
     compose = up[: up.index("up")]
@@ -82,7 +82,7 @@ def targets_up(port: int) -> int:
 
 
 def test_a_secure_cluster_serves_only_what_its_access_file_allows(
-    dc: Compose, ports: dict[str, int], beside: Beside, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    dc: Compose, ports: dict[str, int], beside: SupportImages, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ca_file = tmp_path / "ca.pem"
     ca_file.write_text(dc(*ADMIN, "cat", f"{DIRECTORY}/certificates/operator/ca.crt"))

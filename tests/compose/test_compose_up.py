@@ -17,7 +17,7 @@ import trizone
 from deploy.docker import compose_command, docker
 from deploy.image import ensure_image
 from deploy.project import FILE, PROJECT_LABEL, SERVICE_LABEL, Ports
-from deploy.support import SERVICES, Beside
+from deploy.support import SERVICES, SupportImages
 from scripts.compose.prove import PROJECT_PREFIX
 from scripts.compose.up import call
 from testbed.harness.clients import client_of, make_table
@@ -36,7 +36,7 @@ def project(tmp_path: Path) -> Iterator[tuple[str, dict[str, int]]]:
     name = f"{PROJECT_PREFIX}up-{secrets.token_hex(3)}"
     ports = dict(zip(PORTS, count(free_http_port(tmp_path, len(PORTS))), strict=False))
     compose = compose_command()
-    missing = Beside({}, dict.fromkeys(SERVICES, "no registry"))
+    missing = SupportImages({}, dict.fromkeys(SERVICES, "no registry"))
     command, images = call(compose, ["--detach"], ensure_image(lambda _: None), missing)
     environment = {**os.environ, **images, **Ports({}, {}, ports).environment(), "COMPOSE_PROJECT_NAME": name}
     try:

@@ -23,7 +23,7 @@ from dax_clients import dax_client
 from deploy.project import SETTINGS_FILE
 from local.clients.faults import FaultClient, link_rule
 from local.data_dir.folder import ClusterFolder
-from scripts.generate_dashboards import DATA_SOURCE, FOLDER, OUTPUT, TABLES, render_all
+from scripts.generate_dashboards import DATA_SOURCE, FOLDER, OUTPUT, SOURCE, render_all
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
 from testbed.harness.http import HttpConnection
@@ -271,7 +271,7 @@ def seen(prometheus: Prometheus, query: str, enough: Callable[[Any], bool]) -> A
     return wait_until(look, timeout_s=20, what=f"{text} has data")
 
 
-@pytest.mark.parametrize("annotation", yaml.safe_load(TABLES.read_text())["annotations"], ids=lambda one: one["name"])
+@pytest.mark.parametrize("annotation", yaml.safe_load(SOURCE.read_text())["annotations"], ids=lambda one: one["name"])
 def test_a_fault_a_death_and_an_election_are_marked(prometheus: Prometheus, annotation: dict[str, str]) -> None:
     wanted = {"Faults": {"n1"}, "Down": {"n3"}, "Elections": {"n1", "n2"}}[annotation["name"]]
     series = seen(prometheus, annotation["query"], lambda found: {one["metric"]["process"] for one in found} >= wanted)
@@ -280,5 +280,5 @@ def test_a_fault_a_death_and_an_election_are_marked(prometheus: Prometheus, anno
 
 def test_no_query_names_a_metric_that_does_not_exist(prometheus: Prometheus) -> None:
     # A query that ends in `or vector(0)` has data whatever it is about.
-    named = set(re.findall(r"\b(?:trizone|process)_[a-z_]+\b", TABLES.read_text()))
+    named = set(re.findall(r"\b(?:trizone|process)_[a-z_]+\b", SOURCE.read_text()))
     assert named - set(prometheus.ask("label/__name__/values")) == set()

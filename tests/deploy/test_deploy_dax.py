@@ -12,7 +12,7 @@ import yaml
 
 from deploy.dax import with_cache_nodes
 from deploy.project import FILE, SETTINGS_FILE
-from deploy.support import Beside
+from deploy.support import SupportImages
 from scripts.compose.up import call
 from topology.settings.cluster import load_settings
 from topology.settings.dax import CacheNodeSettings
@@ -80,7 +80,7 @@ def test_prometheus_discovers_the_cache_nodes() -> None:
 
 @pytest.mark.parametrize(("options", "profiles"), [(["--dax"], ""), ([], "dax")])
 def test_make_up_compose_enables_the_profile(options: list[str], profiles: str) -> None:
-    command, environment = call(["docker-compose"], options, "image", Beside({}, {}), profiles)
+    command, environment = call(["docker-compose"], options, "image", SupportImages({}, {}), profiles)
     assert {"d1", "d2", "d3"} <= set(command)
     assert "--dax" not in command
     assert environment["COMPOSE_PROFILES"] == "dax"

@@ -15,8 +15,8 @@ import yaml
 from cli import init
 from deploy.dax import ZONES as CACHE_NODES
 from deploy.image import ROOT, source_digest, source_files
-from deploy.project import EXTRA_SERVICES, FILE, SETTINGS_FILE, WAY_IN, Ports
-from deploy.support import Beside, published_image
+from deploy.project import EXTRA_SERVICES, FILE, INBOUND_PREFIX, SETTINGS_FILE, Ports
+from deploy.support import SupportImages, published_image
 from local.data_dir.folder import ClusterFolder
 from runtime import root_key, volumes
 from scripts.compose.up import WITHOUT_BALANCER, call
@@ -83,7 +83,7 @@ def test_the_image_keeps_all_of_boto3_for_functions() -> None:
 
 
 def test_what_has_no_image_is_left_out_and_the_rest_is_started_with_those_found() -> None:
-    beside = Beside({"balancer": "own:1"}, {"grafana": "no registry"})
+    beside = SupportImages({"balancer": "own:1"}, {"grafana": "no registry"})
     command, environment = call(("docker-compose",), ["--detach"], "trizone:abc", beside)
     assert command[:5] == ["docker-compose", "--file", str(FILE), "up", "--no-build"]
     assert command[5:] == ["--detach", *(name for name in SERVICES if name not in ("grafana", *CACHE_NODES))]
@@ -92,7 +92,7 @@ def test_what_has_no_image_is_left_out_and_the_rest_is_started_with_those_found(
 
 
 def test_without_a_balancer_a_router_answers_at_its_ports() -> None:
-    command, _ = call(("docker-compose",), [], "trizone:abc", Beside({}, dict.fromkeys(BESIDE, "no registry")))
+    command, _ = call(("docker-compose",), [], "trizone:abc", SupportImages({}, dict.fromkeys(BESIDE, "no registry")))
     assert command[1:6] == ["--file", str(FILE), "--file", str(WITHOUT_BALANCER), "up"]
     instead = yaml.safe_load(WITHOUT_BALANCER.read_text())["services"]
     assert instead == {"r1": {"ports": SERVICES["balancer"]["ports"]}}
@@ -189,7 +189,7 @@ def test_there_is_one_way_from_each_process_to_each_node_and_a_cut_az_closes_it(
     # Two ways would be two addresses: a stream could go by one that is to be cut, or survive on one that is not.
     assert len(found) == 1, found
     crosses = ZONES[source] != SETTINGS.zones[target]
-    assert found[0].startswith(WAY_IN) == crosses
+    assert found[0].startswith(INBOUND_PREFIX) == crosses
     assert COMPOSE["networks"][found[0]].get("internal", False) == crosses
 
 
@@ -221,7 +221,7 @@ def test_every_process_reaches_an_extra_node_and_only_its_own_az_does_during_a_c
     for other, zone in ZONES.items():
         shared = own & SERVICES[other]["networks"].keys()
         assert shared, other
-        assert any(not network.startswith(WAY_IN) for network in shared) == (zone == az), other
+        assert any(not network.startswith(INBOUND_PREFIX) for network in shared) == (zone == az), other
     assert az in own & SERVICES["prometheus"]["networks"].keys()
 
 

@@ -12,7 +12,7 @@ import pytest
 from chaos import scenario
 from deploy.docker import EngineError, compose_command, reason_without_engine, run
 from deploy.image import ROOT, cache_folder, source_files
-from deploy.support import ensure_beside
+from deploy.support import ensure_support_images
 from scripts.compose.engine import PROGRAMS, reason_not_to_start, without_docker
 from scripts.compose.prove import EXIT_CANNOT, SCENARIOS
 
@@ -93,7 +93,7 @@ def test_what_neither_a_registry_nor_debian_gives_is_left_out_with_the_reason(
     (tmp_path / "docker").chmod(0o755)
     # Without debootstrap nothing can be made of packages.
     monkeypatch.setenv("PATH", str(tmp_path))
-    found = ensure_beside(lambda _: None, tmp_path / "cache")
+    found = ensure_support_images(lambda _: None, tmp_path / "cache")
     assert found.images == {}
     assert found.missing.keys() == {"balancer", "prometheus", "grafana"}
     assert "no such host" in found.missing["grafana"]

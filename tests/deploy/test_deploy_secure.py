@@ -14,7 +14,7 @@ import yaml
 
 from deploy.project import EXTRA_SERVICES, FILE, SETTINGS_FILE
 from deploy.secure import DIRECTORY
-from deploy.support import Beside
+from deploy.support import SupportImages
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import read_accounts
 from scripts.compose.up import SECURE, call
@@ -121,5 +121,5 @@ def test_a_pod_gets_secure_settings_without_creating_secrets(tmp_path: Path) -> 
 
 
 def test_make_up_compose_turns_its_option_into_the_overlay() -> None:
-    command, _ = call(["docker-compose"], ["--secure", "--detach"], "image", Beside({}, {}))
+    command, _ = call(["docker-compose"], ["--secure", "--detach"], "image", SupportImages({}, {}))
     assert command[:8] == ["docker-compose", "--file", str(FILE), "--file", str(SECURE), "up", "--no-build", "--detach"]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from deploy.support import Beside
+from deploy.support import SupportImages
 from scripts.compose import up
 from scripts.compose.prove import EXIT_FAILED
 
@@ -50,7 +50,7 @@ def test_it_waits_until_the_clients_port_serves(
     with HTTPServer(("127.0.0.1", 0), Late) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         compose = compose_that_says(tmp_path, f"0.0.0.0:{server.server_port}")
-        assert up.wait_until_served(compose, {}, Beside({}, missing)) == 0
+        assert up.wait_until_served(compose, {}, SupportImages({}, missing)) == 0
         server.shutdown()
     assert Late.asked == 3
     assert (tmp_path / "words").read_text() == f"port {door} 8000\n"
@@ -63,5 +63,7 @@ def test_a_cluster_that_never_serves_fails_it(
     monkeypatch.setattr(up, "SERVE_TIMEOUT_S", 0.0)
     with HTTPServer(("127.0.0.1", 0), Late) as server:
         port = server.server_port
-    assert up.wait_until_served(compose_that_says(tmp_path, f"127.0.0.1:{port}"), {}, Beside({}, {})) == EXIT_FAILED
+    assert (
+        up.wait_until_served(compose_that_says(tmp_path, f"127.0.0.1:{port}"), {}, SupportImages({}, {})) == EXIT_FAILED
+    )
     assert "is not ready after 0 s" in capsys.readouterr().out
