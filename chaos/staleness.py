@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from chaos.result import Staleness
 from testbed.histories.records import Call
 from testbed.histories.sessions import report_sessions
-from testbed.histories.staleness import BUCKETS_MS, Reads
+from testbed.histories.staleness import BUCKETS_MS, ReadStatistics
 
 # Upper bounds of the histogram's buckets; the last one has none.
 BOUNDS_MS = (*map(float, BUCKETS_MS), -1.0)
@@ -27,7 +27,7 @@ def by_zone(calls: Sequence[Call]) -> list[Staleness]:
     return [_row(reads, served_by[reads.router_az]) for reads in report_sessions(calls).by_router_az]
 
 
-def _row(reads: Reads, served_by: Counter[str]) -> Staleness:
+def _row(reads: ReadStatistics, served_by: Counter[str]) -> Staleness:
     return Staleness(
         az=reads.router_az,
         reads=reads.reads,

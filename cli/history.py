@@ -19,13 +19,13 @@ from cli.console import out, show
 from cli.options import JsonOption
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from runtime.plurals import counted
-from testbed.histories.check import Finding, Findings, check_history
+from testbed.histories.check import CheckerFinding, HistoryFindings, check_history
 from testbed.histories.files import History, HistoryError
 from testbed.histories.judgement import Verdict
 from testbed.histories.staleness import to_text
 from testbed.histories.stream_files import load_any
 from testbed.histories.stream_records import Change
-from testbed.histories.streams import judge_saved
+from testbed.histories.streams import check_saved_records
 
 history = typer.Typer(no_args_is_help=True, help="Check recorded histories of client requests and responses.")
 
@@ -81,7 +81,7 @@ def _check_calls(loaded: History, as_json: bool) -> Verdict:
 
 
 def _check_records(changes: list[Change], as_json: bool) -> Verdict:
-    finding = judge_saved(changes)
+    finding = check_saved_records(changes)
     if as_json:
         document = {"verdict": _WORDS[finding.verdict], "records": len(changes), "checkers": [_checker(finding)]}
         typer.echo(orjson.dumps(document))
@@ -90,17 +90,17 @@ def _check_records(changes: list[Change], as_json: bool) -> Verdict:
     return finding.verdict
 
 
-def _checker(finding: Finding) -> dict[str, str]:
+def _checker(finding: CheckerFinding) -> dict[str, str]:
     return asdict(finding) | {"verdict": _WORDS[finding.verdict]}
 
 
-def _show_finding(finding: Finding) -> None:
+def _show_finding(finding: CheckerFinding) -> None:
     show(out, f"{_SAID[finding.verdict]}  {escape(finding.checker)}: {escape(finding.summary)}", soft_wrap=True)
     if finding.details:
         show(out, Text(finding.details), soft_wrap=True)
 
 
-def _document(loaded: History, findings: Findings) -> dict[str, Any]:
+def _document(loaded: History, findings: HistoryFindings) -> dict[str, Any]:
     return {
         "verdict": _WORDS[findings.verdict],
         "calls": len(loaded.calls),
@@ -113,7 +113,7 @@ def _document(loaded: History, findings: Findings) -> dict[str, Any]:
     }
 
 
-def _show(loaded: History, findings: Findings) -> None:
+def _show(loaded: History, findings: HistoryFindings) -> None:
     header = loaded.header
     named = [counted(len(loaded.calls), "call"), header.scenario, "" if header.seed is None else f"seed {header.seed}"]
     show(out, escape(", ".join(part for part in named if part)))

@@ -31,7 +31,7 @@ from local.base.processes import module_command
 from runtime.json_type import Json
 from runtime.plurals import counted
 from testbed.histories.features import AllFeatures
-from testbed.histories.features.base import Finding, Step
+from testbed.histories.features.base import FeatureFinding, Step
 from testbed.histories.features.table import GaveUp, SharedTable
 from testbed.histories.stream_records import item_text
 from testbed.histories.stream_writer import Reply
@@ -61,7 +61,7 @@ class Everything:
             wall_s=time.time,
             sleep=asyncio.sleep,
             gather=asyncio.gather,
-            draw=random.Random(f"{seed}/everything"),
+            rng=random.Random(f"{seed}/everything"),
             patience_s=CATCH_UP_TIMEOUT_S,
             transaction_keys={item_text(key_of(key)) for bank in backups.transfers.banks for key in bank},
         )
@@ -85,7 +85,7 @@ class Everything:
     async def _repeat(self, step: Step) -> None:
         while not self._session.stopping.is_set():
             await step()
-            await self._session.pause(self._table.draw.uniform(0.5, 1.5) * self._think_s)
+            await self._session.pause(self._table.rng.uniform(0.5, 1.5) * self._think_s)
 
     async def check(self) -> list[Verdict]:
         """One verdict for each feature."""
@@ -96,7 +96,7 @@ class Everything:
         return [verdict_of(finding) for finding in findings]
 
 
-def verdict_of(finding: Finding) -> Verdict:
+def verdict_of(finding: FeatureFinding) -> Verdict:
     """Undecided if the run gave the check nothing to look at."""
     found = verdict(finding.name, finding.problems, counted(finding.checked, finding.unit))
     return found if finding.checked or finding.problems else replace(found, held=False, decided=False)

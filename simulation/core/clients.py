@@ -15,7 +15,7 @@ from simulation.process import Process, SimulatedSession
 from simulation.safety.reads import ReadWatch
 from simulation.splits.sums import is_in_range
 from simulation.table import TABLE_KEY, from_item, key_item, ring_over
-from testbed.histories.linearizability import Verdict, examine
+from testbed.histories.linearizability import Verdict, check_linearizability
 from testbed.histories.records import Action, Call
 from topology.base.ring import HASH_BYTES
 from topology.placement.assignment import CATALOG_PARTITION
@@ -128,7 +128,9 @@ class CoreClients:
         doubtful = {value.decode() for value in self._cluster.checks.forgettable_values}
         calls = [call for call in self._calls.values() if (call.value or call.observed) not in doubtful]
         for key in KEYS:
-            judgement = examine([one for one in calls if one.key == key and (one.value or not one.is_open)])
+            judgement = check_linearizability(
+                [one for one in calls if one.key == key and (one.value or not one.is_open)]
+            )
             if judgement.verdict is Verdict.VIOLATED:
                 raise self._world.violation(f"key {key} is not linearizable: {judgement.text()}")
             self.undecided += judgement.verdict is Verdict.UNDECIDED

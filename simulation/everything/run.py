@@ -35,7 +35,7 @@ from simulation.workloads.transfers import ACCOUNTS
 from simulation.workloads.triggers import counts_of, problems_of, shared_table
 from simulation.world import World
 from testbed.histories.features import AllFeatures
-from testbed.histories.features.base import Finding, Step
+from testbed.histories.features.base import FeatureFinding, Step
 from testbed.histories.features.table import GaveUp, Restored
 from testbed.histories.regions import check_regions
 from testbed.histories.stream_records import item_text
@@ -97,7 +97,7 @@ class EverythingRun:
         asks = {writers.region.name: partial(self._ask, writers) for writers in self.writers}
         self.table = shared_table(home.scene, TABLE, asks, self.function)
         self.features = AllFeatures(self.table)
-        self._findings: list[Finding] = []
+        self._findings: list[FeatureFinding] = []
 
     async def _ask(self, workload: Workload, action: str, request: Json) -> Reply:
         asking = workload.ask(self._draw.randrange(len(ROUTERS)), action, request)

@@ -18,7 +18,7 @@ from simulation.knobs import ROUTERS, Fault, Knobs
 from simulation.objects import Objects
 from simulation.process import Machine, Process
 from simulation.world import World
-from testbed.histories.linearizability import Verdict, examine
+from testbed.histories.linearizability import Verdict, check_linearizability
 from testbed.histories.records import Call
 
 WORKERS = 4
@@ -161,7 +161,7 @@ class Workload:
         for call in calls:
             by_key.setdefault(call.key, []).append(call)
         for key, of_key in sorted(by_key.items()):
-            judgement = examine(of_key)
+            judgement = check_linearizability(of_key)
             if judgement.verdict is Verdict.VIOLATED:
                 raise self.violation(f"key {key} is not linearizable: {judgement.text()}")
             self.undecided += judgement.verdict is Verdict.UNDECIDED

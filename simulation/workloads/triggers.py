@@ -17,18 +17,20 @@ from simulation.workloads.base import Scene, Workload
 from simulation.workloads.function import RecordingFunction
 from simulation.workloads.streams import reply_of
 from testbed.histories.features import AllFeatures
-from testbed.histories.features.base import Finding
+from testbed.histories.features.base import FeatureFinding
 from testbed.histories.features.expiry import Expiry
 from testbed.histories.features.function import Function
 from testbed.histories.features.stream import Stream
 from testbed.histories.features.table import SharedTable
-from testbed.histories.stream_writer import Ask, Reply
+from testbed.histories.stream_writer import Reply, SendRequest
 
 _PATIENCE_S = 90.0
 _PROBLEMS_SHOWN = 3
 
 
-def shared_table(scene: Scene, name: str, regions: Mapping[str, Ask], function: RecordingFunction) -> SharedTable:
+def shared_table(
+    scene: Scene, name: str, regions: Mapping[str, SendRequest], function: RecordingFunction
+) -> SharedTable:
     """A table for testbed.histories.features. `scene` is that of the first region."""
     return SharedTable(
         name=name,
@@ -46,14 +48,14 @@ def shared_table(scene: Scene, name: str, regions: Mapping[str, Ask], function: 
     )
 
 
-def problems_of(findings: list[Finding]) -> str:
+def problems_of(findings: list[FeatureFinding]) -> str:
     """A line for each feature whose check does not hold, or had nothing to examine."""
     failed = [f"{one.name}: {'; '.join(one.problems[:_PROBLEMS_SHOWN])}" for one in findings if one.problems]
     failed += [f"{one.name}: there was no {one.unit} to check" for one in findings if not one.checked]
     return "\n".join(failed)
 
 
-def counts_of(findings: list[Finding]) -> dict[str, int]:
+def counts_of(findings: list[FeatureFinding]) -> dict[str, int]:
     """How much each check examined, for the summary of a run."""
     return {f"{one.unit.replace(' ', '_')}s_checked": one.checked for one in findings}
 
@@ -64,7 +66,7 @@ class Triggers(Workload):
     def __init__(self, scene: Scene, pause_s: float) -> None:
         super().__init__(scene, pause_s)
         self.function = RecordingFunction(scene)
-        self.findings: list[Finding] = []
+        self.findings: list[FeatureFinding] = []
         table = shared_table(scene, self.name, {"the region": self._ask}, self.function)
         self._features = AllFeatures(table, (Stream, Function, Expiry))
 

@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from testbed.histories.chains import Block
-from testbed.histories.judgement import Judgement, Verdict, around
+from testbed.histories.judgement import CheckResult, Verdict, surrounding_calls
 from testbed.histories.records import Call
 
 _METHOD = "chains"
@@ -50,18 +50,18 @@ class _State:
     has_value: bool
 
 
-def order_blocks(blocks: Sequence[Block]) -> Judgement:
+def order_blocks(blocks: Sequence[Block]) -> CheckResult:
     """Find an order of the blocks of a key that begins without a value."""
     order = _prepare(blocks)
-    state = _open_up(order, 0, [], has_value=False)
+    state = _admit_blocks(order, 0, [], has_value=False)
     while not _is_done(order, state):
         chosen = _choose(order, state)
         if not chosen:
             return _violation(order, state)
-        has_value = not order.blocks[chosen[-1]].leaves_nothing
+        has_value = not order.blocks[chosen[-1]].ends_empty
         waiting = [position for position in state.waiting if position not in chosen]
-        state = _open_up(order, state.passed, waiting, has_value=has_value)
-    return Judgement(verdict=Verdict.LINEARIZABLE, method=_METHOD)
+        state = _admit_blocks(order, state.passed, waiting, has_value=has_value)
+    return CheckResult(verdict=Verdict.LINEARIZABLE, method=_METHOD)
 
 
 def _prepare(blocks: Sequence[Block]) -> _Order:
@@ -75,10 +75,10 @@ def _prepare(blocks: Sequence[Block]) -> _Order:
     return order
 
 
-def _open_up(order: _Order, passed: int, waiting: list[int], *, has_value: bool) -> _State:
+def _admit_blocks(order: _Order, passed: int, waiting: list[int], *, has_value: bool) -> _State:
     """Pass all blocks that no untaken block holds back, and the one that must end first, when only it is in its way."""
     while True:
-        one, two = _two_first(order, passed, waiting)
+        one, two = _two_earliest(order, passed, waiting)
         limit = order.must_end(one)
         if one >= passed and one < len(order.blocks):
             # A block does not hold back itself.
@@ -90,7 +90,7 @@ def _open_up(order: _Order, passed: int, waiting: list[int], *, has_value: bool)
         passed = up_to
 
 
-def _two_first(order: _Order, passed: int, waiting: Sequence[int]) -> tuple[int, int]:
+def _two_earliest(order: _Order, passed: int, waiting: Sequence[int]) -> tuple[int, int]:
     candidates = [*waiting, order.first[passed], order.second[passed]]
     one = min(candidates, key=order.must_end)
     candidates.remove(one)
@@ -99,7 +99,7 @@ def _two_first(order: _Order, passed: int, waiting: Sequence[int]) -> tuple[int,
 
 def _ready(order: _Order, state: _State) -> list[int]:
     """The waiting blocks that nothing untaken has to precede, in order of when they must end."""
-    one, two = _two_first(order, state.passed, state.waiting)
+    one, two = _two_earliest(order, state.passed, state.waiting)
     limit, own_limit = order.must_end(one), order.must_end(two)
     ready = [
         position
@@ -113,32 +113,28 @@ def _choose(order: _Order, state: _State) -> list[int]:
     """The blocks to take next, all of which need and leave the same; none: there is no order."""
     ready = _ready(order, state)
     if state.has_value:
-        keeping = _of_kind(order, ready, needs_nothing=False, leaves_nothing=False)
-        return keeping or _of_kind(order, ready, needs_nothing=False, leaves_nothing=True)[:1]
-    keeping = _of_kind(order, ready, needs_nothing=True, leaves_nothing=True)
+        keeping = _of_kind(order, ready, starts_empty=False, ends_empty=False)
+        return keeping or _of_kind(order, ready, starts_empty=False, ends_empty=True)[:1]
+    keeping = _of_kind(order, ready, starts_empty=True, ends_empty=True)
     return (
         keeping
-        or _of_kind(order, ready, needs_nothing=True, leaves_nothing=False)[:1]
-        or _of_kind(order, ready, needs_nothing=False, leaves_nothing=False)[:1]
+        or _of_kind(order, ready, starts_empty=True, ends_empty=False)[:1]
+        or _of_kind(order, ready, starts_empty=False, ends_empty=False)[:1]
         # An open deletion need not happen: where there is nothing, it is kept for later.
         or [one for one in ready if not order.blocks[one].is_optional][:1]
     )
 
 
-def _of_kind(order: _Order, ready: Sequence[int], *, needs_nothing: bool, leaves_nothing: bool) -> list[int]:
+def _of_kind(order: _Order, ready: Sequence[int], *, starts_empty: bool, ends_empty: bool) -> list[int]:
     blocks = order.blocks
-    return [
-        one
-        for one in ready
-        if blocks[one].needs_nothing == needs_nothing and blocks[one].leaves_nothing == leaves_nothing
-    ]
+    return [one for one in ready if blocks[one].starts_empty == starts_empty and blocks[one].ends_empty == ends_empty]
 
 
 def _is_done(order: _Order, state: _State) -> bool:
     return state.passed == len(order.blocks) and all(order.blocks[one].is_optional for one in state.waiting)
 
 
-def _violation(order: _Order, state: _State) -> Judgement:
+def _violation(order: _Order, state: _State) -> CheckResult:
     """The block that must end first of those left, and one that can come neither before nor after it."""
     left = [*state.waiting, *range(state.passed, len(order.blocks))]
     mandatory = [position for position in left if not order.blocks[position].is_optional]
@@ -148,26 +144,26 @@ def _violation(order: _Order, state: _State) -> Judgement:
     for position in mandatory:
         other = order.blocks[position]
         if position != first and block.must_end < other.ready_from and other.must_end < block.ready_from:
-            shown = [*_bounds(block), *_bounds(other)]
-            return Judgement(
+            shown = [*_bounding_calls(block), *_bounding_calls(other)]
+            return CheckResult(
                 verdict=Verdict.VIOLATED,
                 method=_METHOD,
                 reason="the calls that depend on two writes overlap in such a way that neither write can come first",
                 calls=tuple(_unique(shown)),
-                around=around(every, shown),
+                around=surrounding_calls(every, shown),
             )
-    shown = _bounds(block)
-    return Judgement(
+    shown = _bounding_calls(block)
+    return CheckResult(
         verdict=Verdict.VIOLATED,
         method=_METHOD,
         reason="no order of the writes fits all calls; in the longest valid order, the key holds "
         f"{'a value' if state.has_value else 'nothing'} at the point where this call must take effect",
         calls=tuple(_unique(shown)),
-        around=around(every, shown),
+        around=surrounding_calls(every, shown),
     )
 
 
-def _bounds(block: Block) -> list[Call]:
+def _bounding_calls(block: Block) -> list[Call]:
     """The first call of a block, the one that returned first and the one that was invoked last: what binds it."""
     return [
         block.calls[0],

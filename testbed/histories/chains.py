@@ -13,8 +13,8 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from testbed.histories.judgement import Impossible
-from testbed.histories.model import is_observer, needs
+from testbed.histories.judgement import NoValidOrder
+from testbed.histories.model import is_observer, required_value
 from testbed.histories.records import Action, Call
 
 
@@ -22,27 +22,27 @@ from testbed.histories.records import Action, Call
 class Block:
     """Calls that take effect without another write between them.
 
-    `needs_nothing`: it begins where there is no value; `leaves_nothing`: it ends so. `must_end` is the first return of
+    `starts_empty`: it begins where there is no value; `ends_empty`: it ends so. `must_end` is the first return of
     its calls: whatever was invoked later comes later. `ready_from` is the last invocation of its calls.
     """
 
     calls: list[Call]
-    needs_nothing: bool
-    leaves_nothing: bool
+    starts_empty: bool
+    ends_empty: bool
     must_end: float = math.inf
     ready_from: float = -math.inf
     is_optional: bool = False
 
 
 @dataclass(slots=True)
-class _Readings:
+class _CallsByValue:
     """Who needs which value."""
 
     observers: dict[str, list[Call]] = field(default_factory=dict)
     changers: dict[str, Call] = field(default_factory=dict)
 
 
-def applies(calls: Sequence[Call]) -> bool:
+def is_unique_register(calls: Sequence[Call]) -> bool:
     """Whether these calls are of a register and no value is written twice."""
     written = set()
     for call in calls:
@@ -59,39 +59,39 @@ def applies(calls: Sequence[Call]) -> bool:
 def make_blocks(calls: Sequence[Call]) -> list[Block]:
     """The blocks of a register's calls; raises Impossible."""
     writers = {call.value: call for call in calls if call.value is not None and not call.failed}
-    kept = _kept(calls, writers)
-    readings, blocks, starts = _Readings(), [], []
+    kept = _relevant_calls(calls, writers)
+    by_value, blocks, starts = _CallsByValue(), [], []
     for call in kept:
-        does_need, needed = needs(call)
+        is_required, needed = required_value(call)
         if call.action is Action.SWAP_IF and call.failed and call.observed == call.expected:
-            raise Impossible("a swap failed although it saw the expected value", [call])
+            raise NoValidOrder("a swap failed although it saw the expected value", [call])
         writes = call.value is not None and not call.failed and call.action is not Action.READ
-        if not does_need or needed is None:
+        if not is_required or needed is None:
             if writes:
                 starts.append(call)
             else:
                 # A deletion of whatever is there, or one who saw nothing.
                 is_open = call.is_open
-                blocks.append(_bounded(Block([call], does_need, True, is_optional=is_open)))
+                blocks.append(_with_time_bounds(Block([call], is_required, True, is_optional=is_open)))
         elif needed not in writers:
-            raise Impossible(f"a call saw {needed!r}, which was never written", [call])
+            raise NoValidOrder(f"a call saw {needed!r}, which was never written", [call])
         elif is_observer(call):
-            readings.observers.setdefault(needed, []).append(call)
-        elif needed in readings.changers:
-            raise Impossible(f"two calls replaced the same value {needed!r}", [readings.changers[needed], call])
+            by_value.observers.setdefault(needed, []).append(call)
+        elif needed in by_value.changers:
+            raise NoValidOrder(f"two calls replaced the same value {needed!r}", [by_value.changers[needed], call])
         else:
-            readings.changers[needed] = call
-    blocks += [_chain(start, readings) for start in starts]
+            by_value.changers[needed] = call
+    blocks += [_chain(start, by_value) for start in starts]
     in_blocks = sum(len(block.calls) for block in blocks)
     if in_blocks != len(kept):
         placed = {id(call) for block in blocks for call in block.calls}
-        raise Impossible(
+        raise NoValidOrder(
             "these swaps depend on each other's values in a cycle", [one for one in kept if id(one) not in placed][:10]
         )
     return blocks
 
 
-def _kept(calls: Sequence[Call], writers: dict[str, Call]) -> list[Call]:
+def _relevant_calls(calls: Sequence[Call], writers: dict[str, Call]) -> list[Call]:
     """The calls without open ones that cannot matter: reads, and writes of values that nobody kept saw."""
     completed = [call for call in calls if not call.is_open]
     kept = [call for call in calls if call.is_open and call.action is Action.DELETE]
@@ -102,7 +102,7 @@ def _kept(calls: Sequence[Call], writers: dict[str, Call]) -> list[Call]:
         if call.failed and call.action is not Action.SWAP_IF:
             continue
         kept.append(call)
-        needed = needs(call)[1]
+        needed = required_value(call)[1]
         if needed is not None and needed not in wanted:
             wanted.add(needed)
             writer = writers.get(needed)
@@ -111,28 +111,28 @@ def _kept(calls: Sequence[Call], writers: dict[str, Call]) -> list[Call]:
     return kept
 
 
-def _chain(start: Call, readings: _Readings) -> Block:
+def _chain(start: Call, by_value: _CallsByValue) -> Block:
     """The block that begins with this write; raises Impossible when its calls cannot follow one another in time."""
-    block = Block([], needs(start)[0], False)
+    block = Block([], required_value(start)[0], False)
     latest: Call | None = None
     changer: Call | None = start
     while changer is not None:
         value = changer.value if changer.action is not Action.DELETE else None
-        stage = [changer] if value is None else [changer, *readings.observers.get(value, ())]
+        stage = [changer] if value is None else [changer, *by_value.observers.get(value, ())]
         for call in stage:
             before = latest if call is changer or (latest and latest.invoked_at > changer.invoked_at) else changer
             if before is not None and call.returned_at < before.invoked_at:
-                raise Impossible(
+                raise NoValidOrder(
                     "the second call returned before the first was invoked, but saw its effect", [before, call]
                 )
         block.calls += stage
         latest = max([*stage, latest or changer], key=lambda call: call.invoked_at)
-        block.leaves_nothing = value is None
-        changer = readings.changers.get(value) if value is not None else None
-    return _bounded(block)
+        block.ends_empty = value is None
+        changer = by_value.changers.get(value) if value is not None else None
+    return _with_time_bounds(block)
 
 
-def _bounded(block: Block) -> Block:
+def _with_time_bounds(block: Block) -> Block:
     block.must_end = min(call.returned_at for call in block.calls)
     block.ready_from = max(call.invoked_at for call in block.calls)
     return block

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from runtime.plurals import counted
 from testbed.histories.judgement import Verdict
-from testbed.histories.linearizability import examine
+from testbed.histories.linearizability import check_linearizability
 from testbed.histories.records import Action, Call, by_key
 from testbed.histories.sessions import report_sessions
 from testbed.histories.sets import check_set
@@ -23,7 +23,7 @@ EXPLAINED_MAX = 5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Finding:
+class CheckerFinding:
     """What one checker says; `details` explains what is violated or undecided, in lines."""
 
     checker: str
@@ -33,10 +33,10 @@ class Finding:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Findings:
+class HistoryFindings:
     """What all checkers say of a history."""
 
-    findings: tuple[Finding, ...]
+    findings: tuple[CheckerFinding, ...]
     sessions: SessionReport
 
     @property
@@ -48,7 +48,7 @@ class Findings:
         return Verdict.LINEARIZABLE if verdicts == {Verdict.LINEARIZABLE} else Verdict.UNDECIDED
 
 
-def check_history(calls: Iterable[Call], totals: Mapping[str, int] | None = None) -> Findings:
+def check_history(calls: Iterable[Call], totals: Mapping[str, int] | None = None) -> HistoryFindings:
     """Run every checker that has something to judge; `totals` are banks (`files.Header`)."""
     keys = by_key(calls)
     banks = {key: own for key, own in keys.items() if key in (totals or {})}
@@ -58,23 +58,23 @@ def check_history(calls: Iterable[Call], totals: Mapping[str, int] | None = None
     sessions = report_sessions(call for own in others.values() for call in own)
     findings = []
     if others:
-        findings.append(_linearizable(others))
+        findings.append(_linearizability_finding(others))
     if counters:
         problems = {key: check_bounds(own) for key, own in counters.items()}
-        findings.append(_by_problems("counter bounds", problems, counters))
+        findings.append(_finding_from_problems("counter bounds", problems, counters))
     if banks:
         problems = {key: check_total(own, (totals or {})[key]) for key, own in banks.items()}
-        findings.append(_by_problems("bank totals", problems, banks))
+        findings.append(_finding_from_problems("bank totals", problems, banks))
     if sets:
-        findings.append(_sets(sets))
+        findings.append(_set_finding(sets))
     if sessions.total.reads or sessions.phantoms:
-        findings.append(_eventual(sessions))
-    return Findings(findings=tuple(findings), sessions=sessions)
+        findings.append(_eventual_read_finding(sessions))
+    return HistoryFindings(findings=tuple(findings), sessions=sessions)
 
 
-def _linearizable(keys: Mapping[str, Sequence[Call]]) -> Finding:
-    judged = {key: examine(own) for key, own in keys.items()}
-    bad = {key: found for key, found in judged.items() if found.verdict is not Verdict.LINEARIZABLE}
+def _linearizability_finding(keys: Mapping[str, Sequence[Call]]) -> CheckerFinding:
+    results = {key: check_linearizability(own) for key, own in keys.items()}
+    bad = {key: found for key, found in results.items() if found.verdict is not Verdict.LINEARIZABLE}
     violated = [key for key, found in bad.items() if found.verdict is Verdict.VIOLATED]
     count = sum(not call.is_eventual for own in keys.values() for call in own)
     unknown = sum(call.is_open for own in keys.values() for call in own)
@@ -82,18 +82,20 @@ def _linearizable(keys: Mapping[str, Sequence[Call]]) -> Finding:
     if bad:
         summary += f": {counted(len(violated), 'key')} violated, {len(bad) - len(violated)} undecided"
     shown = [*violated, *(key for key in bad if key not in violated)][:EXPLAINED_MAX]
-    return Finding(
+    return CheckerFinding(
         checker="linearizability",
-        verdict=_worst(found.verdict for found in judged.values()),
+        verdict=_worst(found.verdict for found in results.values()),
         summary=summary,
-        details="\n".join(f"{key}: {judged[key].verdict.name}: {judged[key].text()}" for key in shown),
+        details="\n".join(f"{key}: {results[key].verdict.name}: {results[key].text()}" for key in shown),
     )
 
 
-def _by_problems(checker: str, problems: Mapping[str, Sequence[str]], keys: Mapping[str, Sequence[Call]]) -> Finding:
+def _finding_from_problems(
+    checker: str, problems: Mapping[str, Sequence[str]], keys: Mapping[str, Sequence[Call]]
+) -> CheckerFinding:
     found = [f"{key}: {problem}" for key, own in problems.items() for problem in own]
     reads = sum(call.action is Action.READ and not call.is_open for own in keys.values() for call in own)
-    return Finding(
+    return CheckerFinding(
         checker=checker,
         verdict=Verdict.VIOLATED if found else Verdict.LINEARIZABLE,
         summary=f"{counted(reads, 'read')} of {counted(len(keys), 'key')}" + (f": {len(found)} wrong" if found else ""),
@@ -101,9 +103,9 @@ def _by_problems(checker: str, problems: Mapping[str, Sequence[str]], keys: Mapp
     )
 
 
-def _sets(keys: Mapping[str, Sequence[Call]]) -> Finding:
+def _set_finding(keys: Mapping[str, Sequence[Call]]) -> CheckerFinding:
     reports = {key: check_set(own) for key, own in keys.items()}
-    return Finding(
+    return CheckerFinding(
         checker="sets",
         verdict=_worst(report.verdict for report in reports.values()),
         summary=f"{sum(report.acknowledged for report in reports.values())} elements acknowledged, "
@@ -115,8 +117,8 @@ def _sets(keys: Mapping[str, Sequence[Call]]) -> Finding:
     )
 
 
-def _eventual(sessions: SessionReport) -> Finding:
-    return Finding(
+def _eventual_read_finding(sessions: SessionReport) -> CheckerFinding:
+    return CheckerFinding(
         checker="eventual reads show what somebody wrote",
         verdict=Verdict.LINEARIZABLE if sessions.is_sound else Verdict.VIOLATED,
         summary=counted(sessions.total.reads + len(sessions.phantoms), "read")

@@ -26,20 +26,20 @@ from runtime import texts
 from testbed.histories.records import Action, Call
 
 FORMAT = 1
-MARK = "trizone_history"
+FORMAT_KEY = "trizone_history"
 # Calls that a writer keeps before it writes them.
 BUFFERED_CALLS_MAX = 1000
 # A longer line is not read: a file that is something else must not fill the memory.
 LINE_CHARACTERS_MAX = 16 << 20
-_GZIP_MARK = b"\x1f\x8b"
+_GZIP_MAGIC = b"\x1f\x8b"
 
 _ACTIONS = {action.value: action for action in Action}
 _NAMES = tuple(one.name for one in fields(Call))
 _DEFAULTS = {one.name: one.default for one in fields(Call)}
 _REQUIRED = frozenset(("key", "action", "invoked_at"))
-_TEXTS = frozenset(("key", "client", "router_az", "served_by", "served_az"))
-_TEXTS_OR_NOTHING = frozenset(("value", "expected", "observed"))
-_TRUTHS = frozenset(("sees_old", "sees_new", "failed", "is_strong"))
+_STRING_FIELDS = frozenset(("key", "client", "router_az", "served_by", "served_az"))
+_OPTIONAL_STRING_FIELDS = frozenset(("value", "expected", "observed"))
+_BOOLEAN_FIELDS = frozenset(("sees_old", "sees_new", "failed", "is_strong"))
 
 
 class HistoryError(ValueError):
@@ -76,7 +76,7 @@ class HistoryWriter:
         self._lines: list[bytes] = []
         self._file = _create(path)
         first = {
-            MARK: FORMAT,
+            FORMAT_KEY: FORMAT,
             "seed": header.seed,
             "scenario": header.scenario,
             "command": header.command,
@@ -127,7 +127,7 @@ def save(path: Path, header: Header, calls: Iterable[Call]) -> None:
 def load(path: Path) -> History:
     """Read and verify a history. Raises HistoryError, and OSError when there is no such file."""
     with numbered_lines(path) as lines:
-        return history_in(path, lines)
+        return parse_history(path, lines)
 
 
 @contextmanager
@@ -144,11 +144,11 @@ def numbered_lines(path: Path) -> Iterator[Iterator[tuple[int, str]]]:
         except (EOFError, gzip.BadGzipFile, zlib.error) as error:
             raise HistoryError(f"{path}, after line {number}: the compressed data is damaged: {error}") from error
 
-    with _unpacked(path) as file:
+    with _open_decompressed(path) as file:
         yield read(file)
 
 
-def history_in(path: Path, lines: Iterable[tuple[int, str]]) -> History:
+def parse_history(path: Path, lines: Iterable[tuple[int, str]]) -> History:
     """The history in the numbered lines of `path`. Raises HistoryError."""
     header: Header | None = None
     calls: list[Call] = []
@@ -205,11 +205,11 @@ def decode(document: Mapping[str, Any]) -> Call:
 
 
 def _check(name: str, value: object) -> None:
-    if name in _TEXTS:
+    if name in _STRING_FIELDS:
         fits = isinstance(value, str)
-    elif name in _TEXTS_OR_NOTHING:
+    elif name in _OPTIONAL_STRING_FIELDS:
         fits = value is None or isinstance(value, str)
-    elif name in _TRUTHS:
+    elif name in _BOOLEAN_FIELDS:
         fits = isinstance(value, bool)
     elif name == "action":
         fits = isinstance(value, str) and value in _ACTIONS
@@ -222,9 +222,9 @@ def _check(name: str, value: object) -> None:
 
 
 def _header(document: Mapping[str, Any]) -> Header:
-    version = document.get(MARK)
+    version = document.get(FORMAT_KEY)
     if version is None:
-        raise HistoryError(f"not a history: the first line has no {MARK!r}")
+        raise HistoryError(f"not a history: the first line has no {FORMAT_KEY!r}")
     if version != FORMAT:
         raise HistoryError(f"unsupported history format {version!r}; expected format {FORMAT}")
     seed, totals = document.get("seed"), document.get("totals", {})
@@ -256,10 +256,10 @@ def _json(line: str) -> object:
 
 
 @contextmanager
-def _unpacked(path: Path) -> Iterator[io.BufferedReader | gzip.GzipFile]:
+def _open_decompressed(path: Path) -> Iterator[io.BufferedReader | gzip.GzipFile]:
     """The file to read. Its content says whether it is packed: browsers unpack what they save, and keep the name."""
     with path.open("rb") as file:
-        if file.peek(len(_GZIP_MARK)).startswith(_GZIP_MARK):
+        if file.peek(len(_GZIP_MAGIC)).startswith(_GZIP_MAGIC):
             with gzip.GzipFile(fileobj=file) as unpacked:
                 yield unpacked
         else:

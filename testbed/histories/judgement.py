@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from testbed.histories.records import Call
 
 # Calls around the one that cannot be placed that an explanation lists.
-AROUND_MAX = 12
+SURROUNDING_CALLS_MAX = 12
 
 
 class Verdict(enum.Enum):
@@ -21,7 +21,7 @@ class Verdict(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Judgement:
+class CheckResult:
     """A verdict, by which method, and why: the reason in a sentence and the few calls that show it."""
 
     verdict: Verdict
@@ -41,7 +41,7 @@ class Judgement:
         return "\n".join(lines)
 
 
-class Impossible(Exception):
+class NoValidOrder(Exception):
     """No order of the calls exists: the reason, and the calls that show it."""
 
     def __init__(self, reason: str, calls: Iterable[Call]) -> None:
@@ -50,7 +50,7 @@ class Impossible(Exception):
         self.calls = tuple(calls)
 
 
-def around(calls: Sequence[Call], shown: Sequence[Call]) -> tuple[Call, ...]:
+def surrounding_calls(calls: Sequence[Call], shown: Sequence[Call]) -> tuple[Call, ...]:
     """The calls nearest in time to those shown, for an explanation."""
     if not shown:
         return ()
@@ -62,4 +62,4 @@ def around(calls: Sequence[Call], shown: Sequence[Call]) -> tuple[Call, ...]:
         call for call in calls if id(call) not in shown_ids and call.invoked_at <= end and call.returned_at >= start
     ]
     overlapping.sort(key=lambda call: abs(call.invoked_at - middle))
-    return tuple(sorted(overlapping[:AROUND_MAX], key=lambda call: call.invoked_at))
+    return tuple(sorted(overlapping[:SURROUNDING_CALLS_MAX], key=lambda call: call.invoked_at))

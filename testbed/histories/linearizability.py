@@ -12,22 +12,22 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from testbed.histories import blocks, chains, search, stages
-from testbed.histories.judgement import Impossible, Judgement, Verdict, around
+from testbed.histories.judgement import CheckResult, NoValidOrder, Verdict, surrounding_calls
 from testbed.histories.model import step
 from testbed.histories.records import Action, Call
 
-__all__ = ["STATES_MAX", "Judgement", "Verdict", "examine", "judge", "step"]
+__all__ = ["STATES_MAX", "CheckResult", "Verdict", "check_linearizability", "step", "verdict_of"]
 
 # States after which a key's history is called undecided rather than searched for hours.
 STATES_MAX = search.STATES_MAX
 
 
-def judge(calls: Sequence[Call]) -> Verdict:
-    """The verdict alone of `examine`."""
-    return examine(calls).verdict
+def verdict_of(calls: Sequence[Call]) -> Verdict:
+    """The verdict alone of `check_linearizability`."""
+    return check_linearizability(calls).verdict
 
 
-def examine(calls: Sequence[Call], states_max: int = STATES_MAX) -> Judgement:
+def check_linearizability(calls: Sequence[Call], states_max: int = STATES_MAX) -> CheckResult:
     """Judge the calls of one key, which begins without a value; eventual reads and refused calls are left out.
 
     Raises ValueError for insertions into a set, which testbed.histories.sets judges.
@@ -38,7 +38,7 @@ def examine(calls: Sequence[Call], states_max: int = STATES_MAX) -> Judgement:
     actions = {call.action for call in strong} - {Action.READ}
     method = "chains"
     try:
-        if chains.applies(strong):
+        if chains.is_unique_register(strong):
             return blocks.order_blocks(chains.make_blocks(strong))
         completed = [call for call in strong if not (call.is_open and call.action is Action.READ)]
         if actions == {Action.ADD}:
@@ -49,15 +49,15 @@ def examine(calls: Sequence[Call], states_max: int = STATES_MAX) -> Judgement:
             stages.check_stages(stages.list_stages(completed))
         else:
             return search.search(strong, states_max)
-    except Impossible as found:
-        return Judgement(
+    except NoValidOrder as found:
+        return CheckResult(
             verdict=Verdict.VIOLATED,
             method=method,
             reason=found.reason,
             calls=found.calls,
-            around=around(strong, found.calls),
+            around=surrounding_calls(strong, found.calls),
         )
-    return Judgement(verdict=Verdict.LINEARIZABLE, method=method)
+    return CheckResult(verdict=Verdict.LINEARIZABLE, method=method)
 
 
 def _are_unique(calls: Sequence[Call]) -> bool:

@@ -30,7 +30,7 @@ def step(value: str | None, call: Call) -> tuple[bool, str | None]:
     return fits, call.value if action is Action.PUT else None
 
 
-def needs(call: Call) -> tuple[bool, str | None]:
+def required_value(call: Call) -> tuple[bool, str | None]:
     """Whether `call` can only take effect on one value, and which."""
     action = call.action
     if action is Action.READ:

@@ -43,8 +43,8 @@ def _writes(call: Call) -> bool:
 
 
 def _observes(call: Call) -> bool:
-    is_told = call.action is Action.SWAP_IF or (not call.failed and (call.action is Action.READ or call.sees_old))
-    return is_told and not call.is_open
+    returns_value = call.action is Action.SWAP_IF or (not call.failed and (call.action is Action.READ or call.sees_old))
+    return returns_value and not call.is_open
 
 
 def _seen_by(call: Call) -> str | None:
@@ -101,7 +101,7 @@ class _Item:
         if len(values) > 1:
             yield f"regions differ: {dict(ends)}"
         elif values:
-            yield from self._problems_of_end(values.pop(), lost, clock_error_s)
+            yield from self._final_value_problems(values.pop(), lost, clock_error_s)
         for region, calls in self._calls.items():
             for call in filter(_observes, calls):
                 sources = self._sources(call)
@@ -110,7 +110,7 @@ class _Item:
                 elif not call.is_eventual and all(self._replacement(w, region, call.invoked_at) for w in sources[::-1]):
                     yield f"a value that {region} had replaced reappeared: {call.describe()}"
 
-    def _problems_of_end(self, value: str | None, lost: Collection[str], clock_error_s: float) -> Iterator[str]:
+    def _final_value_problems(self, value: str | None, lost: Collection[str], clock_error_s: float) -> Iterator[str]:
         kept = [region for region in self._calls if region not in lost]
         done = (call for region in kept for call in self._calls[region] if _writes(call) and call.outcome is Outcome.OK)
         last = max(done, key=_invoked_at, default=None)

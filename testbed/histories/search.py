@@ -15,8 +15,8 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from testbed.histories.judgement import AROUND_MAX, Judgement, Verdict, around
-from testbed.histories.model import is_observer, needs, step
+from testbed.histories.judgement import SURROUNDING_CALLS_MAX, CheckResult, Verdict, surrounding_calls
+from testbed.histories.model import is_observer, required_value, step
 from testbed.histories.records import Action, Call
 
 # Visited states after which a history is called undecided rather than searched for hours.
@@ -27,7 +27,7 @@ State = tuple[int, int, str | None]
 
 
 @dataclass(slots=True)
-class _Plan:
+class _Timeline:
     """The history as events in order of time, and what is known of it before the search.
 
     A call keeps the slot that it gets at its invocation until it returns; a mask has a bit for each slot.
@@ -42,34 +42,34 @@ class _Plan:
     # (whether it is a return, position of the call)
     events: list[tuple[bool, int]] = field(default_factory=list)
     # Before each event: the calls under way.
-    under_way: list[tuple[int, ...]] = field(default_factory=list)
+    in_flight: list[tuple[int, ...]] = field(default_factory=list)
     # The value that a completed call needs, where that value is written once.
     needs: list[str | None] = field(default_factory=list)
     # Such a value -> the last event that invokes a call which needs it.
     needed_until: dict[str, int] = field(default_factory=dict)
 
 
-def search(calls: Sequence[Call], states_max: int = STATES_MAX) -> Judgement:
+def search(calls: Sequence[Call], states_max: int = STATES_MAX) -> CheckResult:
     """Search an order for the calls of one key, which begins without a value."""
-    plan = _plan(relevant(calls))
-    furthest = _advance(plan, (0, 0, None))
+    timeline = _build_timeline(relevant(calls))
+    furthest = _advance(timeline, (0, 0, None))
     stack = [furthest]
     visited = {furthest}
     while stack:
         state = stack.pop()
-        if state[0] == len(plan.events):
-            return Judgement(verdict=Verdict.LINEARIZABLE, method="search", states=len(visited))
+        if state[0] == len(timeline.events):
+            return CheckResult(verdict=Verdict.LINEARIZABLE, method="search", states=len(visited))
         if state[0] > furthest[0]:
             furthest = state
-        for following in _successors(plan, state):
-            advanced = _advance(plan, following)
+        for following in _successors(timeline, state):
+            advanced = _advance(timeline, following)
             if advanced not in visited:
                 visited.add(advanced)
                 stack.append(advanced)
         if len(visited) > states_max:
             reason = f"the search visited more than STATES_MAX = {states_max} states"
-            return Judgement(verdict=Verdict.UNDECIDED, method="search", reason=reason, states=len(visited))
-    return _violation(plan, furthest, len(visited))
+            return CheckResult(verdict=Verdict.UNDECIDED, method="search", reason=reason, states=len(visited))
+    return _violation(timeline, furthest, len(visited))
 
 
 def relevant(calls: Sequence[Call]) -> list[Call]:
@@ -91,35 +91,35 @@ def relevant(calls: Sequence[Call]) -> list[Call]:
     return sorted(kept, key=lambda call: call.invoked_at)
 
 
-def _plan(calls: list[Call]) -> _Plan:
-    plan = _Plan(calls)
-    plan.is_observer = [is_observer(call) for call in calls]
-    seen = {needs(call)[1] for call in calls}
+def _build_timeline(calls: list[Call]) -> _Timeline:
+    timeline = _Timeline(calls)
+    timeline.is_observer = [is_observer(call) for call in calls]
+    seen = {required_value(call)[1] for call in calls}
     once = _written_once(calls)
     for call in calls:
-        plan.is_blind.append(call.action in (Action.PUT, Action.DELETE) and not needs(call)[0])
-        plan.is_unseen.append(plan.is_blind[-1] and call.action is Action.PUT and call.value not in seen)
-        value = needs(call)[1]
-        plan.needs.append(value if value in once and not call.is_open else None)
+        timeline.is_blind.append(call.action in (Action.PUT, Action.DELETE) and not required_value(call)[0])
+        timeline.is_unseen.append(timeline.is_blind[-1] and call.action is Action.PUT and call.value not in seen)
+        value = required_value(call)[1]
+        timeline.needs.append(value if value in once and not call.is_open else None)
     # Of equal times the invocation comes first: calls that touch are concurrent.
     timed = [(call.invoked_at, False, position) for position, call in enumerate(calls)]
     timed += [(call.returned_at, True, position) for position, call in enumerate(calls) if not call.is_open]
-    plan.events = [(is_return, position) for _, is_return, position in sorted(timed)]
-    plan.bits = [0] * len(calls)
+    timeline.events = [(is_return, position) for _, is_return, position in sorted(timed)]
+    timeline.bits = [0] * len(calls)
     free: list[int] = []
-    under_way: dict[int, None] = {}
-    for number, (is_return, position) in enumerate(plan.events):
-        plan.under_way.append(tuple(under_way))
+    in_flight: dict[int, None] = {}
+    for number, (is_return, position) in enumerate(timeline.events):
+        timeline.in_flight.append(tuple(in_flight))
         if is_return:
-            del under_way[position]
-            free.append(plan.bits[position])
+            del in_flight[position]
+            free.append(timeline.bits[position])
             continue
-        plan.bits[position] = free.pop() if free else 1 << len(under_way)
-        under_way[position] = None
-        value = plan.needs[position]
+        timeline.bits[position] = free.pop() if free else 1 << len(in_flight)
+        in_flight[position] = None
+        value = timeline.needs[position]
         if value is not None:
-            plan.needed_until[value] = number
-    return plan
+            timeline.needed_until[value] = number
+    return timeline
 
 
 def _written_once(calls: Sequence[Call]) -> set[str | None]:
@@ -129,50 +129,50 @@ def _written_once(calls: Sequence[Call]) -> set[str | None]:
     return {value for value, count in writers.items() if count == 1}
 
 
-def _advance(plan: _Plan, state: State) -> State:
+def _advance(timeline: _Timeline, state: State) -> State:
     """Pass events until a call returns that has not taken effect.
 
     A call that only observes, and observes what is there, takes effect at once: every order stays one when it is moved
     to the first place where it fits.
     """
     number, mask, value = state
-    for position in plan.under_way[number] if number < len(plan.events) else ():
-        if plan.is_observer[position] and step(value, plan.calls[position])[0]:
-            mask |= plan.bits[position]
-    while number < len(plan.events):
-        is_return, position = plan.events[number]
-        bit = plan.bits[position]
+    for position in timeline.in_flight[number] if number < len(timeline.events) else ():
+        if timeline.is_observer[position] and step(value, timeline.calls[position])[0]:
+            mask |= timeline.bits[position]
+    while number < len(timeline.events):
+        is_return, position = timeline.events[number]
+        bit = timeline.bits[position]
         if is_return:
             if not mask & bit:
                 break
             mask &= ~bit
-        elif plan.is_observer[position] and step(value, plan.calls[position])[0]:
+        elif timeline.is_observer[position] and step(value, timeline.calls[position])[0]:
             mask |= bit
         number += 1
     return number, mask, value
 
 
-def _successors(plan: _Plan, state: State) -> list[State]:
+def _successors(timeline: _Timeline, state: State) -> list[State]:
     """What one more call under way makes of the state, while one that has not taken effect returns.
 
     The best guess is last, to be tried first: the returning call itself, then one that makes the value it needs, then
     the others, those that return first before those that return last.
     """
     number, mask, value = state
-    returning = plan.events[number][1]
-    does_need, wanted = needs(plan.calls[returning])
-    untaken = [position for position in plan.under_way[number] if not mask & plan.bits[position]]
+    returning = timeline.events[number][1]
+    is_required, wanted = required_value(timeline.calls[returning])
+    untaken = [position for position in timeline.in_flight[number] if not mask & timeline.bits[position]]
     # A value that nobody writes again cannot be lost before all who need it have seen it.
-    if value is not None and plan.needed_until.get(value, -1) > number:
+    if value is not None and timeline.needed_until.get(value, -1) > number:
         return []
-    needing = [position for position in untaken if value is not None and plan.needs[position] == value]
+    needing = [position for position in untaken if value is not None and timeline.needs[position] == value]
     # What nobody saw can have happened just before anything that overwrites it.
-    unseen = sum(plan.bits[position] for position in untaken if plan.is_unseen[position])
+    unseen = sum(timeline.bits[position] for position in untaken if timeline.is_unseen[position])
     found: list[tuple[int, float, State]] = []
     alike: set[tuple[Action, str | None, str | None]] = set()
     for position in untaken:
-        call = plan.calls[position]
-        if plan.is_observer[position] or (needing and needing != [position]):
+        call = timeline.calls[position]
+        if timeline.is_observer[position] or (needing and needing != [position]):
             continue
         if call.is_open:
             # Of open calls that do the same, the first invoked can always stand for the others.
@@ -182,28 +182,28 @@ def _successors(plan: _Plan, state: State) -> list[State]:
             alike.add(kind)
         fits, after = step(value, call)
         if fits:
-            guess = 2 if position == returning else int(does_need and after == wanted)
-            taken = mask | plan.bits[position] | (unseen if plan.is_blind[position] else 0)
+            guess = 2 if position == returning else int(is_required and after == wanted)
+            taken = mask | timeline.bits[position] | (unseen if timeline.is_blind[position] else 0)
             found.append((guess, -call.returned_at, (number, taken, after)))
     found.sort(key=lambda one: one[:2])
     return [following for _, _, following in found]
 
 
-def _violation(plan: _Plan, furthest: State, states: int) -> Judgement:
+def _violation(timeline: _Timeline, furthest: State, states: int) -> CheckResult:
     number, mask, value = furthest
-    stuck = plan.calls[plan.events[number][1]]
+    stuck = timeline.calls[timeline.events[number][1]]
     others = [
-        plan.calls[position]
-        for position in plan.under_way[number]
-        if plan.calls[position] is not stuck and not mask & plan.bits[position]
+        timeline.calls[position]
+        for position in timeline.in_flight[number]
+        if timeline.calls[position] is not stuck and not mask & timeline.bits[position]
     ]
     shown = "nothing" if value is None else repr(value)
-    return Judgement(
+    return CheckResult(
         verdict=Verdict.VIOLATED,
         method="search",
         reason=f"no order fits all calls; in the longest valid order, the value is {shown} and this "
         "call cannot take effect before it returns",
         calls=(stuck,),
-        around=tuple(others[:AROUND_MAX]) or around(plan.calls, [stuck]),
+        around=tuple(others[:SURROUNDING_CALLS_MAX]) or surrounding_calls(timeline.calls, [stuck]),
         states=states,
     )

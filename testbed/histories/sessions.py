@@ -16,7 +16,7 @@ from typing import Protocol
 
 from testbed.histories import chains
 from testbed.histories.records import Action, Call, by_key, elements_of
-from testbed.histories.staleness import Seen, SessionReport, grouped, summed
+from testbed.histories.staleness import ReadStaleness, SessionReport, summarize, summarize_by_az
 
 # Newer versions that are counted one by one; a read that is further behind is reported as this far.
 VERSIONS_COUNTED_MAX = 10_000
@@ -41,7 +41,7 @@ class Versions(Protocol):
 
 def report_sessions(calls: Iterable[Call]) -> SessionReport:
     """Judge the eventual reads of a history; their clients' own writes count, whoever else wrote."""
-    rows: list[tuple[tuple[str, str], Seen]] = []
+    rows: list[tuple[tuple[str, str], ReadStaleness]] = []
     phantoms: list[str] = []
     unjudged = 0
     for own in by_key(calls).values():
@@ -54,11 +54,11 @@ def report_sessions(calls: Iterable[Call]) -> SessionReport:
             continue
         phantoms += [f"{why}: {read.describe()}" for read in reads if (why := versions.phantom(read))]
         sound = [read for read in reads if not versions.phantom(read)]
-        rows += _judged(sound, own, versions)
+        rows += _measure_reads(sound, own, versions)
     return SessionReport(
-        total=summed([seen for _, seen in rows]),
-        by_router_az=grouped(((router_az, ""), seen) for (router_az, _), seen in rows),
-        by_az=grouped(rows),
+        total=summarize([seen for _, seen in rows]),
+        by_router_az=summarize_by_az(((router_az, ""), seen) for (router_az, _), seen in rows),
+        by_az=summarize_by_az(rows),
         phantoms=tuple(phantoms),
         unjudged=unjudged,
     )
@@ -67,13 +67,15 @@ def report_sessions(calls: Iterable[Call]) -> SessionReport:
 def _versions(calls: Sequence[Call]) -> Versions | None:
     written = {call.action for call in calls} - {Action.READ}
     if written in ({Action.ADD}, {Action.APPEND}):
-        return _Counted.of(calls)
-    return _Written.of(calls) if chains.applies(calls) else None
+        return _CountedVersions.of(calls)
+    return _RegisterVersions.of(calls) if chains.is_unique_register(calls) else None
 
 
-def _judged(reads: Sequence[Call], calls: Sequence[Call], versions: Versions) -> list[tuple[tuple[str, str], Seen]]:
-    seen_before = _Marks.of((read for read in reads), versions)
-    own_writes = _Marks.of(
+def _measure_reads(
+    reads: Sequence[Call], calls: Sequence[Call], versions: Versions
+) -> list[tuple[tuple[str, str], ReadStaleness]]:
+    seen_before = _ClientMarks.of((read for read in reads), versions)
+    own_writes = _ClientMarks.of(
         (call for call in calls if call.action is not Action.READ and not call.is_open and not call.failed), versions
     )
     rows = []
@@ -83,7 +85,7 @@ def _judged(reads: Sequence[Call], calls: Sequence[Call], versions: Versions) ->
         rows.append(
             (
                 (read.router_az, read.served_az),
-                Seen(
+                ReadStaleness(
                     newer,
                     (read.invoked_at - since) * 1000 if newer else 0.0,
                     seen_before.highest(read.client, read.invoked_at) > limit,
@@ -95,14 +97,14 @@ def _judged(reads: Sequence[Call], calls: Sequence[Call], versions: Versions) ->
 
 
 @dataclass(slots=True)
-class _Marks:
+class _ClientMarks:
     """For each client: times of return, and the highest mark until then."""
 
     times: dict[str, list[float]] = field(default_factory=dict)
     marks: dict[str, list[float]] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, calls: Iterable[Call], versions: Versions) -> _Marks:
+    def of(cls, calls: Iterable[Call], versions: Versions) -> _ClientMarks:
         """Collect the marks of these calls."""
         marks = cls()
         for call in sorted(calls, key=lambda call: call.returned_at):
@@ -121,7 +123,7 @@ class _Marks:
 
 
 @dataclass(slots=True)
-class _Written:
+class _RegisterVersions:
     """A register whose values are unique: a version's mark is when its write was invoked."""
 
     invoked_at: dict[str, float]
@@ -132,7 +134,7 @@ class _Written:
     order: list[tuple[float, float]]
 
     @classmethod
-    def of(cls, calls: Sequence[Call]) -> _Written:
+    def of(cls, calls: Sequence[Call]) -> _RegisterVersions:
         """The versions in these calls."""
         invoked_at: dict[str, float] = {}
         known_at: dict[str, float] = {}
@@ -183,7 +185,7 @@ class _Written:
 
 
 @dataclass(slots=True)
-class _Counted:
+class _CountedVersions:
     """A counter, or a list by its length: a version's mark is its number."""
 
     is_list: bool
@@ -194,7 +196,7 @@ class _Counted:
     elements: dict[str, float]
 
     @classmethod
-    def of(cls, calls: Sequence[Call]) -> _Counted:
+    def of(cls, calls: Sequence[Call]) -> _CountedVersions:
         """The versions in these calls."""
         is_list = any(call.action is Action.APPEND for call in calls)
         changes = [call for call in calls if call.action is not Action.READ and not call.failed]
@@ -212,12 +214,12 @@ class _Counted:
     def phantom(self, read: Call) -> str:
         """Why nobody can have written what the read saw; empty: somebody can."""
         if self.is_list:
-            strange = [
+            phantoms = [
                 element
                 for element in elements_of(read.observed)
                 if self.elements.get(element, math.inf) > read.returned_at
             ]
-            return f"{strange[0]!r} was not appended" if strange else ""
+            return f"{phantoms[0]!r} was not appended" if phantoms else ""
         tried = bisect.bisect_right(self.attempts, read.returned_at)
         return f"only {tried} additions had been attempted" if int(read.observed or "0") > tried else ""
 

@@ -64,7 +64,7 @@ def check_set(calls: Sequence[Call]) -> SetReport:
         if began.get(element, math.inf) > call.returned_at
     ]
     acknowledged = [call for call in inserts if not call.is_open]
-    missing, resurrected = _follow(strong, acknowledged)
+    missing, resurrected = _missing_and_resurrected(strong, acknowledged)
     last_began = strong[-1].invoked_at if strong else -math.inf
     return SetReport(
         acknowledged=len(acknowledged),
@@ -77,7 +77,7 @@ def check_set(calls: Sequence[Call]) -> SetReport:
     )
 
 
-def _follow(strong: Sequence[Call], acknowledged: Sequence[Call]) -> tuple[list[str], list[str]]:
+def _missing_and_resurrected(strong: Sequence[Call], acknowledged: Sequence[Call]) -> tuple[list[str], list[str]]:
     """Elements that are missing at the end, and those that were missing and came back."""
     # When an element was known to be there: it was acknowledged, or a read that showed it had returned.
     facts: list[tuple[float, list[str]]] = [(call.returned_at, [call.value or ""]) for call in acknowledged]

@@ -15,7 +15,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from testbed.histories.judgement import Impossible
+from testbed.histories.judgement import NoValidOrder
 from testbed.histories.records import Action, Call, elements_of
 
 
@@ -23,15 +23,16 @@ from testbed.histories.records import Action, Call, elements_of
 class Stages:
     """Stage k begins with `adders[k]`, when it is known, and goes on with those who saw its value.
 
-    `loose` are additions of unknown place that must or may happen; `holes_allowed`: they may fill stages without adder.
+    `unplaced` are additions of unknown place that must or may happen; `allows_gaps`: they may fill stages without
+    adder.
     """
 
     adders: list[Call | None] = field(default_factory=lambda: [None])
     observers: list[list[Call]] = field(default_factory=lambda: [[]])
-    loose: list[Call] = field(default_factory=list)
-    holes_allowed: bool = True
+    unplaced: list[Call] = field(default_factory=list)
+    allows_gaps: bool = True
 
-    def reach(self, stage: int) -> None:
+    def extend_to(self, stage: int) -> None:
         """Make room for `stage`."""
         while len(self.adders) <= stage:
             self.adders.append(None)
@@ -49,18 +50,18 @@ def counter_stages(calls: Sequence[Call]) -> Stages:
     attempts = sum(call.action is Action.ADD for call in calls)
     for call in calls:
         if call.action is Action.ADD and (call.is_open or call.observed is None):
-            stages.loose.append(call)
+            stages.unplaced.append(call)
             continue
         stage = int(call.observed or "0")
         if not 0 <= stage <= attempts or (call.observed == "0"):
-            raise Impossible(f"a call saw {stage}, which cannot result from {attempts} attempted additions", [call])
-        stages.reach(stage)
+            raise NoValidOrder(f"a call saw {stage}, which cannot result from {attempts} attempted additions", [call])
+        stages.extend_to(stage)
         if call.action is Action.READ:
             stages.observers[stage].append(call)
             continue
         other = stages.adders[stage]
         if other is not None or stage == 0:
-            raise Impossible(f"two additions produced the same sum {stage}", [one for one in (other, call) if one])
+            raise NoValidOrder(f"two additions produced the same sum {stage}", [one for one in (other, call) if one])
         stages.adders[stage] = call
     return stages
 
@@ -71,15 +72,15 @@ def list_stages(calls: Sequence[Call]) -> Stages:
     longest = max(seen, key=lambda call: len(call.observed or ""), default=None)
     elements = elements_of(longest.observed) if longest is not None else []
     appended = {call.value: call for call in calls if call.action is Action.APPEND}
-    stages = Stages(holes_allowed=False)
-    stages.reach(len(elements))
+    stages = Stages(allows_gaps=False)
+    stages.extend_to(len(elements))
     whole = longest.observed or "" if longest is not None else ""
     for number, element in enumerate(elements, start=1):
         adder = appended.pop(element, None)
         if adder is None:
             assert longest is not None
             why = "appears twice in a list" if element in elements[: number - 1] else "was never appended"
-            raise Impossible(f"the element {element!r} {why}", [longest])
+            raise NoValidOrder(f"the element {element!r} {why}", [longest])
         stages.adders[number] = adder
     # Lengths of the texts of all prefixes, to find the stage of what a call saw without taking it apart.
     lengths = [0, *itertools.accumulate(len(element) + 1 for element in elements)]
@@ -88,12 +89,12 @@ def list_stages(calls: Sequence[Call]) -> Stages:
         stage = bisect.bisect_left(lengths, len(text) + 1) if text else 0
         if not whole.startswith(text) or (text and (stage >= len(lengths) or lengths[stage] != len(text) + 1)):
             assert longest is not None
-            raise Impossible("two calls saw different lists, and neither is a prefix of the other", [call, longest])
+            raise NoValidOrder("two calls saw different lists, and neither is a prefix of the other", [call, longest])
         if call.action is Action.READ:
             stages.observers[stage].append(call)
         elif stages.adders[stage] is not call:
-            raise Impossible("an append saw a list that does not end with its element", [call])
-    stages.loose = [call for call in appended.values() if not call.is_open]
+            raise NoValidOrder("an append saw a list that does not end with its element", [call])
+    stages.unplaced = [call for call in appended.values() if not call.is_open]
     return stages
 
 
@@ -109,7 +110,7 @@ def check_stages(stages: Stages) -> None:
         for call in stages.calls_of(stage):
             before = current if adder is None or call is adder else _later(current, adder)
             if before is not None and call.returned_at < before.invoked_at:
-                raise Impossible(
+                raise NoValidOrder(
                     f"the second call returned before the first was invoked, but took effect after it, at stage "
                     f"{stage}",
                     [before, call],
@@ -117,14 +118,14 @@ def check_stages(stages: Stages) -> None:
         for call in stages.calls_of(stage):
             current = _later(current, call)
     latest[count] = current
-    _fill(stages, latest)
+    _fill_gaps(stages, latest)
 
 
 def _later(one: Call | None, other: Call) -> Call:
     return other if one is None or other.invoked_at > one.invoked_at else one
 
 
-def _fill(stages: Stages, latest: Sequence[Call | None]) -> None:
+def _fill_gaps(stages: Stages, latest: Sequence[Call | None]) -> None:
     """Give every stage without adder a loose addition: of those invoked in time, the one that returned first."""
     count = len(stages.adders)
     # The call of this or a later stage that returned first: an addition has to be invoked before.
@@ -135,7 +136,7 @@ def _fill(stages: Stages, latest: Sequence[Call | None]) -> None:
             key=lambda call: call.returned_at,
             default=None,
         )
-    waiting = sorted(stages.loose, key=lambda call: call.invoked_at, reverse=True)
+    waiting = sorted(stages.unplaced, key=lambda call: call.invoked_at, reverse=True)
     ready: list[tuple[float, float, int, Call]] = []
     number = itertools.count()
     for stage in range(1, count):
@@ -143,11 +144,11 @@ def _fill(stages: Stages, latest: Sequence[Call | None]) -> None:
             continue
         deadline = first[stage]
         limit = math.inf if deadline is None else deadline.returned_at
-        while stages.holes_allowed and waiting and waiting[-1].invoked_at <= limit:
+        while stages.allows_gaps and waiting and waiting[-1].invoked_at <= limit:
             call = waiting.pop()
             heapq.heappush(ready, (call.returned_at, call.invoked_at, next(number), call))
         if not ready:
-            raise Impossible(
+            raise NoValidOrder(
                 f"the sum {stage} is impossible: fewer additions were invoked before this call returned",
                 [deadline] if deadline is not None else [],
             )
@@ -159,4 +160,6 @@ def _fill(stages: Stages, latest: Sequence[Call | None]) -> None:
 
 def _check_not_late(call: Call, before: Call | None) -> None:
     if before is not None and call.returned_at < before.invoked_at:
-        raise Impossible("a call did not see an addition that had returned before the call was invoked", [call, before])
+        raise NoValidOrder(
+            "a call did not see an addition that had returned before the call was invoked", [call, before]
+        )

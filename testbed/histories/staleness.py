@@ -20,7 +20,7 @@ PHANTOMS_SHOWN_MAX = 20
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class ReadStaleness:
     """What one eventual read proves. `versions` newer ones had been acknowledged before it began, the first of them
     `stale_ms` before."""
 
@@ -31,7 +31,7 @@ class Seen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Reads:
+class ReadStatistics:
     """Figures of a group of eventual reads; a "" as AZ is one that was not written down.
 
     `stale_ms` figures are over the stale reads: time from the acknowledgement of a newer value to the read's
@@ -60,9 +60,9 @@ class SessionReport:
     `unjudged` reads are of keys whose versions have no order (sets, banks, values written again).
     """
 
-    total: Reads
-    by_router_az: tuple[Reads, ...]
-    by_az: tuple[Reads, ...]
+    total: ReadStatistics
+    by_router_az: tuple[ReadStatistics, ...]
+    by_az: tuple[ReadStatistics, ...]
     phantoms: tuple[str, ...]
     unjudged: int
 
@@ -72,12 +72,12 @@ class SessionReport:
         return not self.phantoms
 
 
-def summed(seen: Sequence[Seen], router_az: str = "", served_az: str = "") -> Reads:
+def summarize(seen: Sequence[ReadStaleness], router_az: str = "", served_az: str = "") -> ReadStatistics:
     """The figures of these reads."""
     ages = sorted(one.stale_ms for one in seen if one.versions)
     counts = Counter(bisect.bisect_left(BUCKETS_MS, age) for age in ages)
     versions = Counter(one.versions for one in seen if one.versions)
-    return Reads(
+    return ReadStatistics(
         router_az=router_az,
         served_az=served_az,
         reads=len(seen),
@@ -117,7 +117,7 @@ def to_text(report: SessionReport) -> str:
     return "\n".join(lines)
 
 
-def _line(name: str, row: Reads) -> str:
+def _line(name: str, row: ReadStatistics) -> str:
     stale = f"{row.stale} stale ({100 * row.stale / row.reads:.2f} %)"
     text = f"{name}: {row.reads} reads, {stale}, went back {row.went_back}, missed own write {row.missed_own_write}"
     if row.stale:
@@ -125,9 +125,9 @@ def _line(name: str, row: Reads) -> str:
     return text
 
 
-def grouped(rows: Iterable[tuple[tuple[str, str], Seen]]) -> tuple[Reads, ...]:
+def summarize_by_az(rows: Iterable[tuple[tuple[str, str], ReadStaleness]]) -> tuple[ReadStatistics, ...]:
     """The figures of each pair of (router's AZ, answering AZ)."""
-    groups: dict[tuple[str, str], list[Seen]] = {}
+    groups: dict[tuple[str, str], list[ReadStaleness]] = {}
     for pair, seen in rows:
         groups.setdefault(pair, []).append(seen)
-    return tuple(summed(seen, *pair) for pair, seen in sorted(groups.items()))
+    return tuple(summarize(seen, *pair) for pair, seen in sorted(groups.items()))

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from runtime.json_type import Json
 from testbed.histories.records import Outcome
 from testbed.histories.stream_records import Change, change_of
-from testbed.histories.stream_writer import Ask, Reply
+from testbed.histories.stream_writer import Reply, SendRequest
 
 # As asyncio.gather: a partition that does not answer must not hold up the others.
 Gather = Callable[..., Awaitable[Sequence[object]]]
@@ -47,7 +47,12 @@ def _partition_of(shard: str) -> int:
 
 class StreamConsumer:
     def __init__(
-        self, arn: str, ask: Ask, gather: Gather, draw: random.Random, last_trimmed: Callable[[int], int] | None = None
+        self,
+        arn: str,
+        send: SendRequest,
+        gather: Gather,
+        rng: random.Random,
+        last_trimmed: Callable[[int], int] | None = None,
     ) -> None:
         """`last_trimmed` knows a partition's last sequence number that is truly gone; None: nothing may go."""
         self.arn = arn
@@ -59,9 +64,9 @@ class StreamConsumer:
         self.problems: list[str] = []
         # By shard, what CHILD_SHARDS said when the shard had been read to its end.
         self._children: dict[str, list[str]] = {}
-        self._ask = ask
+        self._send = send
         self._gather = gather
-        self._draw = draw
+        self._rng = rng
         self._last_trimmed = last_trimmed
 
     @property
@@ -125,83 +130,87 @@ class StreamConsumer:
         lineage = self.lineages.get(_partition_of(shard))
         return lineage is not None and shard <= lineage.finished_shard
 
-    async def _follow(self, at: Lineage, shards: Sequence[Json], limit: int) -> bool:
+    async def _follow(self, lineage: Lineage, shards: Sequence[Json], limit: int) -> bool:
         for shard in shards:
             name = shard["ShardId"]
-            if name <= at.finished_shard:
+            if name <= lineage.finished_shard:
                 continue
-            if name != at.shard:
+            if name != lineage.shard:
                 parent = shard.get("ParentShardId", "")
-                is_in_other_partition = bool(parent) and _partition_of(parent) != at.partition
-                if not (self._is_finished(parent) if is_in_other_partition else parent == at.finished_shard):
+                is_in_other_partition = bool(parent) and _partition_of(parent) != lineage.partition
+                if not (self._is_finished(parent) if is_in_other_partition else parent == lineage.finished_shard):
                     if self._last_trimmed is None or shard is not shards[0]:
-                        self.problems.append(f"{shard} is not the child of {at.finished_shard or 'nothing'}")
-                    at.runs.append([])
-                at.shard, at.iterator, at.checkpoint = name, None, ""
-            if not await self._drain(at, limit):
+                        self.problems.append(f"{shard} is not the child of {lineage.finished_shard or 'nothing'}")
+                    lineage.runs.append([])
+                lineage.shard, lineage.iterator, lineage.checkpoint = name, None, ""
+            if not await self._drain(lineage, limit):
                 return False
-            if at.finished_shard != name:
+            if lineage.finished_shard != name:
                 # Of a closed shard: the replica that answered is behind.
                 return "EndingSequenceNumber" not in shard["SequenceNumberRange"]
         return True
 
-    async def _drain(self, at: Lineage, limit: int) -> bool:
+    async def _drain(self, lineage: Lineage, limit: int) -> bool:
         for _ in range(_PAGES_MAX):
-            reply = await self._page(at, limit)
+            reply = await self._page(lineage, limit)
             if reply.error.startswith(_TRIMMED):
-                if not self._has_missed(at):
-                    self.problems.append(f"{at.shard}: {_TRIMMED}, but nothing after {at.last_sequence} is trimmed")
-                at.checkpoint = ""
+                if not self._has_missed(lineage):
+                    self.problems.append(
+                        f"{lineage.shard}: {_TRIMMED}, but nothing after {lineage.last_sequence} is trimmed"
+                    )
+                lineage.checkpoint = ""
             if reply.error:
-                at.iterator = None
+                lineage.iterator = None
             if reply.outcome is not Outcome.OK:
                 return False
-            self._take(at, reply.body["Records"])
-            at.iterator = reply.body.get("NextShardIterator")
-            if at.iterator is None:
-                at.finished_shard = at.shard
+            self._store_records(lineage, reply.body["Records"])
+            lineage.iterator = reply.body.get("NextShardIterator")
+            if lineage.iterator is None:
+                lineage.finished_shard = lineage.shard
                 self.finished_shards += 1
-                await self._note_children(at.shard)
-            if at.iterator is None or not reply.body["Records"]:
+                await self._record_children(lineage.shard)
+            if lineage.iterator is None or not reply.body["Records"]:
                 return True
         return False
 
-    async def _note_children(self, shard: str) -> None:
+    async def _record_children(self, shard: str) -> None:
         """Many consumers ask for them only once."""
         request = {"StreamArn": self.arn, "ShardFilter": {"Type": "CHILD_SHARDS", "ShardId": shard}}
         reply = await self._call("DescribeStream", request)
         if reply.outcome is Outcome.OK:
             self._children[shard] = [child["ShardId"] for child in reply.body["StreamDescription"]["Shards"]]
 
-    async def _page(self, at: Lineage, limit: int) -> Reply:
-        if at.iterator is None or self._draw.random() < _RESTART_PROBABILITY:
-            request = {"StreamArn": self.arn, "ShardId": at.shard, "ShardIteratorType": "TRIM_HORIZON"}
-            if at.checkpoint:
-                request |= {"ShardIteratorType": "AFTER_SEQUENCE_NUMBER", "SequenceNumber": at.checkpoint}
+    async def _page(self, lineage: Lineage, limit: int) -> Reply:
+        if lineage.iterator is None or self._rng.random() < _RESTART_PROBABILITY:
+            request = {"StreamArn": self.arn, "ShardId": lineage.shard, "ShardIteratorType": "TRIM_HORIZON"}
+            if lineage.checkpoint:
+                request |= {"ShardIteratorType": "AFTER_SEQUENCE_NUMBER", "SequenceNumber": lineage.checkpoint}
             reply = await self._call("GetShardIterator", request)
             if reply.outcome is not Outcome.OK:
                 return reply
-            at.iterator = reply.body["ShardIterator"]
-        return await self._call("GetRecords", {"ShardIterator": at.iterator, "Limit": limit})
+            lineage.iterator = reply.body["ShardIterator"]
+        return await self._call("GetRecords", {"ShardIterator": lineage.iterator, "Limit": limit})
 
-    def _take(self, at: Lineage, records: Sequence[Json]) -> None:
+    def _store_records(self, lineage: Lineage, records: Sequence[Json]) -> None:
         # Only the trim horizon may skip records without saying so.
-        if not at.checkpoint and self._has_missed(at):
-            at.runs.append([])
+        if not lineage.checkpoint and self._has_missed(lineage):
+            lineage.runs.append([])
         for record in records:
             change = change_of(record)
-            at.checkpoint = record["dynamodb"]["SequenceNumber"]
-            if change.sequence <= at.last_sequence:
-                self.problems.append(f"{at.shard}: {change} is out of order: it came after {at.last_sequence}")
-            at.last_sequence = change.sequence
-            at.runs[-1].append(change)
+            lineage.checkpoint = record["dynamodb"]["SequenceNumber"]
+            if change.sequence <= lineage.last_sequence:
+                self.problems.append(
+                    f"{lineage.shard}: {change} is out of order: it came after {lineage.last_sequence}"
+                )
+            lineage.last_sequence = change.sequence
+            lineage.runs[-1].append(change)
             self.records.append(record)
 
-    def _has_missed(self, at: Lineage) -> bool:
-        return self._last_trimmed is not None and self._last_trimmed(at.partition) > at.last_sequence
+    def _has_missed(self, lineage: Lineage) -> bool:
+        return self._last_trimmed is not None and self._last_trimmed(lineage.partition) > lineage.last_sequence
 
     async def _call(self, action: str, request: Json) -> Reply:
-        reply = await self._ask(action, request)
+        reply = await self._send(action, request)
         expected = (_TRIMMED, _EXPIRED, _NOT_FOUND) if self._last_trimmed else (_TRIMMED, _EXPIRED)
         if reply.error and not reply.error.startswith(expected):
             self.problems.append(f"{action} {request} failed with {reply.error}")

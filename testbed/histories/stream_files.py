@@ -12,13 +12,20 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from pathlib import Path
 
-from testbed.histories.files import LINE_CHARACTERS_MAX, MARK, History, HistoryError, history_in, numbered_lines
+from testbed.histories.files import (
+    FORMAT_KEY,
+    LINE_CHARACTERS_MAX,
+    History,
+    HistoryError,
+    numbered_lines,
+    parse_history,
+)
 from testbed.histories.stream_records import Change, NotARecord, change_of
 
 # An indented event of 6 MB fits.
 DOCUMENT_CHARACTERS_MAX = 64 << 20
 _HEAD_LINES = 10
-_OF_A_STREAM = re.compile(r"""["'](Records|dynamodb|eventName|eventID)["']\s*:""")
+_STREAM_FIELD = re.compile(r"""["'](Records|dynamodb|eventName|eventID)["']\s*:""")
 _STRING = re.compile(r'"(?:[^"\\]++|\\.)*+"?')
 _NOT_SPACE = re.compile(r"\S")
 
@@ -28,16 +35,16 @@ def load_any(path: Path) -> History | list[Change]:
     # Opened once: it may be a pipe.
     with numbered_lines(path) as lines:
         head = list(islice((numbered for numbered in lines if numbered[1].strip()), 1))
-        if head and f'"{MARK}"' not in head[0][1]:
+        if head and f'"{FORMAT_KEY}"' not in head[0][1]:
             head += islice(lines, _HEAD_LINES)
-            if any(_OF_A_STREAM.search(line) for _, line in head):
+            if any(_STREAM_FIELD.search(line) for _, line in head):
                 return list(_changes(path, chain(head, lines)))
-        return history_in(path, chain(head, lines))
+        return parse_history(path, chain(head, lines))
 
 
 def _changes(path: Path, lines: Iterable[tuple[int, str]]) -> Iterator[Change]:
     decoder = json.JSONDecoder()
-    for number, text in _balanced(path, lines):
+    for number, text in _balanced_chunks(path, lines):
         end = 0
         try:
             while start := _NOT_SPACE.search(text, end):
@@ -52,7 +59,7 @@ def _changes(path: Path, lines: Iterable[tuple[int, str]]) -> Iterator[Change]:
             raise HistoryError(f"{path}, line {number}: {error}") from error
 
 
-def _balanced(path: Path, lines: Iterable[tuple[int, str]]) -> Iterator[tuple[int, str]]:
+def _balanced_chunks(path: Path, lines: Iterable[tuple[int, str]]) -> Iterator[tuple[int, str]]:
     """Runs of lines that close the brackets which they open, each with the number of its first."""
     run: list[str] = []
     first = depth = characters = 0

@@ -25,7 +25,7 @@ class Reply(NamedTuple):
 
 
 # Operation and request.
-Ask = Callable[[str, Json], Awaitable[Reply]]
+SendRequest = Callable[[str, Json], Awaitable[Reply]]
 
 
 class StreamWriter:
@@ -49,17 +49,17 @@ class StreamWriter:
         self._repeats_tokens = repeats_tokens
         self._last_item: Json | None = None
 
-    async def step(self, ask: Ask, draw: random.Random) -> None:
+    async def step(self, send: SendRequest, rng: random.Random) -> None:
         """One request, or a transaction and its repeat."""
 
         async def checked(action: str, request: Json) -> Reply:
-            reply = await ask(action, request)
+            reply = await send(action, request)
             if reply.error:
                 self.problems.append(f"{action} {request} failed with {reply.error}")
             return reply
 
         kinds = (self._put, self._update, self._delete, self._put_same, self._batch, self._transact)
-        await draw.choices(kinds, (3, 2, 1, 2, 1, 1))[0](checked, draw)
+        await rng.choices(kinds, (3, 2, 1, 2, 1, 1))[0](checked, rng)
 
     def _begin(self, key: Json, *, deletes: bool = False) -> tuple[Write, Json]:
         item = {**key, self._attribute: {"S": f"s{len(self.writes)}"}}
@@ -75,59 +75,59 @@ class StreamWriter:
         if outcome is Outcome.OK:
             write.returned_at = self._now_s()
 
-    async def _single(self, ask: Ask, action: str, write: Write, request: Json) -> None:
-        reply = await ask(action, {"TableName": self.table, **request})
+    async def _single(self, send: SendRequest, action: str, write: Write, request: Json) -> None:
+        reply = await send(action, {"TableName": self.table, **request})
         self._end(write, reply.outcome)
         if "Attributes" in reply.body:
             write.replaced = item_text(reply.body["Attributes"])
 
-    async def _put(self, ask: Ask, draw: random.Random) -> None:
-        write, item = self._begin(draw.choice(self.keys))
-        condition = {"ConditionExpression": f"attribute_not_exists({self._attribute})"} if draw.random() < 0.2 else {}
-        await self._single(ask, "PutItem", write, {"Item": item, **condition})
+    async def _put(self, send: SendRequest, rng: random.Random) -> None:
+        write, item = self._begin(rng.choice(self.keys))
+        condition = {"ConditionExpression": f"attribute_not_exists({self._attribute})"} if rng.random() < 0.2 else {}
+        await self._single(send, "PutItem", write, {"Item": item, **condition})
         if write.outcome is Outcome.OK:
             self._last_item = item
 
-    async def _update(self, ask: Ask, draw: random.Random) -> None:
-        key = draw.choice(self.keys)
+    async def _update(self, send: SendRequest, rng: random.Random) -> None:
+        key = rng.choice(self.keys)
         write, item = self._begin(key)
         update = {"UpdateExpression": f"SET {self._attribute} = :v", **self._value_of(item)}
-        await self._single(ask, "UpdateItem", write, {"Key": key, "ReturnValues": "ALL_OLD", **update})
+        await self._single(send, "UpdateItem", write, {"Key": key, "ReturnValues": "ALL_OLD", **update})
 
-    async def _delete(self, ask: Ask, draw: random.Random) -> None:
-        key = draw.choice(self.keys)
+    async def _delete(self, send: SendRequest, rng: random.Random) -> None:
+        key = rng.choice(self.keys)
         write, _ = self._begin(key, deletes=True)
-        await self._single(ask, "DeleteItem", write, {"Key": key, "ReturnValues": "ALL_OLD"})
+        await self._single(send, "DeleteItem", write, {"Key": key, "ReturnValues": "ALL_OLD"})
 
-    async def _put_same(self, ask: Ask, _draw: random.Random) -> None:
+    async def _put_same(self, send: SendRequest, _rng: random.Random) -> None:
         """The item as it is, with its attributes in another order: whatever the answer, there must be no record."""
         if (item := self._last_item) is not None:
             condition = {"ConditionExpression": f"{self._attribute} = :v", **self._value_of(item)}
-            await ask("PutItem", {"TableName": self.table, "Item": dict(reversed(item.items())), **condition})
+            await send("PutItem", {"TableName": self.table, "Item": dict(reversed(item.items())), **condition})
 
-    def _several(self, draw: random.Random) -> list[tuple[Write, str, Json]]:
+    def _begin_several(self, rng: random.Random) -> list[tuple[Write, str, Json]]:
         parts = []
-        for key in draw.sample(self.keys, 3):
-            write, item = self._begin(key, deletes=draw.random() < 0.25)
+        for key in rng.sample(self.keys, 3):
+            write, item = self._begin(key, deletes=rng.random() < 0.25)
             parts.append((write, "Put", {"Item": item}) if write.image else (write, "Delete", {"Key": key}))
         return parts
 
-    async def _batch(self, ask: Ask, draw: random.Random) -> None:
-        parts = [(write, {f"{kind}Request": members}) for write, kind, members in self._several(draw)]
-        reply = await ask("BatchWriteItem", {"RequestItems": {self.table: [request for _, request in parts]}})
+    async def _batch(self, send: SendRequest, rng: random.Random) -> None:
+        parts = [(write, {f"{kind}Request": members}) for write, kind, members in self._begin_several(rng)]
+        reply = await send("BatchWriteItem", {"RequestItems": {self.table: [request for _, request in parts]}})
         left = reply.body.get("UnprocessedItems", {}).get(self.table, [])
         for write, request in parts:
             # A router also hands back what it does not know the end of.
             self._end(write, Outcome.UNKNOWN if request in left else reply.outcome)
 
-    async def _transact(self, ask: Ask, draw: random.Random) -> None:
-        parts = self._several(draw)
+    async def _transact(self, send: SendRequest, rng: random.Random) -> None:
+        parts = self._begin_several(rng)
         request = {
             "ClientRequestToken": f"{self.table}-{len(self.writes)}",
             "TransactItems": [{kind: {"TableName": self.table, **members}} for _, kind, members in parts],
         }
-        outcomes = [(await ask("TransactWriteItems", request)).outcome]
-        if self._repeats_tokens and (Outcome.UNKNOWN in outcomes or draw.random() < 0.3):
-            outcomes.append((await ask("TransactWriteItems", request)).outcome)
+        outcomes = [(await send("TransactWriteItems", request)).outcome]
+        if self._repeats_tokens and (Outcome.UNKNOWN in outcomes or rng.random() < 0.3):
+            outcomes.append((await send("TransactWriteItems", request)).outcome)
         for write, _, _ in parts:
             self._end(write, min(outcomes, key=(Outcome.OK, Outcome.UNKNOWN, Outcome.FAILED).index))

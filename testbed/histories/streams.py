@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from runtime.plurals import counted
-from testbed.histories.check import Finding
+from testbed.histories.check import CheckerFinding
 from testbed.histories.judgement import Verdict
 from testbed.histories.records import Outcome
 from testbed.histories.stream_records import Change, shortened
@@ -50,18 +50,18 @@ def check_chains(changes: Iterable[Change], *, began_empty: bool = False) -> lis
     for key, chain in by_item(changes).items():
         if began_empty and chain[0].event != "INSERT":
             problems.append(f"{shortened(key)}: {chain[0]} is the first record of an item that did not exist")
-        problems += [f"{shortened(key)}: {problem}" for problem in _of_chain(chain)]
+        problems += [f"{shortened(key)}: {problem}" for problem in _chain_problems(chain)]
     return problems
 
 
-def _of_chain(chain: Sequence[Change]) -> Iterator[str]:
+def _chain_problems(chain: Sequence[Change]) -> Iterator[str]:
     once: dict[int, Change] = {}
     for change in chain:
         if change.sequence in once:
             yield f"{change} is a duplicate: its sequence number appeared earlier"
         else:
             once[change.sequence] = change
-            yield from _of_record(change)
+            yield from _record_problems(change)
     for before, change in pairwise(once.values()):
         if change.sequence < before.sequence:
             yield f"{change} is out of order: it came after {before}"
@@ -76,7 +76,7 @@ def _of_chain(chain: Sequence[Change]) -> Iterator[str]:
             yield f"{before} and {change} have the same image, so one of them changes nothing"
 
 
-def _of_record(change: Change) -> Iterator[str]:
+def _record_problems(change: Change) -> Iterator[str]:
     for name, image, is_due in (
         ("OldImage", change.old, change.has_old and change.event != "INSERT"),
         ("NewImage", change.new, change.has_new and change.event != "REMOVE"),
@@ -97,27 +97,27 @@ def _difference(one: str | None, other: str | None) -> tuple[str, str]:
 def check_writes(changes: Iterable[Change], writes: Iterable[Write]) -> list[str]:
     """Acknowledged changes are there once and in their order, those in doubt at most once, and no others."""
     chains = by_item(changes)
-    asked: dict[str, list[Write]] = {key: [] for key in chains}
+    writes_by_key: dict[str, list[Write]] = {key: [] for key in chains}
     for write in writes:
-        asked.setdefault(write.key, []).append(write)
+        writes_by_key.setdefault(write.key, []).append(write)
     problems = []
-    for key, own in asked.items():
+    for key, own in writes_by_key.items():
         chain = chains.get(key, [])
-        found = [*_of_new_images(chain, own), *_of_old_images(chain, own)] or _of_counts(chain, own)
+        found = [*_new_image_problems(chain, own), *_old_image_problems(chain, own)] or _count_problems(chain, own)
         problems += [f"{key}: {problem}" for problem in found]
     return problems
 
 
-def _of_new_images(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
+def _new_image_problems(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
     if not all(change.has_new for change in chain):
         return
-    makers = {write.image: write for write in writes if write.image is not None}
+    writers = {write.image: write for write in writes if write.image is not None}
     seen: set[str] = set()
     last_invoked_at = -math.inf
     for change in chain:
         if change.new is None:
             continue
-        write = makers.get(change.new)
+        write = writers.get(change.new)
         if write is None or write.outcome is Outcome.FAILED:
             yield f"{change} shows {change.new}, which {'was rejected' if write else 'was never written'}"
             continue
@@ -127,12 +127,12 @@ def _of_new_images(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator
             yield f"{change} is out of order: it was acknowledged before the write of an earlier record began"
         seen.add(change.new)
         last_invoked_at = max(last_invoked_at, write.invoked_at)
-    for image, write in makers.items():
+    for image, write in writers.items():
         if write.outcome is Outcome.OK and image not in seen:
             yield f"lost: {image} was acknowledged at {write.returned_at:.3f} s and has no record"
 
 
-def _of_old_images(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
+def _old_image_problems(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
     if not all(change.has_old for change in chain):
         return
     replaced = {(change.old, change.event == "REMOVE") for change in chain}
@@ -141,7 +141,7 @@ def _of_old_images(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator
             yield f"lost: the write that replaced {write.replaced} at {write.returned_at:.3f} s has no record"
 
 
-def _of_counts(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
+def _count_problems(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
     """All that can be said without images, and of deletes that were not told what they deleted."""
     found = Counter(change.event == "REMOVE" for change in chain)
     for removes, name in ((False, "puts and updates"), (True, "deletes")):
@@ -166,7 +166,7 @@ def check_ends(changes: Iterable[Change], items: Mapping[str, str | None]) -> li
     return problems
 
 
-def judge_saved(changes: Sequence[Change]) -> Finding:
+def check_saved_records(changes: Sequence[Change]) -> CheckerFinding:
     """The verdict on what a consumer saved; undecided where a lost record would not show."""
     problems = check_chains(changes)
     items = len({change.key for change in changes})
@@ -180,4 +180,4 @@ def judge_saved(changes: Sequence[Change]) -> Finding:
     elif not all(change.has_new and change.has_old for change in changes):
         verdict = Verdict.UNDECIDED
         details = "no record is duplicated or out of order, but detecting lost records requires NEW_AND_OLD_IMAGES"
-    return Finding(checker="chain of images", verdict=verdict, summary=summary, details=details)
+    return CheckerFinding(checker="chain of images", verdict=verdict, summary=summary, details=details)

@@ -63,7 +63,7 @@ def check_transactions(calls: Sequence[Transaction], final: Mapping[str, Element
         _wrong_lists(writers, final)
         or _wrong_writes(calls, final)
         or _wrong_reads(calls, final)
-        or _cycle(_Order(calls, writers, final))
+        or _describe_cycle(_DependencyGraph(calls, writers, final))
     )
 
 
@@ -105,7 +105,7 @@ def _happened(call: Transaction, final: Mapping[str, Elements]) -> bool:
 
 
 # ---------------------------------------------------------------------------------------------------- who before whom
-class _Order:
+class _DependencyGraph:
     """A graph of calls, and of moments in time between them."""
 
     def __init__(
@@ -120,7 +120,7 @@ class _Order:
         self.later: list[dict[int, str]] = [{} for _ in self.calls]
         self._add_appends(writers, final)
         self._add_reads(writers, final)
-        self._add_times()
+        self._add_real_time_order()
 
     def _add(self, before: Transaction, after: Transaction, why: str) -> None:
         if before is not after:
@@ -140,15 +140,15 @@ class _Order:
                 if count < len(elements):
                     self._add(call, writers[key, elements[count]], f"{elements[count]} was not yet in {key}")
 
-    def _add_times(self) -> None:
+    def _add_real_time_order(self) -> None:
         """Who had returned before another one was invoked comes before it: by way of moments, or there would be as many
         edges as pairs."""
         by_key: dict[str, list[int]] = defaultdict(list)
         for number, call in enumerate(self.calls):
             for key in {**call.appends, **call.reads}:
                 by_key[key].append(number)
-        everybody = [number for number, call in enumerate(self.calls) if not call.is_single_read]
-        self._add_moments(range(len(self.calls)), everybody)
+        globally_ordered = [number for number, call in enumerate(self.calls) if not call.is_single_read]
+        self._add_time_nodes(range(len(self.calls)), globally_ordered)
         for own in by_key.values():
             others = [number for number in own if not self.calls[number].is_single_read]
             by_item: dict[str, list[int]] = defaultdict(list)
@@ -156,9 +156,9 @@ class _Order:
                 if self.calls[number].is_single_read:
                     by_item[self.calls[number].item].append(number)
             for reads in by_item.values():
-                self._add_moments(others + reads, reads)
+                self._add_time_nodes(others + reads, reads)
 
-    def _add_moments(self, earlier: Iterable[int], later: Iterable[int]) -> None:
+    def _add_time_nodes(self, earlier: Iterable[int], later: Iterable[int]) -> None:
         returned = sorted(
             (self.calls[one].returned_at, one) for one in earlier if self.calls[one].returned_at < math.inf
         )
@@ -172,23 +172,23 @@ class _Order:
                 self.later[first + place - 1][number] = ""
 
 
-def _cycle(order: _Order) -> str:
+def _describe_cycle(graph: _DependencyGraph) -> str:
     """The shortest one that is found, in words."""
-    left = _in_cycles(order.later)
-    starts = [node for node in sorted(left) if node < len(order.calls)][:_STARTS_MAX]
-    ways = [way for way in (_way_back(order.later, start, left) for start in starts) if way]
-    if not ways:
+    left = _cycle_candidates(graph.later)
+    starts = [node for node in sorted(left) if node < len(graph.calls)][:_STARTS_MAX]
+    paths = [path for path in (_shortest_cycle(graph.later, start, left) for start in starts) if path]
+    if not paths:
         return ""
     lines = ["no serial order: each of these transactions must precede the next, and the last the first"]
-    shortest = min(ways, key=lambda way: sum(node < len(order.calls) for node in way))
-    shown = [node for node in shortest if node < len(order.calls)]
+    shortest = min(paths, key=lambda path: sum(node < len(graph.calls) for node in path))
+    shown = [node for node in shortest if node < len(graph.calls)]
     for node, following in zip(shown, [*shown[1:], shown[0]], strict=True):
-        why = order.later[node].get(following) or "it had returned before the next was invoked"
-        lines += [f"  {order.calls[node].describe()}", f"    precedes the next because {why}"]
+        why = graph.later[node].get(following) or "it had returned before the next was invoked"
+        lines += [f"  {graph.calls[node].describe()}", f"    precedes the next because {why}"]
     return "\n".join(lines)
 
 
-def _in_cycles(later: Sequence[Mapping[int, str]]) -> set[int]:
+def _cycle_candidates(later: Sequence[Mapping[int, str]]) -> set[int]:
     """What is left when everybody goes before whom, or behind whom, nobody is: nothing when there is no cycle."""
     earlier: list[dict[int, str]] = [{} for _ in later]
     for node, others in enumerate(later):
@@ -209,7 +209,7 @@ def _in_cycles(later: Sequence[Mapping[int, str]]) -> set[int]:
     return left
 
 
-def _way_back(later: Sequence[Mapping[int, str]], start: int, allowed: set[int]) -> list[int]:
+def _shortest_cycle(later: Sequence[Mapping[int, str]], start: int, allowed: set[int]) -> list[int]:
     """The shortest way from a node to itself, without its end; empty without one."""
     came_from: dict[int, int] = {}
     waiting = deque([start])
@@ -217,10 +217,10 @@ def _way_back(later: Sequence[Mapping[int, str]], start: int, allowed: set[int])
         node = waiting.popleft()
         for other in later[node]:
             if other == start:
-                way = [node]
-                while way[-1] != start:
-                    way.append(came_from[way[-1]])
-                return way[::-1]
+                path = [node]
+                while path[-1] != start:
+                    path.append(came_from[path[-1]])
+                return path[::-1]
             if other in allowed and other not in came_from:
                 came_from[other] = node
                 waiting.append(other)

@@ -13,7 +13,7 @@ from collections import Counter
 
 from single_copy_histories import COUNTER, LIST, REGISTER_WITHOUT_DELETE, Shape, mutations, single_copy
 
-from testbed.histories.linearizability import Judgement, examine
+from testbed.histories.linearizability import CheckResult, check_linearizability
 from testbed.histories.records import Action, Call
 from testbed.histories.search import search
 
@@ -34,7 +34,9 @@ CASES = {
 def measured(name: str, histories: list[list[Call]], *, by_search: bool = False) -> None:
     """Judge all and print calls/s and verdicts."""
     began = time.perf_counter()
-    judgements: list[Judgement] = [search(calls) if by_search else examine(calls) for calls in histories]
+    judgements: list[CheckResult] = [
+        search(calls) if by_search else check_linearizability(calls) for calls in histories
+    ]
     seconds = time.perf_counter() - began
     calls = sum(map(len, histories))
     verdicts = Counter(judgement.verdict.name for judgement in judgements)

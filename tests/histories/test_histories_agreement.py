@@ -10,7 +10,7 @@ import pytest
 from property_tests import examples
 from single_copy_histories import COUNTER, LIST, REGISTER, REGISTER_WITHOUT_DELETE, Shape, mutations, single_copy
 
-from testbed.histories.linearizability import Verdict, examine
+from testbed.histories.linearizability import Verdict, check_linearizability
 from testbed.histories.model import step
 from testbed.histories.records import Action, Call
 from testbed.histories.search import search
@@ -90,7 +90,7 @@ def test_all_methods_agree_with_every_order_tried(mix: tuple[Action, ...], value
                 expected = Verdict.LINEARIZABLE if has_an_order(calls) else Verdict.VIOLATED
             except ValueError:
                 continue  # a text where a number should be: no such history can be written down
-            assert examine(calls).verdict is expected
+            assert check_linearizability(calls).verdict is expected
             assert search(calls).verdict is expected
             verdicts.add(expected)
     assert verdicts == {Verdict.LINEARIZABLE, Verdict.VIOLATED}
@@ -112,9 +112,9 @@ def test_what_one_copy_gave_is_accepted_and_with_a_lie_it_is_not(shape: Shape, s
     print(f"seed {seed}")
     draw = random.Random(seed)
     calls = single_copy(draw, shape)
-    assert examine(calls).verdict is Verdict.LINEARIZABLE
+    assert check_linearizability(calls).verdict is Verdict.LINEARIZABLE
     for lie, lying in mutations(draw, calls).items():
-        judgement = examine(lying)
+        judgement = check_linearizability(lying)
         assert judgement.verdict is Verdict.VIOLATED, lie
         assert judgement.calls
         assert len(judgement.text().splitlines()) < 25
@@ -122,14 +122,14 @@ def test_what_one_copy_gave_is_accepted_and_with_a_lie_it_is_not(shape: Shape, s
 
 def test_a_hard_history_is_not_searched() -> None:
     calls = single_copy(random.Random(1), Shape(clients=32, calls=4992))
-    judgement = examine(calls)
+    judgement = check_linearizability(calls)
     assert (judgement.verdict, judgement.method, judgement.states) == (Verdict.LINEARIZABLE, "chains", 0)
 
 
 def test_a_search_that_grows_too_large_is_undecided_and_names_its_limit() -> None:
     shape = Shape(clients=16, calls=320, values=4)
     lying = mutations(random.Random(2), single_copy(random.Random(2), shape))["stale"]
-    judgement = examine(lying, states_max=500)
+    judgement = check_linearizability(lying, states_max=500)
     assert judgement.verdict is Verdict.UNDECIDED
     assert "STATES_MAX = 500" in judgement.reason
 
@@ -141,7 +141,7 @@ def test_eventual_reads_and_refused_calls_are_not_judged() -> None:
         Call(key="k", action=Action.READ, invoked_at=4, returned_at=5, observed=None, is_strong=False),
         Call(key="k", action=Action.READ, invoked_at=4, returned_at=5, observed="a"),
     ]
-    assert examine(calls).verdict is Verdict.LINEARIZABLE
+    assert check_linearizability(calls).verdict is Verdict.LINEARIZABLE
 
 
 def test_an_explanation_shows_the_calls_that_contradict_each_other() -> None:
@@ -150,6 +150,6 @@ def test_an_explanation_shows_the_calls_that_contradict_each_other() -> None:
         Call(key="k", action=Action.PUT, invoked_at=2, returned_at=3, value="b", client="c2"),
         Call(key="k", action=Action.READ, invoked_at=4, returned_at=5, observed="a", client="c3"),
     ]
-    text = examine(calls).text()
+    text = check_linearizability(calls).text()
     assert "c3 read k saw 'a'" in text
     assert "c2 put k 'b'" in text

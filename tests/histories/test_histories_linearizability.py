@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from testbed.histories.linearizability import Verdict, judge, step
+from testbed.histories.linearizability import Verdict, step, verdict_of
 from testbed.histories.records import Action, Call
 
 pytestmark = pytest.mark.unit
@@ -87,12 +87,12 @@ BAD = [
 
 @pytest.mark.parametrize("calls", GOOD)
 def test_histories_of_one_copy(calls: list[Call]) -> None:
-    assert judge(calls) is Verdict.LINEARIZABLE
+    assert verdict_of(calls) is Verdict.LINEARIZABLE
 
 
 @pytest.mark.parametrize("calls", BAD)
 def test_histories_that_no_copy_gives(calls: list[Call]) -> None:
-    assert judge(calls) is Verdict.VIOLATED
+    assert verdict_of(calls) is Verdict.VIOLATED
 
 
 def generated(seed: int) -> list[Call]:
@@ -127,17 +127,17 @@ def generated(seed: int) -> list[Call]:
 @pytest.mark.parametrize("seed", range(25))
 def test_what_one_copy_gave_is_accepted_and_a_stale_read_in_it_is_not(seed: int) -> None:
     calls = generated(seed)
-    assert judge(calls) is Verdict.LINEARIZABLE
+    assert verdict_of(calls) is Verdict.LINEARIZABLE
     last = max(call.returned_at for call in calls if not call.is_open)
     stale = [put(last + 1, last + 2, "x"), put(last + 3, last + 4, "y"), read(last + 5, last + 6, "x")]
-    assert judge([*calls, *stale]) is Verdict.VIOLATED
+    assert verdict_of([*calls, *stale]) is Verdict.VIOLATED
 
 
 def test_many_open_calls_that_do_the_same_do_not_explode() -> None:
     calls = [add(number * 0.1, OPEN) for number in range(60)]
     calls += [read(7 + number, 7.5 + number, str(number)) for number in range(2, 60, 2)]
-    assert judge(calls) is Verdict.LINEARIZABLE
-    assert judge([*calls, read(900, 901, "61")]) is Verdict.VIOLATED
+    assert verdict_of(calls) is Verdict.LINEARIZABLE
+    assert verdict_of([*calls, read(900, 901, "61")]) is Verdict.VIOLATED
 
 
 def test_a_step_changes_the_value_only_as_its_call_says() -> None:

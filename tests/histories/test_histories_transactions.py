@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from testbed.histories.transactions import Transaction, _Order, check_transactions
+from testbed.histories.transactions import Transaction, _DependencyGraph, check_transactions
 
 pytestmark = pytest.mark.unit
 
@@ -137,7 +137,7 @@ def test_the_graph_of_a_long_history_has_few_edges_per_call() -> None:
     calls, final = serial(random.Random(5), 1000)
     assert check_transactions(calls, final) == ""
     writers = {(key, element): call for call in calls for key, element in call.appends.items()}
-    edges = sum(len(successors) for successors in _Order(calls, writers, final).later)
+    edges = sum(len(successors) for successors in _DependencyGraph(calls, writers, final).later)
     # An edge for every pair of calls that do not overlap would make about 500 per call.
     assert len(calls) < edges < 20 * len(calls)
 

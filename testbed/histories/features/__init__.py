@@ -5,7 +5,7 @@ To add a feature, write a subclass of `Feature` and add it to `FEATURES`. Both k
 
 from __future__ import annotations
 
-from testbed.histories.features.base import Feature, Finding, Step
+from testbed.histories.features.base import Feature, FeatureFinding, Step
 from testbed.histories.features.expiry import Expiry
 from testbed.histories.features.function import Function
 from testbed.histories.features.indexes import Indexes
@@ -35,7 +35,7 @@ class AllFeatures:
         """One for each client. The caller repeats it, with pauses, until the load ends."""
         return [step for feature in self._features for step in feature.steps()]
 
-    async def check(self) -> list[Finding]:
+    async def check(self) -> list[FeatureFinding]:
         """One finding for each feature, after the load has ended and the faults are healed. Raises GaveUp.
 
         Indexes, functions, expiry and replication all lag behind the writes. So the checks are repeated until they hold

@@ -14,7 +14,7 @@ Step = Callable[[], Awaitable[object]]
 Contents = Mapping[str, Sequence[Json]]
 
 
-class Finding(NamedTuple):
+class FeatureFinding(NamedTuple):
     """The result of one feature's check. It holds if there are no problems."""
 
     name: str
@@ -37,6 +37,6 @@ class Feature:
         """One for each client that this feature needs."""
         return []
 
-    async def check(self, contents: Contents) -> Finding:
+    async def check(self, contents: Contents) -> FeatureFinding:
         """Compare what the feature did with the table's contents. Called repeatedly, once the load has ended."""
         raise NotImplementedError

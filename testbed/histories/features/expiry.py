@@ -10,7 +10,7 @@ import itertools
 from collections.abc import Iterator
 
 from runtime.json_type import Json
-from testbed.histories.features.base import Contents, Feature, Finding, Step
+from testbed.histories.features.base import Contents, Feature, FeatureFinding, Step
 from testbed.histories.features.table import TAG, SharedTable
 from testbed.histories.records import Outcome
 from testbed.histories.stream_records import item_text
@@ -46,27 +46,27 @@ class Expiry(Feature):
         return [self._write]
 
     async def _write(self) -> None:
-        table, draw, now_s = self.table, self.table.draw, int(self.table.wall_s())
-        ask = table.regions[draw.choice(list(table.regions))]
-        soon, late = str(now_s + draw.randint(-1, SHORT_LIFE_S_MAX)), {"N": str(now_s + LONG_LIFE_S)}
-        if self._acknowledged and draw.random() < _PROBABILITY_OF_EXTENSION:
+        table, rng, now_s = self.table, self.table.rng, int(self.table.wall_s())
+        send = table.regions[rng.choice(list(table.regions))]
+        soon, late = str(now_s + rng.randint(-1, SHORT_LIFE_S_MAX)), {"N": str(now_s + LONG_LIFE_S)}
+        if self._acknowledged and rng.random() < _PROBABILITY_OF_EXTENSION:
             request = {
-                "Key": draw.choice(self._acknowledged[-5:]),
+                "Key": rng.choice(self._acknowledged[-5:]),
                 "UpdateExpression": f"SET {ATTRIBUTE} = :late",
                 "ConditionExpression": f"attribute_exists({ATTRIBUTE})",
                 "ExpressionAttributeValues": {":late": late},
             }
-            await ask("UpdateItem", {"TableName": table.name, **request})
+            await send("UpdateItem", {"TableName": table.name, **request})
             return
         number = next(self._numbers)
         key = table.key_of(f"e{number}")
         # A time that is stored as a string never expires.
-        expires = draw.choice(({"N": soon}, {"N": soon}, {"N": soon}, {"S": soon}, late))
+        expires = rng.choice(({"N": soon}, {"N": soon}, {"N": soon}, {"S": soon}, late))
         item = {**key, TAG: {"S": f"e{number}"}, ATTRIBUTE: expires}
-        if (await ask("PutItem", {"TableName": table.name, "Item": item})).outcome is Outcome.OK:
+        if (await send("PutItem", {"TableName": table.name, "Item": item})).outcome is Outcome.OK:
             self._acknowledged.append(key)
 
-    async def check(self, contents: Contents) -> Finding:
+    async def check(self, contents: Contents) -> FeatureFinding:
         """Compare the items that are left with the expiries in the streams."""
         problems, expired = [], set()
         for region, record in self._expiries():
@@ -80,7 +80,7 @@ class Expiry(Feature):
             problems += [f"{region} still has the expired item {item_text(item)}" for item in left]
             missing = set(map(item_text, self._acknowledged)) - expired - self.table.texts(items).keys()
             problems += [f"{region} is missing {key}, which did not expire" for key in sorted(missing)]
-        return Finding("only expired items are deleted", problems, len(expired), "expired item")
+        return FeatureFinding("only expired items are deleted", problems, len(expired), "expired item")
 
     def _expiries(self) -> Iterator[tuple[str, Json]]:
         for region, consumer in self.table.consumers.items():

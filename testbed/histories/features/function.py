@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import zip_longest
 
-from testbed.histories.features.base import Contents, Feature, Finding
+from testbed.histories.features.base import Contents, Feature, FeatureFinding
 from testbed.histories.stream_records import Change, change_of
 from testbed.histories.streams import by_item
 
@@ -20,13 +20,13 @@ class Function(Feature):
         """Create the trigger."""
         await self.table.function.attach(self.table.consumers[self.table.home].arn)
 
-    async def check(self, contents: Contents) -> Finding:
+    async def check(self, contents: Contents) -> FeatureFinding:
         """Compare what the function received with what the stream's consumer read."""
         del contents
         # With the ARN of its source, a record's key would not equal that of the same record from GetRecords.
         received = [change_of(record | {"eventSourceARN": ""}) for record in await self.table.function.received()]
         problems = delivery_problems(self.table.consumers[self.table.home].changes, received)
-        return Finding("the function saw every change", problems, len(received), "delivered record")
+        return FeatureFinding("the function saw every change", problems, len(received), "delivered record")
 
 
 def delivery_problems(stream: Iterable[Change], received: Iterable[Change]) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from functools import partial
 
-from testbed.histories.features.base import Contents, Feature, Finding
+from testbed.histories.features.base import Contents, Feature, FeatureFinding
 from testbed.histories.features.table import TAG
 from testbed.histories.stream_records import item_text, shortened
 
@@ -35,7 +35,7 @@ class Indexes(Feature):
         indexes = (await self.table.request(region, "DescribeTable"))["Table"].get("GlobalSecondaryIndexes", ())
         return any(index["IndexName"] == name and index["IndexStatus"] == "ACTIVE" for index in indexes)
 
-    async def check(self, contents: Contents) -> Finding:
+    async def check(self, contents: Contents) -> FeatureFinding:
         """Scan each index."""
         problems, entries = [], 0
         for region, items in contents.items():
@@ -46,4 +46,4 @@ class Indexes(Feature):
                 problems += [f"{region}: {name} is missing {shortened(text)}" for text in expected - found]
                 problems += [f"{region}: {name} has the extra entry {shortened(text)}" for text in found - expected]
                 entries += found.total()
-        return Finding("indexes equal the table", problems, entries, "index row")
+        return FeatureFinding("indexes equal the table", problems, entries, "index row")

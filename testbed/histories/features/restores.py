@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from testbed.histories.features.base import Contents, Feature, Finding
+from testbed.histories.features.base import Contents, Feature, FeatureFinding
 from testbed.histories.features.table import Restored
 from testbed.histories.stream_records import Change
 from testbed.histories.streams import by_item
@@ -17,12 +17,12 @@ from testbed.histories.streams import by_item
 class Restores(Feature):
     """Checks `SharedTable.restored`."""
 
-    async def check(self, contents: Contents) -> Finding:
+    async def check(self, contents: Contents) -> FeatureFinding:
         """Compare each restored table with the stream."""
         table = self.table
         chains, final = by_item(table.consumers[table.home].changes), table.texts(contents[table.home])
         problems = [problem for restored in table.restored for problem in self._problems(restored, chains, final)]
-        return Finding("restores equal the table", problems, len(table.restored), "restored table")
+        return FeatureFinding("restores equal the table", problems, len(table.restored), "restored table")
 
     def _problems(self, restored: Restored, chains: dict[str, list[Change]], final: dict[str, str]) -> Iterator[str]:
         found = self.table.texts(restored.items)

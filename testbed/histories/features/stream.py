@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from testbed.histories.features.base import Contents, Feature, Finding, Step
+from testbed.histories.features.base import Contents, Feature, FeatureFinding, Step
 from testbed.histories.features.table import TAG, SharedTable
 from testbed.histories.stream_consumer import StreamConsumer
 from testbed.histories.stream_records import item_text
@@ -30,9 +30,9 @@ class Stream(Feature):
     async def enable(self) -> None:
         """Find the streams."""
         table = self.table
-        for region, ask in table.regions.items():
+        for region, send in table.regions.items():
             arn = (await table.request(region, "DescribeTable"))["Table"]["LatestStreamArn"]
-            table.consumers[region] = StreamConsumer(arn, ask, table.gather, table.draw)
+            table.consumers[region] = StreamConsumer(arn, send, table.gather, table.rng)
             keys = [table.key_of(f"s{number}-{region}") for number in range(KEYS_PER_REGION)]
             table.transaction_keys.update(map(item_text, keys))
             self._writers[region] = StreamWriter(table.name, keys, table.now_s, repeats_tokens=True, attribute=TAG)
@@ -41,13 +41,15 @@ class Stream(Feature):
     def steps(self) -> list[Step]:
         """A writer and a consumer in each region."""
         table = self.table
-        writes: list[Step] = [partial(self._writers[name].step, ask, table.draw) for name, ask in table.regions.items()]
+        writes: list[Step] = [
+            partial(self._writers[name].step, send, table.rng) for name, send in table.regions.items()
+        ]
         return writes + [partial(self._read, region) for region in table.regions]
 
     async def _read(self, region: str) -> None:
-        await self.table.consumers[region].poll(self.table.draw.choice(_PAGE_LIMITS))
+        await self.table.consumers[region].poll(self.table.rng.choice(_PAGE_LIMITS))
 
-    async def check(self, contents: Contents) -> Finding:
+    async def check(self, contents: Contents) -> FeatureFinding:
         """Read the rest of each stream, and compare it with the writes and with the table."""
         problems = []
         for region, consumer in self.table.consumers.items():
@@ -55,7 +57,7 @@ class Stream(Feature):
             found = self._problems(region, self.table.texts(contents[region]))
             problems += [f"{region}: {problem}" for problem in found]
         records = sum(len(consumer.records) for consumer in self.table.consumers.values())
-        return Finding("streams have every change", problems, records, "stream record")
+        return FeatureFinding("streams have every change", problems, records, "stream record")
 
     def _problems(self, region: str, items: dict[str, str]) -> list[str]:
         consumer, writer, initial = self.table.consumers[region], self._writers[region], self._initial[region]

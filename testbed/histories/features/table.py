@@ -16,7 +16,7 @@ from runtime.pages import Pages
 from testbed.histories.records import Outcome
 from testbed.histories.stream_consumer import Gather, StreamConsumer
 from testbed.histories.stream_records import item_text
-from testbed.histories.stream_writer import Ask
+from testbed.histories.stream_writer import SendRequest
 
 # A string attribute that the features' own items have, and no others.
 TAG = "tag"
@@ -51,7 +51,7 @@ class SharedTable:
 
     name: str
     # The first region is the home region: it runs the function and the restores.
-    regions: Mapping[str, Ask]
+    regions: Mapping[str, SendRequest]
     # The key attributes of the item with a given name.
     key_of: Callable[[str], Json]
     # The number attribute of the accounts that transactions change.
@@ -63,7 +63,7 @@ class SharedTable:
     wall_s: Callable[[], float]
     sleep: Callable[[float], Awaitable[None]]
     gather: Gather
-    draw: random.Random
+    rng: random.Random
     patience_s: float
     # By region. Filled by the stream feature.
     consumers: dict[str, StreamConsumer] = field(default_factory=dict)
