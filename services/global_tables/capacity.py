@@ -25,7 +25,7 @@ from wire import catalog_pb2 as pb
 _READ_SCALING: Final = SCALING["Read"]
 _WRITE_SCALING: Final = SCALING["Write"]
 # The fields of a scalable target that only Application Auto Scaling sets and returns.
-_UNSHOWN: Final = ("CreatedMs", "SuspendedState", "Tags")
+_HIDDEN_FIELDS: Final = ("CreatedMs", "SuspendedState", "Tags")
 # Maps a request field, without its GlobalTable or Replica prefix, to the name of the shared setting.
 _SETTINGS: Final = {
     "BillingMode": "BillingMode",
@@ -37,12 +37,12 @@ _SETTINGS: Final = {
     "ProvisionedWriteCapacityAutoScalingUpdate": _WRITE_SCALING,
     "ProvisionedWriteCapacityAutoScalingSettingsUpdate": _WRITE_SCALING,
 }
-_NEEDED: Final = ("MinimumUnits", "MaximumUnits", "ScalingPolicyUpdate")
+_REQUIRED_FIELDS: Final = ("MinimumUnits", "MaximumUnits", "ScalingPolicyUpdate")
 TARGET_PERCENT_MIN: Final = 10
 TARGET_PERCENT_MAX: Final = 90
 
 
-class _Asked(NamedTuple):
+class _SettingUpdate(NamedTuple):
     # None: the setting applies to all regions.
     region: str | None
     index_name: str
@@ -50,18 +50,18 @@ class _Asked(NamedTuple):
     value: Any
 
 
-def _asked(part: Json, failed: str, region: str | None = None) -> Iterator[_Asked]:
+def _setting_updates(part: Json, failed: str, region: str | None = None) -> Iterator[_SettingUpdate]:
     """Yield every setting in a request, descending into its per-region and per-index lists."""
     region = part.get("RegionName", region)
     for member, value in part.items():
         if name := _SETTINGS.get(member.removeprefix("GlobalTable").removeprefix("Replica")):
-            yield _Asked(region, part.get("IndexName", ""), name, value)
+            yield _SettingUpdate(region, part.get("IndexName", ""), name, value)
         elif isinstance(value, list):
             names = [one.get("RegionName", one.get("IndexName")) for one in value]
             if not all(names) or len(set(names)) < len(names):
                 raise validation(f"{failed} because each element of {member} must have a unique name.")
             for one in value:
-                yield from _asked(one, failed, region)
+                yield from _setting_updates(one, failed, region)
 
 
 def set_capacity(group: pb.GlobalTable, name: str, request: Json, now_ms: int) -> None:
@@ -71,13 +71,13 @@ def set_capacity(group: pb.GlobalTable, name: str, request: Json, now_ms: int) -
     mode_before = billing_mode(shared[""])
     mode = request.get("GlobalTableBillingMode", mode_before)
     values: dict[Key, Any] = {}
-    for one in _asked(request, failed):
+    for one in _setting_updates(request, failed):
         if one.region is not None and one.region not in replicas:
             raise _not_found(group, "Replica", f"{failed} because a replica does not exist in regions: [{one.region}].")
         if one.index_name not in shared:
             raise _not_found(group, "Index", f"{failed} because it has no global secondary index {one.index_name}.")
         key = Key(one.index_name, one.name, 0 if one.region is None else replicas[one.region].id)
-        values[key] = _checked(one, mode, name, failed)
+        values[key] = _validated_value(one, mode, name, failed)
     if not values:
         raise validation(f"{failed} because at least one update parameter must be specified.")
     if mode != mode_before and mode == throughput.PAY_PER_REQUEST:
@@ -89,13 +89,15 @@ def set_capacity(group: pb.GlobalTable, name: str, request: Json, now_ms: int) -
     targets = {key: value for key, value in values.items() if key.name in SCALING.values() and value is not None}
     for key, target in targets.items():
         before = settings_for(group, key.member_id)[key.index_name]
-        values |= _registering(key, target, before, values, now_ms)
+        values |= _target_settings(key, target, before, values, now_ms)
     share(group, values, now_ms)
 
 
-def _registering(key: Key, target: Json, before: Json, values: dict[Key, Any], now_ms: int) -> dict[Key, Any]:
+def _target_settings(key: Key, target: Json, before: Json, values: dict[Key, Any], now_ms: int) -> dict[Key, Any]:
     """Return the settings that register a target. As in RegisterScalableTarget, capacity is clamped to its range."""
-    kept = {name: value for name, value in before.get(key.name, {"CreatedMs": now_ms}).items() if name in _UNSHOWN}
+    kept = {
+        name: value for name, value in before.get(key.name, {"CreatedMs": now_ms}).items() if name in _HIDDEN_FIELDS
+    }
     policies = [policy | {"CreatedMs": now_ms} for policy in target["ScalingPolicies"]]
     registered: dict[Key, Any] = {key: target | kept | {"ScalingPolicies": policies}}
     units_key = key._replace(name="ReadCapacityUnits" if key.name == _READ_SCALING else "WriteCapacityUnits")
@@ -108,19 +110,19 @@ def _not_found(group: pb.GlobalTable, what: str, message: str) -> DynamoError:
     return DynamoError(f"{what if group.is_legacy else 'Resource'}NotFoundException", message)
 
 
-def _checked(asked: _Asked, mode: str, table_name: str, failed: str) -> Any:
-    if asked.name in throughput.UNITS:
-        throughput.check_table_throughput({asked.name: asked.value}, mode)
-    if asked.name not in (_READ_SCALING, _WRITE_SCALING):
-        return asked.value
-    update = dict(asked.value)
+def _validated_value(setting: _SettingUpdate, mode: str, table_name: str, failed: str) -> Any:
+    if setting.name in throughput.UNITS:
+        throughput.check_table_throughput({setting.name: setting.value}, mode)
+    if setting.name not in (_READ_SCALING, _WRITE_SCALING):
+        return setting.value
+    update = dict(setting.value)
     if update.pop("AutoScalingDisabled", False):
         if update:
             raise validation(
                 f"{failed}: Parameters '{', '.join(update)}' must be left blank when disabling auto scaling."
             )
         return None
-    if missing := [name for name in _NEEDED if name not in update]:
+    if missing := [name for name in _REQUIRED_FIELDS if name not in update]:
         raise validation(
             f"{failed}: Parameters '{', '.join(missing)}' are required unless auto scaling is being disabled."
         )
@@ -131,13 +133,13 @@ def _checked(asked: _Asked, mode: str, table_name: str, failed: str) -> Any:
         )
     if update["MaximumUnits"] < update["MinimumUnits"]:
         raise validation(f"{failed}: Maximum capacity cannot be less than minimum capacity.")
-    throughput.check_bounds({f"{asked.name.removesuffix('AutoScaling')}CapacityUnits": update["MaximumUnits"]})
+    throughput.check_bounds({f"{setting.name.removesuffix('AutoScaling')}CapacityUnits": update["MaximumUnits"]})
     policy = update.pop("ScalingPolicyUpdate")
     target = policy["TargetTrackingScalingPolicyConfiguration"]["TargetValue"]
     if not TARGET_PERCENT_MIN <= target <= TARGET_PERCENT_MAX:
         raise validation(f"{failed}: TargetValue must be between {TARGET_PERCENT_MIN} and {TARGET_PERCENT_MAX}.")
-    resource = f"table/{table_name}" + (f"/index/{asked.index_name}" if asked.index_name else "")
-    default_name = f"DynamoDB{asked.name.removesuffix('AutoScaling')}CapacityUtilization:{resource}"
+    resource = f"table/{table_name}" + (f"/index/{setting.index_name}" if setting.index_name else "")
+    default_name = f"DynamoDB{setting.name.removesuffix('AutoScaling')}CapacityUtilization:{resource}"
     return update | {"ScalingPolicies": [{"PolicyName": default_name, **policy}]}
 
 
@@ -149,8 +151,8 @@ def describe_capacity(table: TableInfo, now_ms: int) -> list[Json]:
     return [_replica(group, member, statuses) for member in replicas_of(group).values()]
 
 
-def _shown(stored: Json) -> Json:
-    return {name: value for name, value in stored.items() if name not in _UNSHOWN}
+def _visible_fields(stored: Json) -> Json:
+    return {name: value for name, value in stored.items() if name not in _HIDDEN_FIELDS}
 
 
 def _replica(group: pb.GlobalTable, member: pb.Member, statuses: dict[str, str]) -> Json:
@@ -159,12 +161,12 @@ def _replica(group: pb.GlobalTable, member: pb.Member, statuses: dict[str, str])
     def capacity(index_name: str) -> Json:
         units = with_shared_settings({}, shared, index_name).get("ProvisionedThroughput", {})
         shown: Json = {}
-        for way, name in SCALING.items():
+        for kind, name in SCALING.items():
             scaling = shared[index_name].get(name, {"AutoScalingDisabled": True, "ScalingPolicies": []})
-            policies = {"ScalingPolicies": [_shown(policy) for policy in scaling["ScalingPolicies"]]}
-            shown[f"Provisioned{way}CapacityAutoScalingSettings"] = _shown(scaling) | policies
+            policies = {"ScalingPolicies": [_visible_fields(policy) for policy in scaling["ScalingPolicies"]]}
+            shown[f"Provisioned{kind}CapacityAutoScalingSettings"] = _visible_fields(scaling) | policies
             if group.is_legacy:
-                shown[f"Provisioned{way}CapacityUnits"] = units.get(f"{way}CapacityUnits", 0)
+                shown[f"Provisioned{kind}CapacityUnits"] = units.get(f"{kind}CapacityUnits", 0)
         return shown
 
     replica: Json = {"RegionName": member.region, "ReplicaStatus": member_status(member)}

@@ -25,25 +25,25 @@ from services.global_tables.groups import (
     change_same_table,
     edit_group,
     find_replica,
-    hear_from,
     new_outbox,
     plan_joining,
+    record_peer_message,
 )
-from services.global_tables.membership import group_of, has_hand_over, hear, join_member
+from services.global_tables.membership import group_of, has_hand_over, merge_group, merge_member
 from services.jobs.cluster import Cluster, RegionCall, RegionHandler, confirmed_call
 from services.kms.table_keys import check_again, encryption_of_new_table
 from topology.catalog.global_tables import find_departure, find_member, own_member
 from topology.catalog.tables import DELETING, TableInfo
 from wire import catalog_pb2 as pb
 
-NEWS: Final = "member_news"
-_LOOK: Final = "look_at_table"
+MEMBER_NEWS: Final = "member_news"
+_INSPECT: Final = "look_at_table"
 # Short, because a client request is waiting.
-LOOK_S_MAX: Final = 5.0
+INSPECT_TIMEOUT_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class RemoteTable:
     """The result of inspecting a table in another region."""
 
     # Empty if the table does not exist or is being deleted.
@@ -51,21 +51,23 @@ class Seen:
     has_items: bool = False
 
 
-async def look_at(cluster: Cluster, source: str, target: str, name: str, *, for_items: bool = False) -> Seen:
+async def inspect_table(
+    cluster: Cluster, source: str, target: str, name: str, *, for_items: bool = False
+) -> RemoteTable:
     """Describe table `name` in region `target`, and optionally check it for items. Raises RegionUnreachable."""
     body = orjson.dumps([name, for_items])
-    answer = await cluster.regions.call(source, target, _LOOK, body, timeout_s=LOOK_S_MAX, is_delayed=False)
-    return Seen(**orjson.loads(answer))
+    answer = await cluster.regions.call(source, target, _INSPECT, body, timeout_s=INSPECT_TIMEOUT_S, is_delayed=False)
+    return RemoteTable(**orjson.loads(answer))
 
 
-async def _show_table(cluster: Cluster, call: RegionCall) -> bytes:
+async def _handle_inspect(cluster: Cluster, call: RegionCall) -> bytes:
     name, for_items = orjson.loads(call.body)
     await cluster.confirm()
     table = cluster.copy.tables.find(call.target, name)
-    if table is None or _is_going(table):
-        return orjson.dumps(Seen())
+    if table is None or _is_being_deleted(table):
+        return orjson.dumps(RemoteTable())
     is_filled = for_items and table.is_active and table.key_problem is None and await has_items(cluster, table)
-    return orjson.dumps(Seen(describe(table, cluster.clock.wall_ms()), is_filled))
+    return orjson.dumps(RemoteTable(describe(table, cluster.clock.wall_ms()), is_filled))
 
 
 async def has_items(cluster: Cluster, table: TableInfo) -> bool:
@@ -81,12 +83,12 @@ async def has_items(cluster: Cluster, table: TableInfo) -> bool:
         request["ExclusiveStartKey"] = page["LastEvaluatedKey"]
 
 
-def _is_going(table: TableInfo) -> bool:
+def _is_being_deleted(table: TableInfo) -> bool:
     own = pb.Member() if table.global_table is None else own_member(table.global_table)
     return table.state == DELETING or (own.state == pb.MEMBER_LEAVING and not own.keeps_table)
 
 
-async def tell(
+async def send_membership(
     cluster: Cluster, name: str, group: pb.GlobalTable, peer: pb.Member, table: pb.CreateTable | None = None
 ) -> pb.GlobalTable | None:
     """Send `group` to a peer and return its view, or None if it has no such replica. Raises DynamoError."""
@@ -94,18 +96,18 @@ async def tell(
     source, body = own_member(group).region, news.SerializeToString()
     # Skip the link's injected delay during a hand-over. A delay above `regions.leave_wait_ms` would look like an
     # outage.
-    answer = await cluster.regions.call(source, peer.region, NEWS, body, is_delayed=not has_hand_over(group))
+    answer = await cluster.regions.call(source, peer.region, MEMBER_NEWS, body, is_delayed=not has_hand_over(group))
     return pb.GlobalTable.FromString(answer) if answer else None
 
 
-async def _take_news(cluster: Cluster, call: RegionCall) -> bytes:
+async def _handle_membership(cluster: Cluster, call: RegionCall) -> bytes:
     news = pb.MemberNews.FromString(call.body)
     find = partial(find_replica, cluster, call.target, news.table_name, news.receiver_id)
     # During a hand-over the response decides whether a member is abandoned, so it must not come from a stale catalog.
     if find() is None or has_hand_over(news.group):
         await cluster.confirm()
     if (table := find()) is not None:
-        await hear_from(cluster, table, news.group.own_id, news.group)
+        await record_peer_message(cluster, table, news.group.own_id, news.group)
     elif find_departure(cluster.copy.tables.departures, news.receiver_id) is None:
         await _admit(cluster, news)
     table = find()
@@ -120,35 +122,35 @@ async def _admit(cluster: Cluster, news: pb.MemberNews) -> None:
     own = own_member(group)
     table = cluster.copy.tables.find(own.region, news.table_name)
     if own.state >= pb.MEMBER_LEAVING:
-        await _turn_away(cluster, group)
+        await _reject(cluster, group)
     elif not news.HasField("table"):
         return
     elif table is not None and table.global_table is not None and table.global_table.id == group.id:
-        await edit_group(cluster, table, lambda known: hear(known, news.group))
-        join_member(group, own_member(group_of(table)))
+        await edit_group(cluster, table, lambda known: merge_group(known, news.group))
+        merge_member(group, own_member(group_of(table)))
         earlier = find_member(group, table.global_table.own_id)
         if earlier is not None and earlier.state < pb.MEMBER_LEAVING:
             # Two regions have added this region concurrently.
-            await _turn_away(cluster, group)
+            await _reject(cluster, group)
     elif own.table_uuid:
-        await _take_over(cluster, table, group)
+        await _adopt_table(cluster, table, group)
     elif table is None:
         await _create(cluster, news, group)
-    elif not _is_going(table):
-        await _turn_away(cluster, group, name_taken(table.name).message)
+    elif not _is_being_deleted(table):
+        await _reject(cluster, group, name_taken(table.name).message)
 
 
-async def _turn_away(cluster: Cluster, group: pb.GlobalTable, failure: str = "") -> None:
-    join_member(group, pb.Member(id=group.own_id, state=pb.MEMBER_GONE, failure=failure))
+async def _reject(cluster: Cluster, group: pb.GlobalTable, failure: str = "") -> None:
+    merge_member(group, pb.Member(id=group.own_id, state=pb.MEMBER_GONE, failure=failure))
     await cluster.command(pb.CatalogCommand(set_membership=pb.SetMembership(group=group)))
 
 
-async def _take_over(cluster: Cluster, table: TableInfo | None, group: pb.GlobalTable) -> None:
+async def _adopt_table(cluster: Cluster, table: TableInfo | None, group: pb.GlobalTable) -> None:
     def plan(now: TableInfo) -> TableChange | None:
         return plan_joining(cluster, now, group) if now.global_table is None else None
 
     if table is None or table.uuid != own_member(group).table_uuid or table.global_table is not None:
-        await _turn_away(cluster, group)
+        await _reject(cluster, group)
     else:
         await change_same_table(cluster, table, plan)
 
@@ -167,7 +169,7 @@ async def _create(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable) 
         # A quota was reached, or the KMS key has become unusable since the request.
         if error.code not in ("LimitExceededException", "ValidationException", "AccessDeniedException"):
             raise
-        await _turn_away(cluster, group, error.message)
+        await _reject(cluster, group, error.message)
 
 
 def _create_command(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable) -> pb.CreateTable:
@@ -191,4 +193,4 @@ def _create_command(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable
     return command
 
 
-METHODS: Final[dict[str, RegionHandler]] = {NEWS: _take_news, _LOOK: _show_table}
+METHODS: Final[dict[str, RegionHandler]] = {MEMBER_NEWS: _handle_membership, _INSPECT: _handle_inspect}

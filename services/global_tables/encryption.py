@@ -40,7 +40,7 @@ RETRY_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class _Resolved:
+class _ResolvedKey:
     """A KMS key as resolved by its region. An empty ARN stands for the AWS owned key."""
 
     arn: str = ""
@@ -56,26 +56,26 @@ def _mixed_keys() -> DynamoError:
     return invalid_parameter("All replica keys must either be Customer Managed CMK or AWS Managed CMK.")
 
 
-async def _prepare(cluster: Cluster, table: TableInfo, key_ids: Mapping[str, str]) -> dict[str, _Resolved]:
+async def _prepare(cluster: Cluster, table: TableInfo, key_ids: Mapping[str, str]) -> dict[str, _ResolvedKey]:
     """Start encryption in these regions, and resolve the key that each one is given. Raises DynamoError."""
-    resolved: dict[str, _Resolved] = {}
+    resolved: dict[str, _ResolvedKey] = {}
     for region, key_id in key_ids.items():
         body = orjson.dumps([table.name, key_id])
         response = await cluster.regions.call(
             table.region, region, _PREPARE, body, timeout_s=PREPARE_S_MAX, is_delayed=False
         )
-        resolved[region] = _Resolved(**orjson.loads(response))
+        resolved[region] = _ResolvedKey(**orjson.loads(response))
     return resolved
 
 
-async def _prepare_here(cluster: Cluster, call: RegionCall) -> bytes:
+async def _handle_prepare(cluster: Cluster, call: RegionCall) -> bytes:
     name, key_id = orjson.loads(call.body)
     await cluster.confirm()
     if (table := cluster.copy.tables.find(call.target, name)) is not None and table.global_table is not None:
         check_key(table)
-    resolved = _Resolved()
+    resolved = _ResolvedKey()
     if key := await new_table_key(cluster, call.target, name, specification_of(key_id), is_replica=True):
-        resolved = _Resolved(key.arn, await is_aws_managed(cluster, call.target, name, key.arn))
+        resolved = _ResolvedKey(key.arn, await is_aws_managed(cluster, call.target, name, key.arn))
     else:
         await start_encryption(cluster)
     return orjson.dumps(asdict(resolved))
@@ -183,4 +183,4 @@ async def _follow_once(cluster: Cluster, table: TableInfo) -> None:
         await check_again(cluster, table.table_id)
 
 
-METHODS: Final[dict[str, RegionHandler]] = {_PREPARE: _prepare_here}
+METHODS: Final[dict[str, RegionHandler]] = {_PREPARE: _handle_prepare}

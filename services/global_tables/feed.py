@@ -23,13 +23,13 @@ from wire import catalog_pb2, data_pb2
 from wire.versions import member_of, rows_of_outbox
 
 # Accounts for most of the usual replication lag. Polling more often makes smaller batches, which slows writers.
-LOOK_S: Final = 0.2
+POLL_S: Final = 0.2
 RETRY_S_MAX: Final = 1.0
 # Beyond this many samples, every other one is dropped. The affected writes then appear slightly younger.
-SIGHTINGS_MAX: Final = 2048
+SAMPLES_MAX: Final = 2048
 
 
-class _Sighting(NamedTuple):
+class _PositionSample(NamedTuple):
     """When the outbox was seen to reach a position. Positions are no measure of time: remote clocks advance them."""
 
     position: int
@@ -41,7 +41,7 @@ class Feed:
     """Sends one partition's writes to one peer. A new epoch gets a new Feed with the same cursor."""
 
     def __init__(
-        self, sender: Sender, peer: catalog_pb2.Member, partition: int, cursors: Cursors, turns: asyncio.Semaphore
+        self, sender: Sender, peer: catalog_pb2.Member, partition: int, cursors: Cursors, page_slots: asyncio.Semaphore
     ) -> None:
         """`cursors` must cover the current map. `page_slots` limits the pages held by all feeds to this peer."""
         self.partition = partition
@@ -54,15 +54,15 @@ class Feed:
         self._peer = peer
         self._cursors = cursors
         self._splits = self._cluster.partition_map.splits[partition]
-        self._turns = turns
-        self._sightings: deque[_Sighting] = deque()
+        self._page_slots = page_slots
+        self._samples: deque[_PositionSample] = deque()
         self._copied_key = bytes.fromhex(cursor.copied_hash or "")
         # The copy must reflect all log entries up to this time.
         self._copy_time = 0
 
     async def run(self) -> None:
         """Poll the outbox and send new writes until cancelled, backing off after errors."""
-        pause_s = LOOK_S
+        pause_s = POLL_S
         while True:
             try:
                 has_more = await self._step()
@@ -74,10 +74,10 @@ class Feed:
                 await asyncio.sleep(pause_s)
                 pause_s = min(1.5 * pause_s, RETRY_S_MAX)
                 continue
-            self.problem, pause_s = "", LOOK_S
+            self.problem, pause_s = "", POLL_S
             if not has_more:
                 # Wake all feeds at the same time, so that their requests share frames.
-                await asyncio.sleep(LOOK_S - (self._cluster.clock.monotonic() + LOOK_S / 2) % LOOK_S + LOOK_S / 2)
+                await asyncio.sleep(POLL_S - (self._cluster.clock.monotonic() + POLL_S / 2) % POLL_S + POLL_S / 2)
 
     def _follow_split(self) -> None:
         """Hand the moved range over to the cursors of the children."""
@@ -100,18 +100,18 @@ class Feed:
         if cursor.epoch != sender.epoch or cursor.position < state.trimmed_position:
             self._begin_copy(state)
         self._copy_time = self._copy_time or state.applied_time
-        self._note(state.newest_position)
+        self._track_lag(state.newest_position)
         if not self._cursors.follows_parent(partition, state.parent_position):
             return False
         due = self._due_position()
         if self.problem:
             # Probe with an empty shipment, to avoid reading a page every second for a peer that is still unreachable.
             await sender.send(self._peer, SHIP)
-        async with self._turns:
+        async with self._page_slots:
             has_more = due > cursor.position and await self._send_outbox(state, due)
             if cursor.copied_hash is not None:
                 await self._send_copy(state)
-        self._note(state.newest_position)
+        self._track_lag(state.newest_position)
         return has_more or cursor.copied_hash is not None
 
     def _begin_copy(self, state: data_pb2.RecordingState) -> None:
@@ -121,21 +121,21 @@ class Feed:
         cursor.epoch, cursor.copied_hash = self._sender.epoch, ""
         self._copied_key, self._copy_time, self.copied_items = b"", state.applied_time, 0
 
-    def _note(self, newest_position: int) -> None:
+    def _track_lag(self, newest_position: int) -> None:
         """Sample the outbox's newest position, and update the time since which the peer has been behind."""
-        sightings, cursor, clock = self._sightings, self.cursor, self._cluster.clock
+        samples, cursor, clock = self._samples, self.cursor, self._cluster.clock
         has_moved = False
-        while sightings and sightings[0].position <= cursor.position:
-            sightings.popleft()
+        while samples and samples[0].position <= cursor.position:
+            samples.popleft()
             has_moved = True
-        if newest_position > (sightings[-1].position if sightings else cursor.position):
-            if len(sightings) >= SIGHTINGS_MAX:
-                self._sightings = sightings = deque(list(sightings)[::2])
-            sightings.append(_Sighting(newest_position, clock.monotonic(), clock.wall_ms()))
-        if cursor.copied_hash is not None or (sightings and not has_moved):
+        if newest_position > (samples[-1].position if samples else cursor.position):
+            if len(samples) >= SAMPLES_MAX:
+                self._samples = samples = deque(list(samples)[::2])
+            samples.append(_PositionSample(newest_position, clock.monotonic(), clock.wall_ms()))
+        if cursor.copied_hash is not None or (samples and not has_moved):
             cursor.behind_since_ms = cursor.behind_since_ms or clock.wall_ms()
         else:
-            cursor.behind_since_ms = sightings[0].wall_ms if sightings else 0
+            cursor.behind_since_ms = samples[0].wall_ms if samples else 0
 
     def _due_position(self) -> int:
         """Return the last position that is older than the link's injected delay.
@@ -144,7 +144,7 @@ class Feed:
         """
         link = link_between(self._cluster.copy.region_links, self._sender.table.region, self._peer.region)
         before_s = self._cluster.clock.monotonic() - link.delay_ms / 1000
-        return next((one.position for one in reversed(self._sightings) if one.monotonic_s <= before_s), 0)
+        return next((one.position for one in reversed(self._samples) if one.monotonic_s <= before_s), 0)
 
     async def _send_outbox(self, state: data_pb2.RecordingState, until: int) -> bool:
         sender, cursor = self._sender, self.cursor

@@ -8,9 +8,9 @@ from typing import Final
 
 from dynamo.errors import DynamoError, service_unavailable
 from runtime.logs import get_logger
-from services.global_tables.control import tell
+from services.global_tables.control import send_membership
 from services.global_tables.following import replica_table
-from services.global_tables.groups import hear_from
+from services.global_tables.groups import record_peer_message
 from services.global_tables.membership import has_hand_over
 from services.global_tables.silence import Attempts
 from services.jobs.cluster import Cluster
@@ -21,7 +21,7 @@ from wire import catalog_pb2 as pb
 
 log = get_logger()
 
-QUIET_S: Final = 5.0
+IDLE_INTERVAL_S: Final = 5.0
 RETRY_S: Final = 0.5
 
 
@@ -29,7 +29,7 @@ class Gossip:
     """Exchanges membership state with one peer. `find` returns the local table while it belongs to this member."""
 
     def __init__(self, cluster: Cluster, find: Callable[[], TableInfo | None], peer_id: int) -> None:
-        self.has_news = asyncio.Event()
+        self.has_update = asyncio.Event()
         self.attempts = Attempts()
         self._cluster = cluster
         self._find = find
@@ -43,24 +43,24 @@ class Gossip:
                 return
             began_s = self._cluster.clock.monotonic()
             try:
-                heard = await self._exchange(table, group, peer)
+                peer_view = await self._exchange(table, group, peer)
             except DynamoError as error:
                 if not self.attempts.is_failing:
                     log.info("replica_silent", table=table.name, region=peer.region, reason=error.message)
                 self.attempts.failed(began_s)
-                await take_signal(self.has_news, RETRY_S)
+                await take_signal(self.has_update, RETRY_S)
             else:
-                self.attempts.succeeded(began_s, heard.hand_over_contact_ms)
-                await take_signal(self.has_news, RETRY_S if has_hand_over(group) else QUIET_S)
+                self.attempts.succeeded(began_s, peer_view.hand_over_contact_ms)
+                await take_signal(self.has_update, RETRY_S if has_hand_over(group) else IDLE_INTERVAL_S)
 
     async def _exchange(self, table: TableInfo, group: pb.GlobalTable, peer: pb.Member) -> pb.GlobalTable:
         """Send `group` to the peer, then store and return the peer's view. Raises DynamoError."""
         is_new = peer.state == pb.MEMBER_CREATING and not peer.is_copied
         wanted = replica_table(table, group, peer.id) if is_new and own_member(group).is_copied else None
-        heard = await tell(self._cluster, table.name, group, peer, wanted)
-        if heard is None:
+        peer_view = await send_membership(self._cluster, table.name, group, peer, wanted)
+        if peer_view is None:
             raise service_unavailable("the replica does not exist in its region")
         # The peer has responded, so it must not count as unreachable even if storing its view fails.
         self.attempts.restart()
-        await hear_from(self._cluster, self._find() or table, peer.id, heard)
-        return heard
+        await record_peer_message(self._cluster, self._find() or table, peer.id, peer_view)
+        return peer_view

@@ -15,7 +15,7 @@ from router.operations.replicas.encryption import founding_values
 from router.operations.replicas.shared_settings import share
 from router.operations.replicas.table_settings import scaling_values, values_of
 from router.operations.stream_specification import plan_stream
-from services.global_tables.membership import Edit, hear, next_membership, note_contact
+from services.global_tables.membership import Edit, merge_group, next_membership, record_contact
 from services.jobs.cluster import Cluster, confirmed_call
 from services.jobs.table import Job
 from topology.catalog.global_tables import REPLICATION, job_id_of, outbox_name, own_member
@@ -80,7 +80,7 @@ async def change_same_table(cluster: Cluster, table: TableInfo, plan: ChangePlan
     """
     changed = table
 
-    def of_same(now: TableInfo) -> TableChange | None:
+    def plan_and_record(now: TableInfo) -> TableChange | None:
         nonlocal changed
         change, changed = plan(now), now
         if change is not None:
@@ -88,7 +88,7 @@ async def change_same_table(cluster: Cluster, table: TableInfo, plan: ChangePlan
             changed = replace(now, global_table=group, settings=change.settings or now.settings)
         return change
 
-    await cluster.change_table(table, of_same)
+    await cluster.change_table(table, plan_and_record)
     return changed
 
 
@@ -105,12 +105,14 @@ async def edit_group(cluster: Cluster, table: TableInfo, edit: Edit) -> None:
     raise still_in_use(table.state, table.name)
 
 
-async def hear_from(cluster: Cluster, table: TableInfo, peer_id: int, heard: pb.GlobalTable | None = None) -> None:
+async def record_peer_message(
+    cluster: Cluster, table: TableInfo, peer_id: int, peer_view: pb.GlobalTable | None = None
+) -> None:
     """Record contact with a peer, and merge the peer's view of the group if its message included one."""
 
     def edit(group: pb.GlobalTable) -> None:
-        if heard is not None:
-            hear(group, heard)
-        note_contact(group, peer_id, cluster.clock.wall_ms(), cluster.settings.regions.leave_wait_ms)
+        if peer_view is not None:
+            merge_group(group, peer_view)
+        record_contact(group, peer_id, cluster.clock.wall_ms(), cluster.settings.regions.leave_wait_ms)
 
     await edit_group(cluster, table, edit)

@@ -12,11 +12,11 @@ from typing import Final
 
 from dynamo.errors import DynamoError
 from runtime.json_type import Json
-from services.global_tables.merging import forget_versions
+from services.global_tables.merging import drop_versions
 from services.global_tables.receiving import SETTLE, members_digest
 from services.global_tables.sender import Sender
 
-LOOKS_AN_INTERVAL: Final = 4
+POLLS_PER_INTERVAL: Final = 4
 
 
 async def advance_horizon(sender: Sender, progress: Json) -> None:
@@ -30,9 +30,9 @@ async def advance_horizon(sender: Sender, progress: Json) -> None:
                 progress["next_horizon"] = [max(state.clock for state in states.values()), cluster.clock.wall_ms()]
             time, noted_ms = progress["next_horizon"]
             if abs(cluster.clock.wall_ms() - noted_ms) >= interval_ms and await _is_settled(sender, time):
-                await forget_versions(cluster, sender.outbox_id, time)
+                await drop_versions(cluster, sender.outbox_id, time)
                 del progress["next_horizon"]
-        await asyncio.sleep(interval_ms / LOOKS_AN_INTERVAL / 1000)
+        await asyncio.sleep(interval_ms / POLLS_PER_INTERVAL / 1000)
 
 
 async def _is_settled(sender: Sender, time: int) -> bool:

@@ -9,8 +9,8 @@ from typing import Final
 
 from dynamo.errors import DynamoError
 from services.global_tables import encryption
-from services.global_tables.control import tell
-from services.global_tables.gossip import QUIET_S
+from services.global_tables.control import send_membership
+from services.global_tables.gossip import IDLE_INTERVAL_S
 from services.global_tables.groups import find_replica
 from services.global_tables.lifecycle import Membership
 from services.global_tables.shipping import Shipper
@@ -47,15 +47,15 @@ async def run(context: Context, lease: Lease) -> None:
     voters = [one for one in departure.members if departure.is_strong and (own.keeps_table or one.id == own.id)]
     until_ms = lease.job.progress.setdefault("ended_ms", context.clock.wall_ms()) + CLOSING_MS_MAX
     await asyncio.gather(
-        *[_take_leave(cluster, name, departure, peer) for peer in peers],
+        *[_announce_departure(cluster, name, departure, peer) for peer in peers],
         *[_close_journal(cluster, departure, voter, until_ms) for voter in voters],
     )
 
 
-async def _take_leave(cluster: Cluster, name: str, departure: pb.GlobalTable, peer: pb.Member) -> None:
+async def _announce_departure(cluster: Cluster, name: str, departure: pb.GlobalTable, peer: pb.Member) -> None:
     # One attempt is enough: a peer that misses it learns of the departure from its next call to this region.
     with suppress(DynamoError):
-        await tell(cluster, name, departure, peer)
+        await send_membership(cluster, name, departure, peer)
 
 
 async def _close_journal(cluster: Cluster, departure: pb.GlobalTable, voter: pb.Member, until_ms: int) -> None:
@@ -63,4 +63,4 @@ async def _close_journal(cluster: Cluster, departure: pb.GlobalTable, voter: pb.
         with suppress(DynamoError):
             await journal.close_journal(cluster, own_member(departure).region, voter)
             return
-        await asyncio.sleep(QUIET_S)
+        await asyncio.sleep(IDLE_INTERVAL_S)

@@ -19,7 +19,7 @@ from router.operations.table_description import describe
 from runtime.json_type import Json
 from runtime.pages import page_after
 from services.global_tables.capacity import describe_capacity, set_capacity
-from services.global_tables.control import look_at
+from services.global_tables.control import inspect_table
 from services.global_tables.encryption import prepare_regions
 from services.global_tables.following import plan_sharing
 from services.global_tables.groups import change_same_table, new_group, new_member_id, plan_joining
@@ -43,7 +43,7 @@ async def create_global_table(cluster: Cluster, call: Call, request: Json) -> Js
         "GlobalTableAlreadyExistsException",
         f"Global table already exists: Global table with name: '{name}' already exists.",
     )
-    if name in _replicas_here(cluster, call):
+    if name in _local_replicas(cluster, call):
         raise exists
     home = call.region if call.region in regions else next(filter(cluster.regions.is_local, regions), None)
     if home is None:
@@ -51,7 +51,7 @@ async def create_global_table(cluster: Cluster, call: Call, request: Json) -> Js
     first = cluster.copy.tables.find(home, name)
     if first is None:
         raise _table_not_found(name, home)
-    joining = {region: await _joinable(cluster, first, region) for region in regions}
+    joining = {region: await _check_joinable(cluster, first, region) for region in regions}
     del joining[home]
 
     def plan(table: TableInfo) -> TableChange:
@@ -61,7 +61,7 @@ async def create_global_table(cluster: Cluster, call: Call, request: Json) -> Js
         _add_members(cluster, group, joining)
         return change
 
-    return await _joined(cluster, await change_same_table(cluster, first, plan), "CREATING")
+    return await _respond_when_joined(cluster, await change_same_table(cluster, first, plan), "CREATING")
 
 
 async def update_global_table(cluster: Cluster, call: Call, request: Json) -> Json:
@@ -70,7 +70,7 @@ async def update_global_table(cluster: Cluster, call: Call, request: Json) -> Js
     Raises GlobalTableNotFoundException, ReplicaAlreadyExistsException, ReplicaNotFoundException, TableNotFoundException
     or ValidationException.
     """
-    actions = [(action, said["RegionName"]) for action, said in actions_of(request["ReplicaUpdates"])]
+    actions = [(action, fields["RegionName"]) for action, fields in actions_of(request["ReplicaUpdates"])]
     _check_regions([region for _, region in actions])
     added, removed = ([region for action, region in actions if action == kind] for kind in ("Create", "Delete"))
     table = _find(cluster, call, request)
@@ -93,8 +93,8 @@ async def update_global_table(cluster: Cluster, call: Call, request: Json) -> Js
                 member.state, member.keeps_table = pb.MEMBER_LEAVING, True
 
     check(group_of(table))
-    joining = {region: await _joinable(cluster, table, region) for region in added}
-    return await _joined(cluster, await _change(cluster, table, edit))
+    joining = {region: await _check_joinable(cluster, table, region) for region in added}
+    return await _respond_when_joined(cluster, await _change(cluster, table, edit))
 
 
 async def describe_global_table(cluster: Cluster, call: Call, request: Json) -> Json:
@@ -106,7 +106,7 @@ async def list_global_tables(cluster: Cluster, call: Call, request: Json) -> Jso
     start, limit = request.get("ExclusiveStartGlobalTableName", ""), request.get("Limit", PAGE_TABLES)
     found = [
         {"GlobalTableName": name, "ReplicationGroup": [{"RegionName": region} for region in replicas]}
-        for name, table in _replicas_here(cluster, call).items()
+        for name, table in _local_replicas(cluster, call).items()
         if request.get("RegionName", table.region) in (replicas := replicas_of(group_of(table)))
     ]
     page, has_more = page_after(found, lambda one: one["GlobalTableName"], start, limit)
@@ -126,7 +126,7 @@ async def update_settings(cluster: Cluster, call: Call, request: Json) -> Json:
     return _settings(cluster, changed)
 
 
-def _replicas_here(cluster: Cluster, call: Call) -> dict[str, TableInfo]:
+def _local_replicas(cluster: Cluster, call: Call) -> dict[str, TableInfo]:
     """Return one local replica per legacy global table, preferring ACTIVE ones and then the call's region."""
     ranked = [
         (table.is_active and own_member(group).state == pb.MEMBER_ACTIVE, table.region == call.region, table)
@@ -136,15 +136,15 @@ def _replicas_here(cluster: Cluster, call: Call) -> dict[str, TableInfo]:
     return {table.name: table for _, _, table in sorted(ranked, key=lambda one: one[:2])}
 
 
-def _find(cluster: Cluster, call: Call, request: Json, opening: str = "") -> TableInfo:
-    table = _replicas_here(cluster, call).get(request["GlobalTableName"])
+def _find(cluster: Cluster, call: Call, request: Json, prefix: str = "") -> TableInfo:
+    table = _local_replicas(cluster, call).get(request["GlobalTableName"])
     if table is None:
-        raise _not_found(request["GlobalTableName"], opening)
+        raise _not_found(request["GlobalTableName"], prefix)
     return table
 
 
-def _not_found(name: str, opening: str = "") -> DynamoError:
-    return DynamoError("GlobalTableNotFoundException", f"{opening}Global table with name: '{name}' does not exist.")
+def _not_found(name: str, prefix: str = "") -> DynamoError:
+    return DynamoError("GlobalTableNotFoundException", f"{prefix}Global table with name: '{name}' does not exist.")
 
 
 def _table_not_found(name: str, region: str) -> DynamoError:
@@ -170,9 +170,9 @@ async def _change(cluster: Cluster, table: TableInfo, edit: Edit) -> TableInfo:
     return await change_same_table(cluster, table, plan)
 
 
-async def _joinable(cluster: Cluster, table: TableInfo, region: str) -> Json:
+async def _check_joinable(cluster: Cluster, table: TableInfo, region: str) -> Json:
     """Check that the table in `region` can join `table` as a replica, and return its description."""
-    seen = await look_at(cluster, table.region, region, table.name, for_items=True)
+    seen = await inspect_table(cluster, table.region, region, table.name, for_items=True)
     other = seen.description
     if not other:
         raise _table_not_found(table.name, region)
@@ -215,7 +215,7 @@ def _add_members(cluster: Cluster, group: pb.GlobalTable, joining: dict[str, Jso
         share(group, units, cluster.clock.wall_ms())
 
 
-async def _joined(cluster: Cluster, table: TableInfo, status: str = "") -> Json:
+async def _respond_when_joined(cluster: Cluster, table: TableInfo, status: str = "") -> Json:
     """Wait for the new members to join, and return the response.
 
     The tables are already serving, and writes that a client makes after the response must be versioned.

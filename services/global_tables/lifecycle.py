@@ -12,13 +12,13 @@ from typing import Final
 
 from dynamo.errors import DynamoError
 from runtime.logs import get_logger
-from services.global_tables.control import tell
+from services.global_tables.control import send_membership
 from services.global_tables.following import plan_following
 from services.global_tables.gossip import RETRY_S, Gossip
-from services.global_tables.groups import change_same_table, edit_group, hear_from
-from services.global_tables.membership import contact_step_ms, giving_up, group_of, heirs_of, join_member
+from services.global_tables.groups import change_same_table, edit_group, record_peer_message
+from services.global_tables.membership import contact_step_ms, group_of, heirs_of, lost_leaver_updates, merge_member
 from services.global_tables.shipping import Shipper
-from services.global_tables.silence import Wait
+from services.global_tables.silence import QuietTimer
 from services.global_tables.strong import journal
 from services.jobs.context import Context
 from topology.catalog.global_tables import epoch_of, others_of, outbox_name, own_member, peers_of
@@ -28,7 +28,7 @@ from wire import catalog_pb2 as pb
 log = get_logger()
 
 # Poll while members join or leave, because neither a finished copy nor an unreachable peer changes the catalog.
-LOOK_S: Final = 0.2
+POLL_S: Final = 0.2
 
 
 class Membership:
@@ -42,21 +42,21 @@ class Membership:
         self._find = find
         self._shipper = shipper
         self._gossip: dict[int, Gossip] = {}
-        self._told = pb.GlobalTable()
+        self._announced = pb.GlobalTable()
         self._leaving: asyncio.Task[None] | None = None
         self._tasks: list[asyncio.Task[None]] = []
         wait_ms = context.settings.regions.leave_wait_ms
         self._leave_wait_s = wait_ms / 1000
         # Allow one more step, because the last contact can be that much later than the last recorded one.
         wait_s = (wait_ms + contact_step_ms(wait_ms)) / 1000
-        self._wait_for_leavers, self._wait_for_heirs = Wait(wait_s), Wait(wait_s)
+        self._wait_for_leavers, self._wait_for_heirs = QuietTimer(wait_s), QuietTimer(wait_s)
 
     async def run(self) -> list[pb.Member]:
         """Run until the member is gone, and return its last known peers."""
         async with asyncio.TaskGroup() as tasks:
             while (table := self._find()) is not None and (group := table.global_table) is not None:
-                self._spread(tasks, group)
-                if self._leaving is None and _is_to_end(group):
+                self._announce(tasks, group)
+                if self._leaving is None and _must_seal(group):
                     self._leaving = tasks.create_task(self._finish_writes(table))
                     self._tasks.append(self._leaving)
                 try:
@@ -66,35 +66,37 @@ class Membership:
                 if self._find() is table:
                     is_settled = all(one.state in (pb.MEMBER_ACTIVE, pb.MEMBER_GONE) for one in group.members)
                     with suppress(TimeoutError):
-                        async with asyncio.timeout(None if is_settled else LOOK_S):
+                        async with asyncio.timeout(None if is_settled else POLL_S):
                             await self._context.job_list.next_poll()
             for task in self._tasks:
                 task.cancel()
-        return peers_of(self._told)
+        return peers_of(self._announced)
 
-    def _spread(self, tasks: asyncio.TaskGroup, group: pb.GlobalTable) -> None:
-        if group == self._told:
+    def _announce(self, tasks: asyncio.TaskGroup, group: pb.GlobalTable) -> None:
+        if group == self._announced:
             return
-        newly_leaving = _leaving_ids(group) - _leaving_ids(self._told)
-        self._told = group
+        newly_leaving = _leaving_ids(group) - _leaving_ids(self._announced)
+        self._announced = group
         for peer in peers_of(group):
             if peer.id not in self._gossip:
                 self._gossip[peer.id] = Gossip(self._cluster, self._find, peer.id)
                 self._tasks.append(tasks.create_task(self._gossip[peer.id].run()))
                 continue
-            self._gossip[peer.id].has_news.set()
+            self._gossip[peer.id].has_update.set()
             if newly_leaving & {peer.id, group.own_id}:
                 # Restart the timeout, so that a peer that has only just come back also gets the full time to hand over.
                 self._gossip[peer.id].attempts.restart()
 
     async def _step(self, table: TableInfo, group: pb.GlobalTable) -> None:
         shipper = self._shipper
-        news = await (self._strong_news(table, group) if shipper is None else self._news(shipper, table, group))
+        updates = await (
+            self._strong_updates(table, group) if shipper is None else self._eventual_updates(shipper, table, group)
+        )
 
         def edit(known: pb.GlobalTable) -> None:
             # Skip the updates if the group has changed in the meantime. The next step recomputes them.
-            for member in news if known == group_of(table) else ():
-                join_member(known, member)
+            for member in updates if known == group_of(table) else ():
+                merge_member(known, member)
 
         await edit_group(self._cluster, table, edit)
         outbox = self._cluster.copy.recordings.get(outbox_name(group), pb.Stream())
@@ -103,28 +105,28 @@ class Membership:
         if plan_following(table) is not None:
             await change_same_table(self._cluster, table, plan_following)
 
-    async def _news(self, shipper: Shipper, table: TableInfo, group: pb.GlobalTable) -> list[pb.Member]:
+    async def _eventual_updates(self, shipper: Shipper, table: TableInfo, group: pb.GlobalTable) -> list[pb.Member]:
         """Return the membership updates that follow from this member's own observations."""
         own, peers = own_member(group), peers_of(group)
         lost = {one.id for one in peers if self._gossip[one.id].attempts.have_failed_for(self._leave_wait_s)}
         serving = {one.id for one in heirs_of(group)} - lost
-        news = giving_up(group, lost, is_unreached=self._are_leavers_unreached(group))
+        updates = lost_leaver_updates(group, lost, is_unreached=self._are_leavers_unreached(group))
         if self._leaving is not None and await self._may_end(shipper, table, group, lost):
-            news.append(pb.Member(id=own.id, state=pb.MEMBER_GONE))
+            updates.append(pb.Member(id=own.id, state=pb.MEMBER_GONE))
         for one in peers if own.state == pb.MEMBER_ACTIVE else ():
             # Prefer the copy from the source region: a client that added a replica expects it to contain the earlier
             # writes to that region.
             if one.state == pb.MEMBER_CREATING and one.source_id not in serving and shipper.has_copied(one.id):
-                news.append(pb.Member(id=one.id, is_copied=True))
-        return news
+                updates.append(pb.Member(id=one.id, is_copied=True))
+        return updates
 
     def _are_leavers_unreached(self, group: pb.GlobalTable) -> bool:
         """Whether all heirs responded for the whole wait, and neither they nor this member reached a leaving member."""
         leaving = _leaving_ids(group) - {group.own_id}
         heirs = [self._gossip[one.id].attempts for one in heirs_of(group)]
-        signs = leaving, group.hand_over_contact_ms, [(one.contact_ms, one.failures) for one in heirs]
-        asked = heirs + [self._gossip[one].attempts for one in leaving]
-        return self._wait_for_leavers.is_over(signs, asked, self._cluster.clock.monotonic())
+        observed = leaving, group.hand_over_contact_ms, [(one.contact_ms, one.failures) for one in heirs]
+        polled = heirs + [self._gossip[one].attempts for one in leaving]
+        return self._wait_for_leavers.is_over(observed, polled, self._cluster.clock.monotonic())
 
     async def _may_end(self, shipper: Shipper, table: TableInfo, group: pb.GlobalTable, lost: set[int]) -> bool:
         """Whether this leaving member has handed over its writes, or cannot reach any heir that could take them."""
@@ -132,9 +134,9 @@ class Membership:
         lacking = {one.id for one in heirs if not shipper.has_handed_over(one.id, epoch_of(group))}
         if not lacking or not (own.is_copied or own.table_uuid):
             return True
-        signs = lacking, group.hand_over_contact_ms, shipper.positions(lacking)
-        asked = [self._gossip[one.id].attempts for one in heirs]
-        is_cut_off = self._wait_for_heirs.is_over(signs, asked, self._cluster.clock.monotonic())
+        observed = lacking, group.hand_over_contact_ms, shipper.positions(lacking)
+        polled = [self._gossip[one.id].attempts for one in heirs]
+        is_cut_off = self._wait_for_heirs.is_over(observed, polled, self._cluster.clock.monotonic())
         if not lacking <= lost:
             return False
         if reached := [one for one in heirs if one.id not in lost]:
@@ -149,9 +151,11 @@ class Membership:
         """
         ended = group_of(table)
         own_member(ended).state = pb.MEMBER_GONE
-        await hear_from(self._cluster, table, heir.id, await tell(self._cluster, table.name, ended, heir))
+        await record_peer_message(
+            self._cluster, table, heir.id, await send_membership(self._cluster, table.name, ended, heir)
+        )
 
-    async def _strong_news(self, table: TableInfo, group: pb.GlobalTable) -> list[pb.Member]:
+    async def _strong_updates(self, table: TableInfo, group: pb.GlobalTable) -> list[pb.Member]:
         if self._leaving is not None and self._leaving.done():
             return [pb.Member(id=one.id, state=pb.MEMBER_GONE) for one in group.members] + [
                 pb.Member(id=group.own_id, keeps_table=True)
@@ -176,7 +180,7 @@ def _leaving_ids(group: pb.GlobalTable) -> set[int]:
     return {one.id for one in group.members if one.state == pb.MEMBER_LEAVING}
 
 
-def _is_to_end(group: pb.GlobalTable) -> bool:
+def _must_seal(group: pb.GlobalTable) -> bool:
     """Whether this member must seal its writes: it is leaving or, in a strong table, it is the only one staying."""
     own = own_member(group)
     if not group.is_strong:

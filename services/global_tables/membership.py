@@ -21,20 +21,20 @@ from wire import catalog_pb2 as pb
 Edit = Callable[[pb.GlobalTable], None]
 
 
-def join_member(group: pb.GlobalTable, heard: pb.Member) -> None:
+def merge_member(group: pb.GlobalTable, received: pb.Member) -> None:
     """Merge a member's state into `group`. For a known member, `update` needs only the id and the changed fields."""
-    known = find_member(group, heard.id)
+    known = find_member(group, received.id)
     if known is None:
-        group.members.append(heard)
+        group.members.append(received)
         return
-    for field, value in heard.ListFields():
+    for field, value in received.ListFields():
         if field.name == "lost_by":
             known.lost_by[:] = sorted({*known.lost_by, *value})
         else:
             setattr(known, field.name, max(value, getattr(known, field.name)))
 
 
-def giving_up(group: pb.GlobalTable, lost_ids: Set[int], *, is_unreached: bool) -> list[pb.Member]:
+def lost_leaver_updates(group: pb.GlobalTable, lost_ids: Set[int], *, is_unreached: bool) -> list[pb.Member]:
     """Return the updates that mark the leaving peers in `lost_ids` as unreachable, or as gone.
 
     `lost_by` records only that a member failed to reach the leaving one at some point, and the link may have healed
@@ -43,12 +43,12 @@ def giving_up(group: pb.GlobalTable, lost_ids: Set[int], *, is_unreached: bool) 
     """
     # Unreachable heirs must agree too, because this member may be the one that is cut off.
     heirs = {one.id for one in heirs_of(group)}
-    news = []
+    updates = []
     for one in peers_of(group):
         if one.state == pb.MEMBER_LEAVING and one.id in lost_ids:
             is_gone = is_unreached and heirs <= {*one.lost_by}
-            news.append(pb.Member(id=one.id, lost_by=[group.own_id], state=pb.MEMBER_GONE if is_gone else one.state))
-    return news
+            updates.append(pb.Member(id=one.id, lost_by=[group.own_id], state=pb.MEMBER_GONE if is_gone else one.state))
+    return updates
 
 
 def heirs_of(group: pb.GlobalTable) -> list[pb.Member]:
@@ -66,7 +66,7 @@ def contact_step_ms(leave_wait_ms: int) -> int:
     return leave_wait_ms // 8
 
 
-def note_contact(group: pb.GlobalTable, peer_id: int, now_ms: int, leave_wait_ms: int) -> None:
+def record_contact(group: pb.GlobalTable, peer_id: int, now_ms: int, leave_wait_ms: int) -> None:
     """Record the time of contact with a peer, if one side is leaving and the other is its heir."""
     peer = find_member(group, peer_id)
     if (
@@ -79,22 +79,22 @@ def note_contact(group: pb.GlobalTable, peer_id: int, now_ms: int, leave_wait_ms
         group.hand_over_contact_ms = now_ms
 
 
-def hear(group: pb.GlobalTable, heard: pb.GlobalTable) -> None:
+def merge_group(group: pb.GlobalTable, received: pb.GlobalTable) -> None:
     """Merge another member's view into `group`. The view of a member that is already gone is ignored."""
-    sender = own_member(heard)
-    lineage = (find_member(group, one.id) for one in _chain(heard, sender, lambda one: one.source_id))
+    sender = own_member(received)
+    lineage = (find_member(group, one.id) for one in _chain(received, sender, lambda one: one.source_id))
     nearest = next((one for one in lineage if one is not None), None)
-    if heard.id != group.id or nearest is None:
+    if received.id != group.id or nearest is None:
         return
     if nearest.state != pb.MEMBER_GONE:
-        for member in heard.members:
-            join_member(group, member)
-        join_settings(group, heard.settings)
+        for member in received.members:
+            merge_member(group, member)
+        join_settings(group, received.settings)
     elif nearest.id != sender.id:
         # The sender was added by a region that is now gone. No member here kept tombstones for it, so it could never
         # converge.
-        join_member(group, sender)
-        join_member(group, pb.Member(id=sender.id, state=pb.MEMBER_GONE, keeps_table=True))
+        merge_member(group, sender)
+        merge_member(group, pb.Member(id=sender.id, state=pb.MEMBER_GONE, keeps_table=True))
 
 
 def _chain(group: pb.GlobalTable, first: pb.Member, next_id: Callable[[pb.Member], int]) -> Iterator[pb.Member]:
@@ -122,7 +122,7 @@ def next_membership(table: TableInfo, edit: Edit) -> pb.SetMembership | None:
     group = group_of(table)
     sourced = {one.id for one in others_of(group) if one.source_id == group.own_id}
     edit(group)
-    _conclude(table, group)
+    _derive_states(table, group)
     if group == table.global_table:
         return None
     own, settings = own_member(group), dict(table.settings)
@@ -146,7 +146,7 @@ def next_membership(table: TableInfo, edit: Edit) -> pb.SetMembership | None:
     )
 
 
-def _conclude(table: TableInfo, group: pb.GlobalTable) -> None:
+def _derive_states(table: TableInfo, group: pb.GlobalTable) -> None:
     own = own_member(group)
     if own.state == pb.MEMBER_CREATING:
         can_be_filled = any(one.is_copied or one.state != pb.MEMBER_CREATING for one in peers_of(group))

@@ -77,8 +77,8 @@ async def merge_into(cluster: Cluster, outbox_id: int, partition: int, splits: i
 
 async def outbox_state(cluster: Cluster, outbox_id: int, partition: int, splits: int) -> data_pb2.RecordingState:
     """Read the state of a partition's outbox from the partition's leader."""
-    answer = await cluster.submit(data_pb2.RECORDING_STATE, partition, outbox_id, splits=splits)
-    return data_pb2.RecordingState.FromString(answer)
+    response = await cluster.submit(data_pb2.RECORDING_STATE, partition, outbox_id, splits=splits)
+    return data_pb2.RecordingState.FromString(response)
 
 
 async def read_versions(
@@ -89,8 +89,8 @@ async def read_versions(
     The page is empty at the end of the partition.
     """
     read = data_pb2.BaseRead(after=after, time_min=time_min).SerializeToString()
-    answer = await cluster.submit(data_pb2.VERSIONS_READ, partition, outbox_id, read, splits=splits)
-    return data_pb2.VersionedPage.FromString(answer).rows
+    response = await cluster.submit(data_pb2.VERSIONS_READ, partition, outbox_id, read, splits=splits)
+    return data_pb2.VersionedPage.FromString(response).rows
 
 
 async def seal_outbox(cluster: Cluster, outbox_id: int) -> None:
@@ -108,7 +108,7 @@ async def seal_outbox(cluster: Cluster, outbox_id: int) -> None:
         states = await cluster.recording_states(outbox_id)
 
 
-async def forget_versions(cluster: Cluster, outbox_id: int, horizon: int) -> None:
+async def drop_versions(cluster: Cluster, outbox_id: int, horizon: int) -> None:
     """Drop the item versions up to `horizon`. Rows with a time at or before it are never merged again."""
     mark = data_pb2.RecordingMark(horizon=horizon).SerializeToString()
     done: set[int] = set()

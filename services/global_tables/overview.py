@@ -25,10 +25,10 @@ def replica_row(table_name: str, region: str, group: pb.GlobalTable, job: Job | 
     progress = job.progress if job else {}
     # Use the absolute difference, so that the last report of a worker with a fast clock also goes stale.
     is_fresh = job is not None and bool(job.owner) and abs(now_ms - job.renewed_at_ms) <= STALE_AFTER_MS
-    said = {int(member_id, 16): one for member_id, one in progress.get("peers", {}).items()} if is_fresh else {}
+    reported = {int(member_id, 16): one for member_id, one in progress.get("peers", {}).items()} if is_fresh else {}
     peers = {}
     for member in peers_of(group):
-        one = said.get(member.id, {})
+        one = reported.get(member.id, {})
         peers[member.region] = {
             "lag_ms": one.get("lag_ms"),
             "is_copying": one.get("is_copying", False),
@@ -59,34 +59,36 @@ def joined_link(first: str, second: str, ends: Sequence[Json]) -> Json:
     }
 
 
-def overview(shares: Mapping[str, Json], local: Collection[str]) -> Json:
+def overview(reports: Mapping[str, Json], local: Collection[str]) -> Json:
     """Build the output of `trizone region --json` from each region's `replicas`, `links` and `problem`."""
-    lost = {region for region, share in shares.items() if share["problem"]}
-    links = _links(shares, lost)
+    lost = {region for region, report in reports.items() if report["problem"]}
+    links = _links(reports, lost)
     paused = {frozenset((link["first"], link["second"])) for link in links if link["is_paused"]}
     groups: dict[tuple[str, str], dict[str, Json]] = defaultdict(dict)
-    for region, share in shares.items():
-        for replica in share["replicas"]:
+    for region, report in reports.items():
+        for replica in report["replicas"]:
             groups[replica["table"]["name"], replica["table"]["id"]][region] = replica
     tables = [_table(replicas) for _, replicas in sorted(groups.items())]
-    of_tables = [pair for table in tables for pair in table["pairs"]]
-    pairs = _worst_pairs(of_tables)
-    for pair in (*of_tables, *pairs):
+    table_pairs = [pair for table in tables for pair in table["pairs"]]
+    pairs = _worst_pairs(table_pairs)
+    for pair in (*table_pairs, *pairs):
         pair["state"] = _state(pair, lost, paused)
     regions = [
-        {"name": name, "is_local": name in local, "is_lost": name in lost, "problem": shares[name]["problem"]}
-        for name in sorted(shares)
+        {"name": name, "is_local": name in local, "is_lost": name in lost, "problem": reports[name]["problem"]}
+        for name in sorted(reports)
     ]
     return {"regions": regions, "tables": tables, "links": links, "pairs": pairs}
 
 
-def _links(shares: Mapping[str, Json], lost: Collection[str]) -> list[Json]:
-    rows = {(region, one["first"], one["second"]): one for region, share in shares.items() for one in share["links"]}
+def _links(reports: Mapping[str, Json], lost: Collection[str]) -> list[Json]:
+    rows = {(region, one["first"], one["second"]): one for region, report in reports.items() for one in report["links"]}
     links = []
     for first, second in sorted({key[1:] for key in rows}):
         plain = link_row(pb.RegionLink(first=first, second=second))
-        heard = [end for end in (first, second) if (end, first, second) in rows or (end in shares and end not in lost)]
-        links.append(joined_link(first, second, [rows.get((end, first, second), plain) for end in heard]))
+        responding = [
+            end for end in (first, second) if (end, first, second) in rows or (end in reports and end not in lost)
+        ]
+        links.append(joined_link(first, second, [rows.get((end, first, second), plain) for end in responding]))
     return links
 
 
@@ -95,9 +97,9 @@ def _table(replicas: Mapping[str, Json]) -> Json:
     # Each replica is the authority on its own state.
     members |= {region: one["members"][region] for region, one in replicas.items() if region in one["members"]}
     holders = sorted(region for region, state in members.items() if state != "WITNESS")
-    unheard = {"lag_ms": None, "is_copying": False, "copied_items": 0, "problem": ""}
+    no_report = {"lag_ms": None, "is_copying": False, "copied_items": 0, "problem": ""}
     pairs = [
-        {"source": source, "target": target, **replicas.get(source, {}).get("peers", {}).get(target, unheard)}
+        {"source": source, "target": target, **replicas.get(source, {}).get("peers", {}).get(target, no_report)}
         for source in holders
         for target in holders
         if source != target
@@ -105,9 +107,9 @@ def _table(replicas: Mapping[str, Json]) -> Json:
     return {**next(iter(replicas.values()))["table"], "members": dict(sorted(members.items())), "pairs": pairs}
 
 
-def _worst_pairs(of_tables: Iterable[Json]) -> list[Json]:
+def _worst_pairs(table_pairs: Iterable[Json]) -> list[Json]:
     by_ends: dict[tuple[str, str], list[Json]] = defaultdict(list)
-    for pair in of_tables:
+    for pair in table_pairs:
         by_ends[pair["source"], pair["target"]].append(pair)
     pairs = []
     for (source, target), own in sorted(by_ends.items()):

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from dynamo.errors import service_unavailable, validation
 from dynamo.keys import PARTITION_HASH_BYTES
 from services.global_tables.cursors import Cursors, last_written
-from services.global_tables.groups import hear_from
+from services.global_tables.groups import record_peer_message
 from services.global_tables.membership import has_hand_over
 from services.global_tables.merging import merge, outbox_id_of
 from topology.catalog.global_tables import REPLICATION, epoch_of, job_id_of, peers_of
@@ -27,7 +27,7 @@ SHIP: Final = "ship"
 SETTLE: Final = "settle"
 
 
-async def _take(cluster: Cluster, call: RegionCall) -> tuple[TableInfo, catalog_pb2.GlobalTable, int]:
+async def _merge_shipment(cluster: Cluster, call: RegionCall) -> tuple[TableInfo, catalog_pb2.GlobalTable, int]:
     """Validate and merge a Shipment. Returns the local table, its group and the shipment's clock."""
     shipment = data_pb2.Shipment.FromString(call.body)
     table, rows = cluster.copy.tables.find(call.target, shipment.table_name), shipment.rows
@@ -37,8 +37,8 @@ async def _take(cluster: Cluster, call: RegionCall) -> tuple[TableInfo, catalog_
     if shipment.sender_id not in (group.own_id, *(peer.id for peer in peers_of(group))):
         raise service_unavailable(f"{call.target} does not know the replica in {call.source}")
     if has_hand_over(group):
-        await hear_from(cluster, table, shipment.sender_id)
-    if not _are_whole(rows):
+        await record_peer_message(cluster, table, shipment.sender_id)
+    if not _are_well_formed(rows):
         raise validation("Every replicated write needs a key, an item and a version")
     ahead_ms = (max(shipment.clock, newest_time(rows)) >> 16) - cluster.clock.wall_ms()
     if ahead_ms > cluster.settings.regions.clock_ahead_max_ms:
@@ -52,7 +52,7 @@ async def _take(cluster: Cluster, call: RegionCall) -> tuple[TableInfo, catalog_
     return table, group, shipment.clock
 
 
-def _are_whole(rows: data_pb2.VersionedRows) -> bool:
+def _are_well_formed(rows: data_pb2.VersionedRows) -> bool:
     return (
         len(rows.keys) == len(rows.items) == len(rows.versions)
         and set(map(len, rows.versions)) <= {VERSION_BYTES}
@@ -62,7 +62,7 @@ def _are_whole(rows: data_pb2.VersionedRows) -> bool:
 
 async def ship(cluster: Cluster, call: RegionCall) -> bytes:
     """Merge a peer's writes, and respond once they are durable in this region."""
-    await _take(cluster, call)
+    await _merge_shipment(cluster, call)
     return b""
 
 
@@ -72,7 +72,7 @@ async def settle(cluster: Cluster, call: RegionCall) -> bytes:
     Merging the clock first ensures that the member makes no more writes at or before that time.
     """
     await cluster.confirm()
-    table, group, time = await _take(cluster, call)
+    table, group, time = await _merge_shipment(cluster, call)
     states = await cluster.recording_states(outbox_id_of(cluster, table))
     job = await cluster.jobs.get(REPLICATION, job_id_of(group))
     due = {partition: min(time, last_written(state)) for partition, state in states.items()}

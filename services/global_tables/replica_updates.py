@@ -20,7 +20,7 @@ from router.operations.replicas.shared_settings import share
 from router.operations.table_description import describe
 from router.operations.tables import find_any
 from runtime.json_type import Json
-from services.global_tables.control import Seen, has_items, look_at
+from services.global_tables.control import RemoteTable, has_items, inspect_table
 from services.global_tables.encryption import adopt_key, keys_of_new_replicas, keys_of_replicas, share_keys
 from services.global_tables.following import plan_sharing
 from services.global_tables.groups import change_same_table, new_group, new_member_id, plan_joining
@@ -87,7 +87,7 @@ async def _create(caller: Caller, cluster: Cluster, table: TableInfo, wanted: Re
     planned = plan(table).global_table
     assert planned is not None
     for region in wanted.replicas:
-        if (await look_at(cluster, table.region, region, table.name)).description:
+        if (await inspect_table(cluster, table.region, region, table.name)).description:
             raise rules.name_taken(table.name)
     key_arns |= await keys_of_new_replicas(cluster, table, wanted)
     _authorize_keys(cluster, caller, table, wanted, key_arns)
@@ -169,10 +169,10 @@ async def _delete(cluster: Cluster, table: TableInfo, wanted: ReplicaUpdates) ->
 
 
 async def _check_unprotected(cluster: Cluster, table: TableInfo, region: str) -> None:
-    seen = Seen()
+    seen = RemoteTable()
     # An unreachable region can still be removed. If its table has deletion protection, the region keeps the table.
     with suppress(DynamoError):
-        seen = await look_at(cluster, table.region, region, table.name)
+        seen = await inspect_table(cluster, table.region, region, table.name)
     if seen.description.get("DeletionProtectionEnabled") and "GlobalTableVersion" in seen.description:
         raise validation(
             f"Cannot delete table {table.name} in region {region} because it has deletion protection enabled. "

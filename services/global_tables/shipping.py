@@ -13,7 +13,7 @@ from typing import Final
 from dynamo.errors import DynamoError
 from runtime.json_type import Json
 from services.global_tables.cursors import Cursors, last_written, peer_key
-from services.global_tables.feed import LOOK_S, Feed
+from services.global_tables.feed import POLL_S, Feed
 from services.global_tables.horizon import advance_horizon
 from services.global_tables.merging import seal_outbox
 from services.global_tables.receiving import members_digest
@@ -48,10 +48,10 @@ class Shipper:
             with suppress(DynamoError):
                 await self._cluster.confirm()
                 break
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         while True:
             sender = self._sender()
-            await (asyncio.sleep(LOOK_S) if sender is None else self._ship(sender))
+            await (asyncio.sleep(POLL_S) if sender is None else self._ship(sender))
 
     def has_copied(self, member_id: int) -> bool:
         """Whether the peer has received a complete copy of this replica."""
@@ -67,7 +67,7 @@ class Shipper:
                     states = await self._cluster.recording_states(sender.outbox_id)
                     self._last_writes = {partition: last_written(state) for partition, state in states.items()}
                     return
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     def has_handed_over(self, member_id: int, epoch: int) -> bool:
         """Whether a peer has everything up to the writes that `seal` found."""
@@ -91,25 +91,27 @@ class Shipper:
         progress = self._lease.job.progress
         self._cursors = {peer.id: Cursors(progress, peer) for peer in sender.peers}
         self._feeds = {peer.id: [] for peer in sender.peers}
-        turns = {peer.id: asyncio.Semaphore(PAGES_MAX) for peer in sender.peers}
+        page_slots = {peer.id: asyncio.Semaphore(PAGES_MAX) for peer in sender.peers}
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(one) for one in (self._trim(sender), advance_horizon(sender, progress))]
             while (now := self._sender()) is not None and members_digest(now.group) == members_digest(sender.group):
                 for peer in sender.peers:
-                    tasks += [group.create_task(one.run()) for one in self._add_feeds(sender, peer, turns[peer.id])]
-                await asyncio.sleep(LOOK_S)
+                    tasks += [
+                        group.create_task(one.run()) for one in self._add_feeds(sender, peer, page_slots[peer.id])
+                    ]
+                await asyncio.sleep(POLL_S)
                 self._report(sender)
             for task in tasks:
                 task.cancel()
 
-    def _add_feeds(self, sender: Sender, peer: catalog_pb2.Member, turns: asyncio.Semaphore) -> list[Feed]:
+    def _add_feeds(self, sender: Sender, peer: catalog_pb2.Member, page_slots: asyncio.Semaphore) -> list[Feed]:
         """Give each partition of the map a feed to this peer. Returns the new ones."""
         partition_map, cursors, feeds = self._cluster.partition_map, self._cursors[peer.id], self._feeds[peer.id]
         if len(feeds) == partition_map.count:
             return []
         cursors.cover(partition_map)
         fed = {feed.partition for feed in feeds}
-        added = [Feed(sender, peer, one, cursors, turns) for one in partition_map.splits if one not in fed]
+        added = [Feed(sender, peer, one, cursors, page_slots) for one in partition_map.splits if one not in fed]
         feeds += added
         return added
 

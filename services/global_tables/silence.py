@@ -46,16 +46,16 @@ class Attempts:
         return self.last_s - self.failing_since_s >= wait_s
 
 
-class Wait:
+class QuietTimer:
     """A timer that restarts whenever an observed value changes."""
 
     def __init__(self, wait_s: float) -> None:
         self._wait_s = wait_s
-        self._signs: object = None
+        self._observed: object = None
         self._ends_s = math.inf
 
-    def is_over(self, signs: object, attempts: Iterable[Attempts], now_s: float) -> bool:
+    def is_over(self, observed: object, attempts: Iterable[Attempts], now_s: float) -> bool:
         """Whether `observed` was unchanged for the whole wait, and each of these peers was tried again afterwards."""
-        if signs != self._signs:
-            self._signs, self._ends_s = signs, now_s + self._wait_s
+        if observed != self._observed:
+            self._observed, self._ends_s = observed, now_s + self._wait_s
         return now_s >= self._ends_s and all(one.last_s >= self._ends_s for one in attempts)

@@ -80,16 +80,18 @@ async def read_own(cluster: Cluster) -> Json:
 async def read_all(cluster: Cluster) -> Json:
     """Return the overview of this cluster's regions and the remote regions listed in its settings."""
     others = [other.name for other in cluster.settings.regions.others]
-    own, *answers = await asyncio.gather(read_own(cluster), *[_read_other(cluster, name) for name in others])
+    own, *responses = await asyncio.gather(read_own(cluster), *[_read_other(cluster, name) for name in others])
     linked = {link[end] for link in own["links"] for end in ("first", "second")}
     local = (_known_regions(cluster) | linked) - set(others)
-    shares = {region: _share(own, region) for region in sorted(local)} | dict(zip(others, answers, strict=True))
+    reports = {region: _region_report(own, region) for region in sorted(local)} | dict(
+        zip(others, responses, strict=True)
+    )
     failed = [
         {"table": table.name, "region": region, "reason": reason}
         for table in cluster.copy.tables.by_id.values()
         for region, reason in table.settings.get(FAILED_REPLICAS, {}).items()
     ]
-    return overview(shares, local) | {"failed_replicas": failed}
+    return overview(reports, local) | {"failed_replicas": failed}
 
 
 def _known_regions(cluster: Cluster) -> set[str]:
@@ -129,13 +131,13 @@ async def set_link(cluster: Cluster, body: bytes) -> Json:
     rows: list[Json] = []
     errors: dict[str, DynamoError] = {}
 
-    async def tell(end: str) -> None:
+    async def set_at(end: str) -> None:
         try:
             rows.append(orjson.loads(await _call(cluster, end, SET_LINK, body, SET_TIMEOUT_S)))
         except DynamoError as error:
             errors[end] = error
 
-    await asyncio.gather(*map(tell, (first,) if is_inside else (first, second)))
+    await asyncio.gather(*map(set_at, (first,) if is_inside else (first, second)))
     if not rows:
         raise errors[first]
     return {"link": joined_link(first, second, rows), "missed": {end: one.message for end, one in errors.items()}}
@@ -146,7 +148,7 @@ def _call(cluster: Cluster, target: str, method: str, body: bytes, timeout_s: fl
     return cluster.regions.call(source, target, method, body, timeout_s=timeout_s, is_delayed=False)
 
 
-def _share(own: Json, region: str) -> Json:
+def _region_report(own: Json, region: str) -> Json:
     return own | {
         "replicas": [one for one in own["replicas"] if one["region"] == region],
         "links": [one for one in own["links"] if region in (one["first"], one["second"])],
@@ -161,7 +163,7 @@ async def _read_other(cluster: Cluster, region: str) -> Json:
 
 
 async def _serve_read(cluster: Cluster, call: RegionCall) -> bytes:
-    return orjson.dumps(_share(await read_own(cluster), call.target))
+    return orjson.dumps(_region_report(await read_own(cluster), call.target))
 
 
 async def _serve_link(cluster: Cluster, call: RegionCall) -> bytes:

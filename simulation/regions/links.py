@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from router.regions.calls import RegionUnreachable
-from services.global_tables.control import NEWS
+from services.global_tables.control import MEMBER_NEWS
 from services.global_tables.receiving import SHIP
 from simulation.regions.region import Region
 from simulation.router import RouterMachine, RouterProcess
@@ -90,7 +90,7 @@ class Links:
             self._carry(source, target, server, partial(self._serve, server, sent, end, is_lost=is_lost))
         if isinstance(outcome := await ended, RegionUnreachable):
             raise outcome
-        if request.method == NEWS and outcome.body:
+        if request.method == MEMBER_NEWS and outcome.body:
             self._exchanges[source].append((began_s, self._world.now))
         return outcome
 

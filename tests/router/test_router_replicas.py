@@ -21,7 +21,7 @@ from router.operations.table_description import warm_throughput
 from services.global_tables.capacity import set_capacity
 from services.global_tables.cursors import Cursor
 from services.global_tables.following import plan_following, plan_sharing
-from services.global_tables.membership import giving_up, hear, next_membership, note_contact
+from services.global_tables.membership import lost_leaver_updates, merge_group, next_membership, record_contact
 from topology.catalog.global_tables import DEPARTED_MEMBERS_MAX, outbox_name, own_member
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
@@ -66,7 +66,7 @@ def replica(known: pb.GlobalTable, **members: Any) -> Bench:
 
 def tell(bench: Bench, heard: pb.GlobalTable | None) -> TableInfo:
     assert heard is not None
-    if command := next_membership(table_of(bench), lambda known: hear(known, heard)):
+    if command := next_membership(table_of(bench), lambda known: merge_group(known, heard)):
         assert bench.apply(pb.CatalogCommand(set_membership=command)).outcome == pb.CATALOG_OK
     return table_of(bench)
 
@@ -76,17 +76,19 @@ def test_members_agree_in_whatever_order_they_hear() -> None:
     for order in permutations(news):
         known = group(member(1), member(2))
         for heard in order:
-            hear(known, heard)
+            merge_group(known, heard)
         assert known.members[2] == news[-1].members[1]
 
 
 def test_a_leaving_member_is_given_up_only_when_no_other_can_take_its_writes() -> None:
     known = group(member(1), member(2, LEAVING), member(3))
-    states = [one.state for lost in ({3}, {2}, {2, 3}) for one in giving_up(known, lost, is_unreached=True)]
+    states = [one.state for lost in ({3}, {2}, {2, 3}) for one in lost_leaver_updates(known, lost, is_unreached=True)]
     assert states == [LEAVING, LEAVING]
-    hear(known, group(member(3), member(2, LEAVING, lost_by=[3])))
-    assert giving_up(known, {2}, is_unreached=False)[0].state == LEAVING, "the link of member 3 may have healed"
-    assert giving_up(known, {2}, is_unreached=True)[0].state == GONE
+    merge_group(known, group(member(3), member(2, LEAVING, lost_by=[3])))
+    assert lost_leaver_updates(known, {2}, is_unreached=False)[0].state == LEAVING, (
+        "the link of member 3 may have healed"
+    )
+    assert lost_leaver_updates(known, {2}, is_unreached=True)[0].state == GONE
 
 
 @pytest.mark.parametrize(
@@ -97,7 +99,7 @@ def test_contact_between_a_leaver_and_an_heir_is_recorded_now_and_then(own: Any,
     known, recorded = group(member(1, own), member(2, peer)), []
     # The last one is of a clock that was set back.
     for now_ms in (5000, 5500, 6000, 2000):
-        note_contact(known, 2, now_ms, leave_wait_ms=8000)
+        record_contact(known, 2, now_ms, leave_wait_ms=8000)
         recorded.append(known.hand_over_contact_ms)
     assert recorded == ([5000, 5000, 6000, 2000] if counts else [0] * 4)
 
@@ -105,9 +107,9 @@ def test_contact_between_a_leaver_and_an_heir_is_recorded_now_and_then(own: Any,
 def test_a_removed_region_has_no_say_nor_has_one_that_it_added() -> None:
     known = group(member(1), member(2, GONE), member(3))
     before = deepcopy(known)
-    hear(known, group(member(2), member(1, GONE)))
+    merge_group(known, group(member(2), member(1, GONE)))
     assert known == before
-    hear(known, group(member(4, source_id=2), member(2), member(1, GONE)))
+    merge_group(known, group(member(4, source_id=2), member(2), member(1, GONE)))
     assert list(known.members) == [*before.members, member(4, GONE, source_id=2, keeps_table=True)]
 
 

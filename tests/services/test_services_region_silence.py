@@ -2,7 +2,7 @@
 
 import pytest
 
-from services.global_tables.silence import Attempts, Wait
+from services.global_tables.silence import Attempts, QuietTimer
 
 pytestmark = pytest.mark.unit
 
@@ -19,7 +19,7 @@ def test_only_attempts_make_a_peer_silent_and_one_answer_ends_it() -> None:
 
 
 def test_a_wait_ends_only_with_attempts_from_after_it_and_starts_again_at_any_sign() -> None:
-    wait, peer = Wait(3.0), Attempts(last_s=0.0)
+    wait, peer = QuietTimer(3.0), Attempts(last_s=0.0)
     assert not wait.is_over("quiet", [peer], now_s=0.0)
     assert not wait.is_over("quiet", [peer], now_s=100.0), "the link may have healed since the last attempt"
     peer.failed(began_s=100.0)

@@ -10,7 +10,7 @@ from property_tests import examples
 from strong_world import World
 
 from router.routing.pending import Failure
-from services.global_tables.strong.forwarder import Outcome
+from services.global_tables.strong.forwarder import WriteOutcome
 from services.global_tables.strong.job import IDLE_AFTER_S, keep_following
 from services.global_tables.strong.receipts import BODY_BYTES_MAX
 from topology.base.request_ids import REQUEST_MEMORY_MS
@@ -23,7 +23,7 @@ KEYS = (b"a", b"b", b"c")
 FORGOTTEN_S = REQUEST_MEMORY_MS / 1000 + 1
 
 
-def name_of(outcome: Outcome) -> str:
+def name_of(outcome: WriteOutcome) -> str:
     return outcome.name if isinstance(outcome, Failure) else data_pb2.ResultStatus.Name(outcome.status)
 
 

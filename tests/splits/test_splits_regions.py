@@ -15,7 +15,7 @@ from node.storage import keyspace
 from node.storage.in_memory import MemoryStore
 from router.routing.partition_map import PartitionMap
 from services.global_tables.cursors import Cursor, Cursors, peer_key
-from services.global_tables.merging import forget_versions, merge, seal_outbox
+from services.global_tables.merging import drop_versions, merge, seal_outbox
 from services.global_tables.strong.calls import COPY
 from services.global_tables.strong.methods import METHODS
 from services.jobs.cluster import Cluster, PartitionMoved
@@ -146,7 +146,7 @@ class SplittingCluster(Cluster):
 def test_seals_horizons_clocks_and_rows_reach_a_partition_that_splits_meanwhile(step: int) -> None:
     sealed, forgetting, clocked, merging = (SplittingCluster(step) for _ in range(4))
     asyncio.run(seal_outbox(sealed, 9))
-    asyncio.run(forget_versions(forgetting, 9, 100))
+    asyncio.run(drop_versions(forgetting, 9, 100))
     asyncio.run(merge(clocked, clocked.table, data_pb2.VersionedRows(), clock=100))
     asyncio.run(merge(merging, merging.table, data_pb2.VersionedRows(keys=KEYS, items=KEYS, versions=KEYS)))
     assert min(sealed.taken.values()) >= 2

@@ -19,7 +19,7 @@ from dynamo.errors import DynamoError, service_unavailable
 from node.evaluation.acceptor import Acceptor
 from router.routing.pending import Failure
 from runtime.clock import ManualClock
-from services.global_tables.strong.forwarder import Outcome
+from services.global_tables.strong.forwarder import WriteOutcome
 from services.global_tables.strong.quorum import Trimmed
 from services.global_tables.strong.roles import Roles
 from services.global_tables.strong.trimming import slot_to_trim
@@ -133,8 +133,8 @@ class World:
             write.owner, write.issued_at = data_pb2.CLIENT, self.clock.wall_ms() << 16
         return write
 
-    async def write(self, seat: int, write: data_pb2.Operation) -> Outcome:
-        ended: asyncio.Queue[Outcome] = asyncio.Queue()
+    async def write(self, seat: int, write: data_pb2.Operation) -> WriteOutcome:
+        ended: asyncio.Queue[WriteOutcome] = asyncio.Queue()
         router = self.rng.choice(self.routers[seat])
         router.forwarder.write(deepcopy(write), self.clock.now_s + 2 * PATIENCE_S, ended.put_nowait)
         return await ended.get()
@@ -153,12 +153,12 @@ class World:
                 try:
                     await roles.learner.catch_up(await roles.barrier.find_end())
                 except Trimmed:
-                    await roles.learner.heal()
+                    await roles.learner.copy_replica()
                 await roles.learner.save()
             heads = deepcopy(roles.quorum.heads)
             heads[seat].size_bytes = 1 << 40
             news = pb.JournalHead(trimmed_slot=slot_to_trim(heads, self.replica_seats, ()))
-            roles.quorum.tell(pb.JournalRequest(news=news))
+            roles.quorum.broadcast(pb.JournalRequest(news=news))
 
 
 class _Site:
@@ -169,7 +169,7 @@ class _Site:
     def now_s(self) -> float:
         return self._world.clock.now_s
 
-    def patience_s(self) -> float:
+    def timeout_s(self) -> float:
         return PATIENCE_S
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:

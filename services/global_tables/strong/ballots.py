@@ -7,7 +7,7 @@ the last are already chosen.
 from __future__ import annotations
 
 from services.global_tables.strong.quorum import Quorum, Trimmed, latest_entries
-from services.global_tables.strong.site import SEATS
+from services.global_tables.strong.site import MEMBER_COUNT
 from topology.base.journals import BASE_SLOT
 from wire import journal_pb2 as pb
 
@@ -17,7 +17,7 @@ async def win_ballot(quorum: Quorum, seat: int, *, seals: bool = False) -> tuple
 
     Returns the ballot and that entry, which is None if the journal is empty.
     """
-    ballot = (quorum.ballot // SEATS + 1) * SEATS + seat
+    ballot = (quorum.ballot // MEMBER_COUNT + 1) * MEMBER_COUNT + seat
     promises = await quorum.majority(pb.JournalRequest(prepare=ballot, seals=seals))
     last_slot = max(promise.head.last.slot for promise in promises)
     if last_slot == BASE_SLOT:
@@ -36,6 +36,6 @@ async def choose(quorum: Quorum, entry: pb.JournalEntry, *, seals: bool = False)
     The entry may still be chosen after an error.
     """
     replies = await quorum.majority(pb.JournalRequest(accept=entry, seals=seals, news=quorum.news))
-    quorum.hear(entry.ballot, pb.SlotBallot(slot=entry.slot, ballot=entry.ballot))
+    quorum.observe(entry.ballot, pb.SlotBallot(slot=entry.slot, ballot=entry.ballot))
     quorum.forgotten_slot = entry.forgotten.slot
     return max(reply.head.size_bytes for reply in replies)

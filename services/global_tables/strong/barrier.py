@@ -16,14 +16,14 @@ from services.global_tables.strong.ballots import choose
 from services.global_tables.strong.forwarder import Forwarder
 from services.global_tables.strong.learner import Learner
 from services.global_tables.strong.quorum import Quorum, latest_entries
-from services.global_tables.strong.site import RETRY_S, SEATS, Site
+from services.global_tables.strong.site import MEMBER_COUNT, RETRY_S, Site
 from wire import data_pb2
 from wire import journal_pb2 as pb
 
 WAITING_MAX: Final = 16384
 
 # Called with None once the replica may be read, or with the failure.
-Passed = Callable[[Failure | None], None]
+BarrierCallback = Callable[[Failure | None], None]
 
 
 class Barrier:
@@ -32,10 +32,10 @@ class Barrier:
         self._quorum = quorum
         self._learner = learner
         self._forwarder = forwarder
-        self._waiting: list[tuple[float, Passed]] = []
+        self._waiting: list[tuple[float, BarrierCallback]] = []
         self._is_running = False
 
-    def wait(self, deadline_s: float, passed: Passed) -> None:
+    def wait(self, deadline_s: float, passed: BarrierCallback) -> None:
         """Queue a read. `passed` is called exactly once, when the replica has caught up or the read has failed."""
         if len(self._waiting) >= WAITING_MAX:
             passed(Failure.OVERLOADED)
@@ -75,26 +75,26 @@ class Barrier:
             raise service_unavailable("The replicas of the table are being removed")
         slot = max(head.last.slot for head in heads)
         if self._quorum.chosen.slot < slot:
-            await self._ask_again(slot)
+            await self._poll_again(slot)
         if self._quorum.chosen.slot < slot:
-            await self._pass_on(slot)
+            await self._forward_entry(slot)
         if self._quorum.chosen.slot < slot:
-            await self._have_entry_chosen(slot)
+            await self._submit_no_op(slot)
         if self._quorum.chosen.slot < slot:
             raise service_unavailable("No region of the table takes writes")
         return slot
 
-    async def _ask_again(self, slot: int) -> None:
+    async def _poll_again(self, slot: int) -> None:
         """Poll the acceptors again, because an entry that only one has accepted is usually in flight to the others."""
-        replies = self._quorum.tell(pb.JournalRequest())
+        replies = self._quorum.broadcast(pb.JournalRequest())
         with suppress(TimeoutError):
             async with asyncio.timeout(RETRY_S + 2 * self._quorum.round_trip_s):
-                for _ in range(SEATS):
+                for _ in range(MEMBER_COUNT):
                     await replies.get()
                     if self._quorum.chosen.slot >= slot:
                         return
 
-    async def _pass_on(self, slot: int) -> None:
+    async def _forward_entry(self, slot: int) -> None:
         """Forward the entry in `slot` to the acceptors, under its original ballot so that no proposer is preempted.
 
         Its proposer may have acknowledged the entry and then lost contact with the other acceptors.
@@ -105,14 +105,14 @@ class Barrier:
             with suppress(DynamoError):
                 await choose(self._quorum, entries[slot])
 
-    async def _have_entry_chosen(self, slot: int) -> None:
+    async def _submit_no_op(self, slot: int) -> None:
         """Submit a no-op write to decide `slot`, whose ballot has been superseded.
 
         Choosing any new entry decides all earlier slots, so stop waiting if another region's entry is chosen first.
         """
         ended = asyncio.Event()
-        nothing = data_pb2.Operation(kind=data_pb2.CHECK, request_id=self._site.rng.randbytes(16))
-        self._forwarder.write(nothing, self._site.now_s() + 2 * self._site.patience_s(), lambda _outcome: ended.set())
+        no_op = data_pb2.Operation(kind=data_pb2.CHECK, request_id=self._site.rng.randbytes(16))
+        self._forwarder.write(no_op, self._site.now_s() + 2 * self._site.timeout_s(), lambda _outcome: ended.set())
         while not ended.is_set() and self._quorum.chosen.slot < slot:
             await asyncio.sleep(RETRY_S)
-            await self._pass_on(slot)
+            await self._forward_entry(slot)

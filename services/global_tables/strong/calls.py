@@ -13,7 +13,7 @@ from topology.base.journals import HEAD, SCHEMA, row_key
 from wire import catalog_pb2, data_pb2
 from wire import journal_pb2 as pb
 
-ASK: Final = "journal"
+ACCEPTOR: Final = "journal"
 SUBMIT: Final = "journal_submit"
 COPY: Final = "journal_copy"
 
@@ -23,12 +23,12 @@ def partition_of(cluster: Cluster, key: bytes) -> int:
     return cluster.partition_map.locate(partition_hash(key))
 
 
-def addressed(request: pb.JournalRequest, member_id: int) -> bytes:
+def serialize_for(request: pb.JournalRequest, member_id: int) -> bytes:
     """Serialize `request` with `member_id` set. Protobuf parses concatenated messages as one merged message."""
     return request.SerializeToString() + pb.JournalRequest(member_id=member_id).SerializeToString()
 
 
-async def ask_here(cluster: Cluster, member_id: int, request: bytes, issued_at: int = 0) -> bytes:
+async def call_local_acceptor(cluster: Cluster, member_id: int, request: bytes, issued_at: int = 0) -> bytes:
     """Send a serialized request to an acceptor in this cluster, and return its serialized reply."""
     jobs = cluster.copy.tables.find(SYSTEM_REGION, TABLE)
     if jobs is None:
@@ -39,13 +39,13 @@ async def ask_here(cluster: Cluster, member_id: int, request: bytes, issued_at: 
     return await cluster.submit(data_pb2.JOURNAL, partition, jobs.table_id, request, key=key, issued_at=issued_at)
 
 
-async def ask_member(
+async def call_acceptor(
     cluster: Cluster, source_region: str, member: catalog_pb2.Member, request: pb.JournalRequest
 ) -> pb.JournalReply:
     """Send a request to a member's acceptor in any region, and return its reply."""
     timeouts = cluster.settings.timeouts
     timeout_s = (timeouts.operation_ms + (timeouts.table_activation_ms if request.open else 0)) / 1000
-    body = addressed(request, member.id)
+    body = serialize_for(request, member.id)
     return pb.JournalReply.FromString(
-        await cluster.regions.call(source_region, member.region, ASK, body, timeout_s=timeout_s)
+        await cluster.regions.call(source_region, member.region, ACCEPTOR, body, timeout_s=timeout_s)
     )

@@ -16,7 +16,14 @@ from router.regions.calls import RegionUnreachable
 from runtime.tasks import TaskOwner
 from services.global_tables.hashes import own_key
 from services.global_tables.merging import merge
-from services.global_tables.strong.calls import COPY, SUBMIT, addressed, ask_here, ask_member, partition_of
+from services.global_tables.strong.calls import (
+    COPY,
+    SUBMIT,
+    call_acceptor,
+    call_local_acceptor,
+    partition_of,
+    serialize_for,
+)
 from services.global_tables.strong.site import BATCH_BYTES_MAX
 from services.jobs.cluster import Cluster, PartitionMoved
 from topology.base.journals import ordered_members
@@ -73,7 +80,7 @@ class ClusterSite:
     def now_s(self) -> float:
         return self._cluster.clock.monotonic()
 
-    def patience_s(self) -> float:
+    def timeout_s(self) -> float:
         """Return half the operation timeout, leaving the rest for a second proposer, plus time for injected delays."""
         patience_ms = self._cluster.settings.timeouts.operation_ms / 2
         if links := self._cluster.copy.region_links:
@@ -86,9 +93,9 @@ class ClusterSite:
 
     async def ask(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
         if seat != self.seat:
-            return await ask_member(self._cluster, self._table.region, self._members[seat], request)
-        body = addressed(request, self._own_id)
-        return pb.JournalReply.FromString(await ask_here(self._cluster, self._own_id, body, issued_at))
+            return await call_acceptor(self._cluster, self._table.region, self._members[seat], request)
+        body = serialize_for(request, self._own_id)
+        return pb.JournalReply.FromString(await call_local_acceptor(self._cluster, self._own_id, body, issued_at))
 
     async def submit(self, seat: int, submission: pb.Submission) -> pb.SubmissionReply:
         """Send a submission to a member's proposer. A failed call yields UNKNOWN or UNAVAILABLE results."""
@@ -96,7 +103,7 @@ class ClusterSite:
         submission.table_name, submission.receiver_id = self._table.name, member.id
         try:
             table = self._current()
-            answer = await self._cluster.regions.call(
+            response = await self._cluster.regions.call(
                 table.region,
                 member.region,
                 SUBMIT,
@@ -108,7 +115,7 @@ class ClusterSite:
             in_doubt = error.may_have_happened if isinstance(error, RegionUnreachable) else error.status == 500
             result = data_pb2.Result(status=data_pb2.UNKNOWN if in_doubt else data_pb2.UNAVAILABLE)
             return pb.SubmissionReply(results=[result] * len(submission.writes))
-        reply = pb.SubmissionReply.FromString(answer)
+        reply = pb.SubmissionReply.FromString(response)
         own_ids = {shared: own for own, shared in _shared_index_ids(table).items()}
         for result in reply.results:
             _rename_indexes(result, own_ids)
@@ -126,11 +133,11 @@ class ClusterSite:
         for public in writes:
             write = _own_write(table, public)
             by_partition.setdefault(partition_of(cluster, write.key), []).append(write)
-        asked = []
+        calls = []
         for partition, some in by_partition.items():
             trial = pb.Trial(writes=some, bytes_max=BATCH_BYTES_MAX * len(some) // len(writes))
-            asked.append(cluster.submit(data_pb2.TRY_WRITES, partition, table.table_id, trial.SerializeToString()))
-        tried = [one for answer in await asyncio.gather(*asked) for one in pb.TrialAnswer.FromString(answer).writes]
+            calls.append(cluster.submit(data_pb2.TRY_WRITES, partition, table.table_id, trial.SerializeToString()))
+        tried = [one for response in await asyncio.gather(*calls) for one in pb.TrialAnswer.FromString(response).writes]
         shared_ids = _shared_index_ids(table)
         for one in tried:
             _rename_indexes(one.result, shared_ids)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Mapping
 
 from services.global_tables.strong.receipts import Receipts
-from services.global_tables.strong.site import BATCH_BYTES_MAX, LARGE_WRITE_BYTES, SEATS
+from services.global_tables.strong.site import BATCH_BYTES_MAX, LARGE_WRITE_BYTES, MEMBER_COUNT
 from wire import data_pb2
 from wire import journal_pb2 as pb
 
@@ -22,15 +22,15 @@ class Draft:
         self._receipts = receipts
         self._is_full = is_full
         self._entry = pb.JournalEntry(
-            slot=receipts.last_slot + 1, ballot=ballot, issued_at=[0] * SEATS, forgotten=receipts.forgotten
+            slot=receipts.last_slot + 1, ballot=ballot, issued_at=[0] * MEMBER_COUNT, forgotten=receipts.forgotten
         )
         self._body = pb.JournalBody()
         # The index of the member that submitted each new write, by request id.
-        self._origin_seats: dict[bytes, int] = {}
+        self._origins: dict[bytes, int] = {}
         # The writes that the replica must evaluate. Each write's id is its position in this list.
         self.to_try: list[data_pb2.Operation] = []
         # An earlier slot that holds the results of retried writes, or 0. Only one per round, as entries can be large.
-        self.repeated_slot = 0
+        self.retried_slot = 0
         # By request id, and valid once the entry is chosen. A write without a result must be submitted again.
         self.results: dict[bytes, data_pb2.Result] = {}
 
@@ -40,16 +40,16 @@ class Draft:
         """Classify each write as a retry, an immediate result, or a write that the replica must evaluate."""
         for write in writes:
             request_id = write.request_id
-            if request_id in self._origin_seats:
+            if request_id in self._origins:
                 continue
             if slot := self._receipts.slots.get(request_id):
-                self.repeated_slot = self.repeated_slot or slot
+                self.retried_slot = self.retried_slot or slot
             elif self._receipts.may_have_forgotten(submission, write):
                 self.results[request_id] = data_pb2.Result(status=data_pb2.FORGOTTEN)
             elif self._is_full and write.kind != data_pb2.CHECK:
                 self.results[request_id] = data_pb2.Result(status=data_pb2.OVERLOADED)
             else:
-                self._origin_seats[request_id] = submission.origin_seat
+                self._origins[request_id] = submission.origin_seat
                 if write.kind == data_pb2.CHECK:
                     self._record(write, data_pb2.Result(status=data_pb2.OK))
                 elif write.key in contested_keys:
@@ -58,7 +58,7 @@ class Draft:
                     write.id = len(self.to_try)
                     self.to_try.append(write)
 
-    def add_repeated(self, entry: pb.JournalEntry) -> None:
+    def add_retried(self, entry: pb.JournalEntry) -> None:
         """Copy the results of retried writes from `entry`, the entry in `retried_slot`."""
         self.results.update(zip(entry.request_ids, pb.JournalBody.FromString(entry.body).verdicts, strict=True))
 
@@ -87,12 +87,12 @@ class Draft:
             large_bytes += outcome_bytes if is_large else 0
         return len(tried)
 
-    def _record(self, write: data_pb2.Operation, verdict: data_pb2.Result) -> None:
-        seat = self._origin_seats[write.request_id]
+    def _record(self, write: data_pb2.Operation, result: data_pb2.Result) -> None:
+        seat = self._origins[write.request_id]
         self._entry.request_ids.append(write.request_id)
         self._entry.issued_at[seat] = max(self._entry.issued_at[seat], write.issued_at)
-        self._body.verdicts.append(verdict)
-        self.results[write.request_id] = verdict
+        self._body.verdicts.append(result)
+        self.results[write.request_id] = result
 
     def entry(self) -> pb.JournalEntry | None:
         """Return the finished entry, or None if it records no write."""

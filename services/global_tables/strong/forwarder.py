@@ -19,25 +19,25 @@ from services.global_tables.strong.quorum import Quorum
 from services.global_tables.strong.site import (
     BATCH_WRITES_MAX,
     LARGE_WRITE_BYTES,
+    MEMBER_COUNT,
     RETRY_S,
-    SEATS,
     SUBMISSION_BYTES_MAX,
     Site,
 )
 from wire import data_pb2
 from wire import journal_pb2 as pb
 
-DATE_S: Final = 1.0
+BASE_CHECK_INTERVAL_S: Final = 1.0
 # The number of submissions in flight, for small and for large writes.
 SUBMISSIONS_MAX: Final = 8
 LARGE_SUBMISSIONS_MAX: Final = 4
 # A write is queued only if, after the expected wait, it has this multiple of a submission's duration left.
-RESERVE: Final = 1.5
+TIME_RESERVE_FACTOR: Final = 1.5
 # These limits apply to each lane.
 WAITING_MAX: Final = 8192
 WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
 
-Outcome = data_pb2.Result | Failure
+WriteOutcome = data_pb2.Result | Failure
 
 
 @dataclass(slots=True)
@@ -45,14 +45,14 @@ class _Write:
     operation: data_pb2.Operation
     size_bytes: int
     deadline_s: float
-    ended: Callable[[Outcome], None]
+    ended: Callable[[WriteOutcome], None]
     in_doubt: bool = False
     has_verdict: bool = False
 
     def give_up(self, failure: Failure) -> None:
         self.ended(Failure.UNKNOWN if self.in_doubt else failure)
 
-    def take(self, result: data_pb2.Result) -> bool:
+    def handle_result(self, result: data_pb2.Result) -> bool:
         """Handle the result of one attempt. Returns True if the write is finished, and False if it must be retried."""
         match result.status:
             case data_pb2.UNKNOWN:
@@ -98,7 +98,7 @@ class _Lane:
     def add(self, write: _Write) -> None:
         self.waiting.append(write)
         self.waiting_bytes += write.size_bytes
-        self._submissions += _share(write)
+        self._submissions += _submission_fraction(write)
 
     def next_batch(self) -> list[_Write]:
         batch: list[_Write] = []
@@ -106,12 +106,12 @@ class _Lane:
         while self.waiting and len(batch) < BATCH_WRITES_MAX and size_bytes < SUBMISSION_BYTES_MAX:
             batch.append(self.waiting.popleft())
             size_bytes += batch[-1].size_bytes
-            self._submissions -= _share(batch[-1])
+            self._submissions -= _submission_fraction(batch[-1])
         self.waiting_bytes -= size_bytes
         return batch
 
 
-def _share(write: _Write) -> float:
+def _submission_fraction(write: _Write) -> float:
     """Return the fraction of a submission's capacity that a write uses."""
     return min(1.0, max(write.size_bytes / SUBMISSION_BYTES_MAX, 1 / BATCH_WRITES_MAX))
 
@@ -121,15 +121,15 @@ class Forwarder:
         self._site = site
         self._quorum = quorum
         self._small, self._large = _Lane(SUBMISSIONS_MAX), _Lane(LARGE_SUBMISSIONS_MAX)
-        self._dated_s = -math.inf
+        self._base_checked_s = -math.inf
         # By member index, the member's ballot that this region last tried to take over from.
-        self._ousted: dict[int, int] = {}
+        self._preempted: dict[int, int] = {}
 
-    def write(self, operation: data_pb2.Operation, deadline_s: float, ended: Callable[[Outcome], None]) -> None:
+    def write(self, operation: data_pb2.Operation, deadline_s: float, ended: Callable[[WriteOutcome], None]) -> None:
         """Queue a write, which must have a request id. `ended` is called exactly once with its outcome."""
         write = _Write(operation, operation.ByteSize(), deadline_s, ended)
         lane = self._large if write.size_bytes >= LARGE_WRITE_BYTES else self._small
-        is_late = lane.wait_s > 0 and self._site.now_s() + lane.wait_s + RESERVE * lane.carry_s > deadline_s
+        is_late = lane.wait_s > 0 and self._site.now_s() + lane.wait_s + TIME_RESERVE_FACTOR * lane.carry_s > deadline_s
         if is_late or len(lane.waiting) >= WAITING_MAX or lane.waiting_bytes >= WAITING_BYTES_MAX:
             ended(Failure.OVERLOADED)
             return
@@ -151,37 +151,43 @@ class Forwarder:
                 await self._carry(batch)
                 # A refusal is quick, but it means that the proposer's queue is too long already.
                 is_served = any(write.has_verdict for write in batch)
-                seconds = self._site.now_s() - began_s if is_served else max(lane.carry_s, self._site.patience_s())
+                seconds = self._site.now_s() - began_s if is_served else max(lane.carry_s, self._site.timeout_s())
                 lane.carry_s += (seconds - lane.carry_s) / lane.carriers_max
         finally:
             lane.carriers -= 1
 
-    def _in_time(self, writes: list[_Write]) -> list[_Write]:
+    def _drop_expired(self, writes: list[_Write]) -> list[_Write]:
         now_s = self._site.now_s()
         for write in writes:
             if write.deadline_s <= now_s:
                 write.give_up(Failure.NOT_DONE)
         return [write for write in writes if write.deadline_s > now_s]
 
-    async def _dated(self, writes: list[_Write]) -> list[_Write]:
+    async def _drop_before_base(self, writes: list[_Write]) -> list[_Write]:
         """Fail the client writes that the table may have applied before it had a journal, and return the others.
 
         Querying the local acceptor also advances the time that this router gives to clients, so their next writes have
         later timestamps. A router that was idle also learns the current proposer and a slot that is not yet forgotten.
         """
         site, quorum = self._site, self._quorum
-        if site.now_s() - self._dated_s < DATE_S and not any(write.operation.owner for write in writes):
+        if site.now_s() - self._base_checked_s < BASE_CHECK_INTERVAL_S and not any(
+            write.operation.owner for write in writes
+        ):
             return writes
-        while writes := self._in_time(writes):
+        while writes := self._drop_expired(writes):
             issued_at = max(quorum.heads[site.seat].base_time, *(write.operation.issued_at for write in writes))
             try:
                 head = (await quorum.ask(site.seat, pb.JournalRequest(), issued_at)).head
             except DynamoError:
                 head = pb.JournalHead()
             if head.applied_slot:
-                self._dated_s = site.now_s()
+                self._base_checked_s = site.now_s()
                 forgotten = data_pb2.Result(status=data_pb2.FORGOTTEN)
-                return [one for one in writes if one.operation.issued_at > head.base_time or not one.take(forgotten)]
+                return [
+                    one
+                    for one in writes
+                    if one.operation.issued_at > head.base_time or not one.handle_result(forgotten)
+                ]
             await asyncio.sleep(RETRY_S)
         return []
 
@@ -191,17 +197,17 @@ class Forwarder:
         If the failed proposer has won a newer ballot since an earlier takeover, it may be cut off from this region
         only. The third replica is then chosen, because both may be able to reach it.
         """
-        site, rival = self._site, failed_ballot % SEATS
-        if not failed_ballot or self._ousted.setdefault(rival, failed_ballot) >= failed_ballot:
+        site, rival = self._site, failed_ballot % MEMBER_COUNT
+        if not failed_ballot or self._preempted.setdefault(rival, failed_ballot) >= failed_ballot:
             return site.seat
         return next((seat for seat in site.replica_seats if seat not in (site.seat, rival)), site.seat)
 
     async def _carry(self, writes: list[_Write]) -> None:
         site, quorum = self._site, self._quorum
-        writes = await self._dated(writes)
+        writes = await self._drop_before_base(writes)
         after_slot = 0
-        failed_seat: int | None = None
-        while writes := self._in_time(writes):
+        failed_member: int | None = None
+        while writes := self._drop_expired(writes):
             # Send no time limit with a write in doubt. Rejecting it would gain nothing, since only its result resolves
             # it.
             time_left_ms = 0
@@ -209,25 +215,27 @@ class Forwarder:
                 after_slot = quorum.chosen.slot
                 time_left_ms = math.ceil(1000 * (writes[0].deadline_s - site.now_s()))
             ballot = quorum.ballot
-            failed_ballot = ballot if ballot % SEATS == failed_seat else 0
-            seat = self._successor(ballot) if ballot == failed_ballot else ballot % SEATS
+            failed_ballot = ballot if ballot % MEMBER_COUNT == failed_member else 0
+            seat = self._successor(ballot) if ballot == failed_ballot else ballot % MEMBER_COUNT
             submission = pb.Submission(
                 origin_seat=site.seat,
                 writes=[write.operation for write in writes],
                 after_slot=after_slot,
                 failed_ballot=failed_ballot,
                 time_left_ms=max(0, time_left_ms),
-                patience_ms=int(1000 * max(RETRY_S, min(site.patience_s(), writes[-1].deadline_s - site.now_s()))),
+                patience_ms=int(1000 * max(RETRY_S, min(site.timeout_s(), writes[-1].deadline_s - site.now_s()))),
             )
             reply = await site.submit(seat, submission)
-            quorum.hear(reply.ballot, reply.chosen)
-            left = [write for write, result in zip(writes, reply.results, strict=True) if not write.take(result)]
+            quorum.observe(reply.ballot, reply.chosen)
+            left = [
+                write for write, result in zip(writes, reply.results, strict=True) if not write.handle_result(result)
+            ]
             if not reply.is_serving and seat != site.seat:
-                failed_seat = ballot % SEATS
+                failed_member = ballot % MEMBER_COUNT
                 if failed_ballot:
-                    self._ousted[failed_seat] = failed_ballot
+                    self._preempted[failed_member] = failed_ballot
             elif len(left) == len(writes) and quorum.ballot == ballot:
                 await asyncio.sleep(RETRY_S)
                 # If this region could not take over, try the current proposer again.
-                failed_seat = None
+                failed_member = None
             writes = left

@@ -14,11 +14,11 @@ from typing import Final
 
 from dynamo.errors import DynamoError
 from services.global_tables.cursors import peer_key
-from services.global_tables.merging import forget_versions, outbox_id_of
+from services.global_tables.merging import drop_versions, outbox_id_of
 from services.global_tables.strong.port import roles_of
 from services.global_tables.strong.quorum import Trimmed
 from services.global_tables.strong.roles import Roles
-from services.global_tables.strong.site import SEATS
+from services.global_tables.strong.site import MEMBER_COUNT
 from services.global_tables.strong.trimming import slot_to_trim
 from services.jobs.cluster import Cluster
 from services.jobs.context import Context
@@ -29,7 +29,7 @@ from wire import data_pb2
 from wire import journal_pb2 as pb
 
 FOLLOW_S: Final = 0.1
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 # Each poll costs a round trip between a partition's replicas, so a table without recent writes is polled less often.
 IDLE_AFTER_S: Final = 10.0
 IDLE_FOLLOW_S: Final = 0.5
@@ -42,10 +42,12 @@ async def run(context: Context, lease: Lease, table_id: int) -> None:
     follower, roles = _Follower(context.cluster, lease, table), roles_of(context.cluster, table)
     async with asyncio.TaskGroup() as group:
         group.create_task(keep_following(roles, follower.follow), name="follow")
-        group.create_task(_repeat(partial(_settle, roles), LOOK_S), name="end")
-        group.create_task(_repeat(follower.forget, context.settings.regions.horizon_interval_ms / 1000), name="forget")
-        for seat in range(SEATS):
-            group.create_task(_repeat(partial(follower.look_at, seat), LOOK_S), name=f"seat:{seat}")
+        group.create_task(_repeat(partial(_decide_open_slots, roles), POLL_S), name="end")
+        group.create_task(
+            _repeat(follower.drop_old_versions, context.settings.regions.horizon_interval_ms / 1000), name="forget"
+        )
+        for seat in range(MEMBER_COUNT):
+            group.create_task(_repeat(partial(follower.poll_acceptor, seat), POLL_S), name=f"seat:{seat}")
 
 
 async def _repeat(step: Callable[[], Awaitable[object]], pause_s: float) -> None:
@@ -67,7 +69,7 @@ async def keep_following(roles: Roles, follow: Callable[[], Awaitable[object]]) 
             await follow()
 
 
-async def _settle(roles: Roles) -> None:
+async def _decide_open_slots(roles: Roles) -> None:
     """Decide any slot that is accepted but not known to be chosen. An isolated proposer may have acknowledged it."""
     if any(head.last.slot > roles.quorum.chosen.slot for head in roles.quorum.heads):
         await roles.barrier.find_end()
@@ -86,11 +88,11 @@ async def _end_of_direct_writes(cluster: Cluster, outbox_id: int) -> int:
             break
         await asyncio.sleep(FOLLOW_S)
     # Writes evaluated while the outbox was opening precede this mark in the log, but transactions can finish later.
-    judged = await marked_states()
+    at_first_mark = await marked_states()
     while True:
         states = await marked_states()
         # A child partition created since then has no open transaction.
-        if all(states[partition].closed_time > state.applied_time for partition, state in judged.items()):
+        if all(states[partition].closed_time > state.applied_time for partition, state in at_first_mark.items()):
             return max(state.applied_time for state in states.values())
         await asyncio.sleep(FOLLOW_S)
 
@@ -123,10 +125,10 @@ class _Follower:
             try:
                 await learner.step()
             except Trimmed:
-                await learner.heal()
+                await learner.copy_replica()
             await learner.save()
 
-    async def look_at(self, seat: int) -> None:
+    async def poll_acceptor(self, seat: int) -> None:
         """Send the trimmable slot to a member's acceptor, and record how far that member's replica has applied."""
         quorum, site = self._quorum, self._site
         news = pb.JournalHead(trimmed_slot=slot_to_trim(quorum.heads, site.replica_seats, self._problems))
@@ -151,11 +153,11 @@ class _Follower:
             "problem": self._problems.get(seat, ""),
         }
 
-    async def forget(self) -> None:
+    async def drop_old_versions(self) -> None:
         """Drop the item versions that all replicas have applied. Newer ones must stay so that a copy includes
         deletes.
         """
         horizon = min(self._quorum.heads[seat].applied_slot for seat in self._site.replica_seats)
         if horizon > self._horizon:
-            await forget_versions(self._cluster, outbox_id_of(self._cluster, self._table), horizon)
+            await drop_versions(self._cluster, outbox_id_of(self._cluster, self._table), horizon)
             self._horizon = horizon

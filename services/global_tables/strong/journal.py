@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from services.global_tables.strong.calls import ask_member
+from services.global_tables.strong.calls import call_acceptor
 from services.global_tables.strong.port import roles_of
 from services.jobs.cluster import Cluster
 from topology.base.journals import BASE_SLOT
@@ -15,12 +15,12 @@ from wire import journal_pb2 as pb
 
 async def open_journal(cluster: Cluster, source_region: str, member: catalog_pb2.Member) -> None:
     """Open a member's acceptor so that it can vote. A closed acceptor stays closed."""
-    await ask_member(cluster, source_region, member, pb.JournalRequest(open=True))
+    await call_acceptor(cluster, source_region, member, pb.JournalRequest(open=True))
 
 
 async def close_journal(cluster: Cluster, source_region: str, member: catalog_pb2.Member) -> None:
     """Delete a member's journal entries and permanently stop its acceptor from voting."""
-    while (await ask_member(cluster, source_region, member, pb.JournalRequest(close=True))).head.size_bytes:
+    while (await call_acceptor(cluster, source_region, member, pb.JournalRequest(close=True))).head.size_bytes:
         pass
 
 
@@ -33,7 +33,7 @@ async def has_base(cluster: Cluster, table: TableInfo) -> bool:
 async def try_to_catch_up(cluster: Cluster, table: TableInfo) -> None:
     """Wait until the local replica has every acknowledged write, or until a strong read would have failed."""
     roles, ended = roles_of(cluster, table), asyncio.Event()
-    roles.barrier.wait(roles.site.now_s() + 2 * roles.site.patience_s(), lambda _failure: ended.set())
+    roles.barrier.wait(roles.site.now_s() + 2 * roles.site.timeout_s(), lambda _failure: ended.set())
     await ended.wait()
 
 

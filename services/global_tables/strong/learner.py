@@ -28,7 +28,7 @@ class Learner:
         self._site = site
         self._quorum = quorum
         self._applied_slot = 0
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     @property
     def applied_slot(self) -> int:
@@ -50,7 +50,7 @@ class Learner:
     async def catch_up(self, slot: int) -> None:
         """Apply entries up to `slot`, which must be known to be chosen. Raises Trimmed."""
         while self.applied_slot < slot:
-            async with self._turn:
+            async with self._lock:
                 if self.applied_slot + 1 < slot:
                     # Refresh the applied slot, because another process may have applied these entries.
                     await self._quorum.ask(self._site.seat, pb.JournalRequest())
@@ -71,7 +71,7 @@ class Learner:
             entries.append(entry)
         await self.apply(entries or await self._quorum.read(after_slot, chosen.slot, with_bodies=True))
 
-    async def heal(self) -> None:
+    async def copy_replica(self) -> None:
         """Copy the items of a replica that has applied all trimmed entries. Raises Trimmed if there is none."""
         heads = self._quorum.heads
         needed_slot = max(self.applied_slot + 1, *(head.trimmed_slot for head in heads))

@@ -10,7 +10,7 @@ from dynamo.errors import service_unavailable
 from router.regions.calls import RegionCall
 from services.global_tables.hashes import own_key, public_rows
 from services.global_tables.merging import outbox_id_of, outbox_state, read_versions
-from services.global_tables.strong.calls import ASK, COPY, SUBMIT, ask_here
+from services.global_tables.strong.calls import ACCEPTOR, COPY, SUBMIT, call_local_acceptor
 from services.global_tables.strong.port import roles_of
 from services.jobs.cluster import Cluster, PartitionMoved, RegionHandler
 from topology.catalog.tables import TableInfo
@@ -18,7 +18,7 @@ from wire import data_pb2
 from wire import journal_pb2 as pb
 
 # While it finds only empty partitions, a copy reads up to this many at once.
-PARTITIONS_ASKED_MAX: Final = 16
+PARALLEL_READS_MAX: Final = 16
 
 
 def _replica(cluster: Cluster, region: str, request: pb.Submission | pb.CopyRequest) -> TableInfo:
@@ -29,11 +29,11 @@ def _replica(cluster: Cluster, region: str, request: pb.Submission | pb.CopyRequ
     return table
 
 
-async def _ask(cluster: Cluster, call: RegionCall) -> bytes:
+async def _handle_acceptor_call(cluster: Cluster, call: RegionCall) -> bytes:
     request = pb.JournalRequest.FromString(call.body)
     if request.open or request.close:
         await cluster.jobs.create()
-    return await ask_here(cluster, request.member_id, call.body)
+    return await call_local_acceptor(cluster, request.member_id, call.body)
 
 
 async def _submit(cluster: Cluster, call: RegionCall) -> bytes:
@@ -72,8 +72,8 @@ async def _rows_by_one_map(cluster: Cluster, outbox_id: int, after: bytes) -> da
         for rows in await asyncio.gather(*map(read, partitions[:count])):
             if rows.keys:
                 return rows
-        partitions, count = partitions[count:], min(2 * count, PARTITIONS_ASKED_MAX)
+        partitions, count = partitions[count:], min(2 * count, PARALLEL_READS_MAX)
     return data_pb2.VersionedRows()
 
 
-METHODS: Final[dict[str, RegionHandler]] = {ASK: _ask, SUBMIT: _submit, COPY: _copy}
+METHODS: Final[dict[str, RegionHandler]] = {ACCEPTOR: _handle_acceptor_call, SUBMIT: _submit, COPY: _copy}

@@ -11,7 +11,7 @@ from typing import Final
 from services.global_tables.strong.site import BATCH_BYTES_MAX, LARGE_WRITE_BYTES, SUBMISSION_BYTES_MAX
 from wire import data_pb2
 
-ROUNDS_PER_PATIENCE: Final = 4
+ROUNDS_PER_TIMEOUT: Final = 4
 # A write starts only with time left for this many rounds: its own may be slow, and a lost reply costs another.
 ROUNDS_IN_RESERVE: Final = 3
 # A slow round raises the estimate at once; each later round lowers it by this factor at most.
@@ -23,21 +23,21 @@ class Pace:
     def __init__(self) -> None:
         self.round_s = 0.0
         # A round's budget, which applies separately to small and to large writes. One submission may exceed it.
-        self.room_bytes = SUBMISSION_BYTES_MAX
+        self.budget_bytes = SUBMISSION_BYTES_MAX
         # The sizes of large items by key, least recently written first. A small update of a large item makes a large
         # entry.
         self._large_items: dict[bytes, int] = {}
 
-    def note_round(self, seconds: float, size_bytes: int, patience_s: float) -> None:
+    def record_round(self, seconds: float, size_bytes: int, timeout_s: float) -> None:
         """Record the duration and entry size of a completed round, and adjust the budget."""
         self.round_s = max(seconds, DECAY * self.round_s)
-        target_s = patience_s / ROUNDS_PER_PATIENCE
+        target_s = timeout_s / ROUNDS_PER_TIMEOUT
         if self.round_s > target_s:
-            self.room_bytes = max(SUBMISSION_BYTES_MAX, self.room_bytes // 2)
-        elif size_bytes >= self.room_bytes and self.round_s < 0.75 * target_s:
-            self.room_bytes = min(BATCH_BYTES_MAX, self.room_bytes + SUBMISSION_BYTES_MAX)
+            self.budget_bytes = max(SUBMISSION_BYTES_MAX, self.budget_bytes // 2)
+        elif size_bytes >= self.budget_bytes and self.round_s < 0.75 * target_s:
+            self.budget_bytes = min(BATCH_BYTES_MAX, self.budget_bytes + SUBMISSION_BYTES_MAX)
 
-    def note_write(self, key: bytes, size_bytes: int) -> None:
+    def record_write(self, key: bytes, size_bytes: int) -> None:
         """Record how many bytes of an entry a write to this item needed."""
         self._large_items.pop(key, None)
         if size_bytes >= LARGE_WRITE_BYTES:
@@ -49,9 +49,9 @@ class Pace:
         """Return the number of bytes that a write is expected to need in an entry."""
         return max(write.ByteSize(), self._large_items.get(write.key, 0))
 
-    def is_in_time(self, time_left_s: float, patience_s: float) -> bool:
+    def is_in_time(self, time_left_s: float, timeout_s: float) -> bool:
         """Whether a write can be expected to finish if it starts now.
 
         A full submission timeout is always enough to try. Otherwise one slow round would block all later ones.
         """
-        return time_left_s >= min(ROUNDS_IN_RESERVE * self.round_s, patience_s)
+        return time_left_s >= min(ROUNDS_IN_RESERVE * self.round_s, timeout_s)

@@ -17,7 +17,7 @@ from router.routing.port import SubmitPort
 from runtime.tasks import TaskOwner
 from services.global_tables.hashes import public_key
 from services.global_tables.strong.cluster_site import ClusterSite
-from services.global_tables.strong.forwarder import Outcome
+from services.global_tables.strong.forwarder import WriteOutcome
 from services.global_tables.strong.roles import Roles
 from services.jobs.cluster import Cluster
 from topology.catalog.tables import TableInfo
@@ -27,7 +27,7 @@ from wire import data_pb2
 SWEEP_MS: Final = 10_000
 
 
-def _end(pending: Pending, outcome: Outcome) -> None:
+def _end(pending: Pending, outcome: WriteOutcome) -> None:
     pending.done = True
     if isinstance(outcome, Failure):
         pending.give_up(outcome)
@@ -87,7 +87,7 @@ class StrongPort:
 
     def _divert(self, table: TableInfo, pending: Pending) -> None:
         roles = self.roles_of(table)
-        deadline_s = roles.site.now_s() + 2 * roles.site.patience_s()
+        deadline_s = roles.site.now_s() + 2 * roles.site.timeout_s()
         match pending.kind:
             case data_pb2.PUT | data_pb2.UPDATE | data_pb2.DELETE:
                 # Local index ids are meaningless in the region that evaluates the write.

@@ -20,7 +20,7 @@ from services.global_tables.strong.learner import Learner
 from services.global_tables.strong.pace import Pace
 from services.global_tables.strong.quorum import Quorum
 from services.global_tables.strong.receipts import Receipts
-from services.global_tables.strong.site import BATCH_WRITES_MAX, LARGE_WRITE_BYTES, RETRY_S, SEATS, Site
+from services.global_tables.strong.site import BATCH_WRITES_MAX, LARGE_WRITE_BYTES, MEMBER_COUNT, RETRY_S, Site
 from wire import data_pb2
 from wire import journal_pb2 as pb
 
@@ -36,7 +36,7 @@ RIVAL_ROUND_TRIPS: Final = 4
 
 
 @dataclass(eq=False, slots=True)
-class _Waiting:
+class _QueuedSubmission:
     submission: pb.Submission
     held_bytes: int
     # The submission's writes to attempt now, and the bytes that they are expected to need in an entry.
@@ -60,8 +60,8 @@ class Proposer:
         self._site = site
         self._quorum = quorum
         self._learner = learner
-        self._waiting: deque[_Waiting] = deque()
-        self._taken: list[_Waiting] = []
+        self._waiting: deque[_QueuedSubmission] = deque()
+        self._taken: list[_QueuedSubmission] = []
         self._is_running = False
         # 0 while this proposer holds no ballot.
         self._ballot = 0
@@ -70,7 +70,7 @@ class Proposer:
         self._rounds = 0
         self._journal_bytes = 0
         self._tried_max = BATCH_WRITES_MAX
-        self._served_s = self._quiet_until_s = site.now_s()
+        self._served_s = self._backoff_until_s = site.now_s()
         # The (member index, key) pairs whose last write lost a conflict, oldest first.
         self._losses: dict[tuple[int, bytes], None] = {}
 
@@ -78,11 +78,11 @@ class Proposer:
         """Process a submission, and return the reply within the submission's timeout."""
         waiting = self._classify(submission)
         rounds = self._rounds
-        self._quorum.hear(submission.failed_ballot, self._quorum.chosen)
+        self._quorum.observe(submission.failed_ballot, self._quorum.chosen)
         if not self._admits(waiting):
             waiting.status = data_pb2.OVERLOADED
         else:
-            self._contest(waiting)
+            self._mark_conflicts(waiting)
             await self._wait(waiting)
         missing = data_pb2.Result(status=waiting.status)
         return pb.SubmissionReply(
@@ -92,23 +92,23 @@ class Proposer:
             is_serving=self._rounds > rounds or waiting.status == data_pb2.OVERLOADED,
         )
 
-    def _classify(self, submission: pb.Submission) -> _Waiting:
+    def _classify(self, submission: pb.Submission) -> _QueuedSubmission:
         """Select a submission's small writes, if it has any. Its large writes then get no result and are
         resubmitted.
         """
-        under_way = {write.request_id for one in self._taken for write in one.writes}
+        in_flight = {write.request_id for one in self._taken for write in one.writes}
         small: list[data_pb2.Operation] = []
         small_bytes = all_bytes = 0
         for write in submission.writes:
-            is_repeat = write.request_id in self._receipts.slots or write.request_id in under_way
-            size_bytes = 0 if is_repeat else self._pace.size_of(write)
+            is_retry = write.request_id in self._receipts.slots or write.request_id in in_flight
+            size_bytes = 0 if is_retry else self._pace.size_of(write)
             all_bytes += size_bytes
             if size_bytes < LARGE_WRITE_BYTES:
                 small.append(write)
                 small_bytes += size_bytes
         writes = small or list(submission.writes)
         now_s = self._site.now_s()
-        return _Waiting(
+        return _QueuedSubmission(
             submission,
             held_bytes=submission.ByteSize(),
             writes=writes,
@@ -119,18 +119,18 @@ class Proposer:
             keys={write.key for write in writes},
         )
 
-    def _admits(self, new: _Waiting) -> bool:
+    def _admits(self, new: _QueuedSubmission) -> bool:
         waiting, pace = self._waiting, self._pace
         if len(waiting) >= WAITING_MAX or sum(one.held_bytes for one in waiting) >= WAITING_BYTES_MAX:
             return False
         if new.deadline_s is None:
             return True
         ahead = [one for one in waiting if one.is_large == new.is_large and (one.deadline_s or 0.0) <= new.deadline_s]
-        ahead_bytes = sum(min(one.size_bytes, pace.room_bytes) for one in ahead)
-        starts_s = self._site.now_s() + ahead_bytes // pace.room_bytes * pace.round_s
-        return pace.is_in_time(new.deadline_s - starts_s, self._site.patience_s())
+        ahead_bytes = sum(min(one.size_bytes, pace.budget_bytes) for one in ahead)
+        starts_s = self._site.now_s() + ahead_bytes // pace.budget_bytes * pace.round_s
+        return pace.is_in_time(new.deadline_s - starts_s, self._site.timeout_s())
 
-    def _contest(self, new: _Waiting) -> None:
+    def _mark_conflicts(self, new: _QueuedSubmission) -> None:
         """Mark the keys that another region is currently writing as conflicts.
 
         No region loses the same key twice in a row. Otherwise a closer region could monopolize an item.
@@ -148,7 +148,7 @@ class Proposer:
         while len(self._losses) > LOSSES_MAX:
             del self._losses[next(iter(self._losses))]
 
-    async def _wait(self, waiting: _Waiting) -> None:
+    async def _wait(self, waiting: _QueuedSubmission) -> None:
         self._waiting.append(waiting)
         if not self._is_running:
             self._is_running = True
@@ -189,12 +189,12 @@ class Proposer:
             log.info("journal_proposer_ended", seat=self._site.seat, ballot=self._ballot, reason=reason)
         self._ballot, self._receipts = 0, Receipts()
         # Back off at random. Two regions that can reach only the third would otherwise preempt each other forever.
-        pause_s = min(RETRY_S + RIVAL_ROUND_TRIPS * self._quorum.round_trip_s, self._site.patience_s() / 2)
-        self._quiet_until_s = since_s + pause_s * self._site.rng.uniform(1, 2)
+        pause_s = min(RETRY_S + RIVAL_ROUND_TRIPS * self._quorum.round_trip_s, self._site.timeout_s() / 2)
+        self._backoff_until_s = since_s + pause_s * self._site.rng.uniform(1, 2)
 
     def _may_take_over(self) -> bool:
         ballot = self._quorum.ballot
-        is_own = ballot % SEATS == self._site.seat
+        is_own = ballot % MEMBER_COUNT == self._site.seat
         return any(is_own or one.submission.failed_ballot >= ballot for one in self._waiting)
 
     async def _take_over(self) -> bool:
@@ -202,7 +202,7 @@ class Proposer:
         site, quorum = self._site, self._quorum
         if not self._may_take_over():
             return False
-        await asyncio.sleep(max(0.0, self._quiet_until_s - site.now_s()))
+        await asyncio.sleep(max(0.0, self._backoff_until_s - site.now_s()))
         # Catch up before preempting another proposer: a region that is cut off or far behind could not serve writes.
         await quorum.majority(pb.JournalRequest())
         await self._learner.catch_up(quorum.chosen.slot)
@@ -215,7 +215,7 @@ class Proposer:
                 receipts.add(entry, site.now_s())
         # Evict old receipts now. Competing proposers may get only one entry each, and unless it advances `forgotten`,
         # each takeover would read more of the journal.
-        receipts.forget(site.now_s())
+        receipts.evict(site.now_s())
         await self._learner.catch_up(receipts.last_slot)
         self._ballot, self._receipts, self._served_s = ballot, receipts, site.now_s()
         log.info("journal_proposer_began", seat=site.seat, ballot=ballot, slot=receipts.last_slot)
@@ -228,8 +228,8 @@ class Proposer:
         for is_large in (False, True):
             writes = size_bytes = 0
             for waiting in [one for one in ordered if one.is_large == is_large]:
-                has_room = writes < self._tried_max and size_bytes < self._pace.room_bytes
-                if not self._turn_away(waiting) and has_room:
+                has_capacity = writes < self._tried_max and size_bytes < self._pace.budget_bytes
+                if not self._reject_if_late(waiting) and has_capacity:
                     self._waiting.remove(waiting)
                     waiting.status = data_pb2.UNKNOWN
                     self._taken.append(waiting)
@@ -238,14 +238,14 @@ class Proposer:
                     size_bytes += waiting.size_bytes
         return draft
 
-    def _turn_away(self, waiting: _Waiting) -> bool:
+    def _reject_if_late(self, waiting: _QueuedSubmission) -> bool:
         """Reject a submission that would end in doubt if it started now. Returns whether it was rejected."""
-        now_s, patience_s = self._site.now_s(), self._site.patience_s()
+        now_s, timeout_s = self._site.now_s(), self._site.timeout_s()
         if waiting.deadline_s is None:
             return False
-        if not self._pace.is_in_time(waiting.deadline_s - now_s, patience_s):
+        if not self._pace.is_in_time(waiting.deadline_s - now_s, timeout_s):
             waiting.status = data_pb2.OVERLOADED
-        elif waiting.is_large and waiting.reply_by_s - now_s < min(1.5 * self._pace.round_s, patience_s / 2):
+        elif waiting.is_large and waiting.reply_by_s - now_s < min(1.5 * self._pace.round_s, timeout_s / 2):
             # Count a round, so that the sender resubmits with a new timeout and does not consider this proposer stuck.
             self._rounds += 1
         else:
@@ -257,8 +257,8 @@ class Proposer:
     async def _try(self, draft: Draft) -> None:
         """Evaluate the draft's writes. If that fails, nothing has been proposed and no write is in doubt."""
         try:
-            if slot := draft.repeated_slot:
-                draft.add_repeated((await self._quorum.read(slot - 1, slot, with_bodies=True))[0])
+            if slot := draft.retried_slot:
+                draft.add_retried((await self._quorum.read(slot - 1, slot, with_bodies=True))[0])
             to_try = draft.to_try[: self._tried_max]
             tried = await self._site.try_writes(to_try) if to_try else {}
         except DynamoError:
@@ -266,9 +266,9 @@ class Proposer:
                 waiting.status = data_pb2.UNAVAILABLE
             raise
         for place, outcome in tried.items():
-            self._pace.note_write(to_try[place].key, outcome.ByteSize())
+            self._pace.record_write(to_try[place].key, outcome.ByteSize())
         if to_try:
-            taken = draft.add_tried(tried, self._pace.room_bytes)
+            taken = draft.add_tried(tried, self._pace.budget_bytes)
             # Adapt the trial size. With small writes to large items, most of a full trial would be discarded.
             self._tried_max = min(BATCH_WRITES_MAX, 2 * (taken if taken < len(to_try) else self._tried_max))
 
@@ -281,7 +281,7 @@ class Proposer:
         if entry := draft.entry():
             self._journal_bytes = await choose(quorum, entry)
             self._receipts.add(entry, self._site.now_s())
-            self._receipts.forget(self._site.now_s())
+            self._receipts.evict(self._site.now_s())
         self._rounds, self._served_s = self._rounds + 1, self._site.now_s()
         for waiting in self._taken:
             waiting.results, waiting.status = draft.results, data_pb2.UNAVAILABLE
@@ -289,7 +289,7 @@ class Proposer:
         self._taken.clear()
         if entry:
             await self._learner.apply([entry])
-            self._pace.note_round(self._site.now_s() - began_s, entry.size_bytes, self._site.patience_s())
+            self._pace.record_round(self._site.now_s() - began_s, entry.size_bytes, self._site.timeout_s())
             if not self._waiting:
                 # Announce the chosen slot now, because there is no next entry to carry it.
-                quorum.tell(pb.JournalRequest(news=quorum.news))
+                quorum.broadcast(pb.JournalRequest(news=quorum.news))

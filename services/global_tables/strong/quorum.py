@@ -11,12 +11,12 @@ from collections.abc import Iterable
 from typing import Final
 
 from dynamo.errors import DynamoError, service_unavailable
-from services.global_tables.strong.site import MAJORITY, SEATS, Site
+from services.global_tables.strong.site import MAJORITY, MEMBER_COUNT, Site
 from topology.base.journals import BASE_SLOT
 from wire import journal_pb2 as pb
 
 # The limit per member. Each call counts as CALL_BYTES plus the size of its entry.
-UNDER_WAY_BYTES_MAX: Final = 16 * 1024 * 1024
+IN_FLIGHT_BYTES_MAX: Final = 16 * 1024 * 1024
 CALL_BYTES: Final = 16 * 1024
 
 
@@ -38,9 +38,9 @@ class Quorum:
 
     def __init__(self, site: Site) -> None:
         self._site = site
-        self._under_way_bytes = [0] * SEATS
+        self._in_flight_bytes = [0] * MEMBER_COUNT
         # The last head that each acceptor reported, by member index.
-        self.heads = [pb.JournalHead() for _ in range(SEATS)]
+        self.heads = [pb.JournalHead() for _ in range(MEMBER_COUNT)]
         # The highest ballot and chosen slot seen so far. `chosen` is replaced, never mutated.
         self.ballot = 0
         self.chosen = pb.SlotBallot(slot=BASE_SLOT)
@@ -53,7 +53,7 @@ class Quorum:
         """The chosen and forgotten slots that a proposer announces to the acceptors."""
         return pb.JournalHead(chosen=self.chosen, forgotten_slot=self.forgotten_slot)
 
-    def hear(self, ballot: int, chosen: pb.SlotBallot) -> None:
+    def observe(self, ballot: int, chosen: pb.SlotBallot) -> None:
         """Advance the highest known ballot and chosen slot."""
         self.ballot = max(self.ballot, ballot)
         if chosen.slot > self.chosen.slot:
@@ -64,43 +64,43 @@ class Quorum:
         if not reply.head.is_open:
             raise service_unavailable("The journal of the table is not open")
         head = self.heads[seat] = reply.head
-        self.hear(head.promised, head.chosen)
+        self.observe(head.promised, head.chosen)
         if sum(other.last == head.last for other in self.heads) >= MAJORITY:
-            self.hear(0, head.last)
+            self.observe(0, head.last)
         return reply
 
-    def tell(self, request: pb.JournalRequest) -> asyncio.Queue[pb.JournalReply | None]:
+    def broadcast(self, request: pb.JournalRequest) -> asyncio.Queue[pb.JournalReply | None]:
         """Send a request to all acceptors. The queue receives each reply, or None for a failure or a refusal."""
-        replies: asyncio.Queue[pb.JournalReply | None] = asyncio.Queue(SEATS)
-        for seat in range(SEATS):
+        replies: asyncio.Queue[pb.JournalReply | None] = asyncio.Queue(MEMBER_COUNT)
+        for seat in range(MEMBER_COUNT):
             self._site.start(self._deliver(seat, request, replies))
         return replies
 
     async def _deliver(
         self, seat: int, request: pb.JournalRequest, replies: asyncio.Queue[pb.JournalReply | None]
     ) -> None:
-        if self._under_way_bytes[seat] >= UNDER_WAY_BYTES_MAX:
+        if self._in_flight_bytes[seat] >= IN_FLIGHT_BYTES_MAX:
             replies.put_nowait(None)
             return
         size_bytes = CALL_BYTES + request.accept.size_bytes
-        self._under_way_bytes[seat] += size_bytes
+        self._in_flight_bytes[seat] += size_bytes
         try:
             reply = await self.ask(seat, request)
             replies.put_nowait(None if reply.is_refused else reply)
         except DynamoError:
             replies.put_nowait(None)
         finally:
-            self._under_way_bytes[seat] -= size_bytes
+            self._in_flight_bytes[seat] -= size_bytes
 
     async def majority(self, request: pb.JournalRequest) -> list[pb.JournalReply]:
         """Send a request to all acceptors, and return the first two replies that are not refusals."""
-        began_s, replies = self._site.now_s(), self.tell(request)
+        began_s, replies = self._site.now_s(), self.broadcast(request)
         ballot = request.prepare or request.accept.ballot
         agreed: list[pb.JournalReply] = []
-        for heard in range(1, SEATS + 1):
+        for received in range(1, MEMBER_COUNT + 1):
             if (reply := await replies.get()) is not None:
                 agreed.append(reply)
-            elif 0 < ballot < self.ballot or heard - len(agreed) >= MAJORITY:
+            elif 0 < ballot < self.ballot or received - len(agreed) >= MAJORITY:
                 break
             if len(agreed) == MAJORITY:
                 self.round_trip_s = self._site.now_s() - began_s

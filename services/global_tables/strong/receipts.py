@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, NamedTuple
 
-from services.global_tables.strong.site import SEATS
+from services.global_tables.strong.site import MEMBER_COUNT
 from topology.base.journals import BASE_SLOT
 from topology.base.request_ids import REQUEST_MEMORY_MS
 from wire import data_pb2
@@ -22,7 +22,7 @@ REQUESTS_MAX: Final = 1 << 16
 BODY_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
-class _Kept(NamedTuple):
+class _EntryReceipt(NamedTuple):
     slot: int
     request_ids: list[bytes]
     issued_at: list[int]
@@ -32,23 +32,23 @@ class _Kept(NamedTuple):
 
 class Receipts:
     def __init__(self, forgotten: pb.ForgottenWrites | None = None) -> None:
-        self.forgotten = forgotten or pb.ForgottenWrites(slot=BASE_SLOT, issued_at=[0] * SEATS)
+        self.forgotten = forgotten or pb.ForgottenWrites(slot=BASE_SLOT, issued_at=[0] * MEMBER_COUNT)
         self.last_slot = self.forgotten.slot
         # The slot of each write, by request id.
         self.slots: dict[bytes, int] = {}
-        self._kept: deque[_Kept] = deque()
+        self._kept: deque[_EntryReceipt] = deque()
         self._size_bytes = 0
 
     def add(self, entry: pb.JournalEntry, now_s: float) -> None:
         """Record the request ids of the next chosen entry."""
         assert entry.slot == self.last_slot + 1
-        kept = _Kept(entry.slot, entry.request_ids[:], entry.issued_at[:], entry.size_bytes, now_s)
+        kept = _EntryReceipt(entry.slot, entry.request_ids[:], entry.issued_at[:], entry.size_bytes, now_s)
         self._kept.append(kept)
         self.slots.update(dict.fromkeys(kept.request_ids, entry.slot))
         self._size_bytes += entry.size_bytes
         self.last_slot = entry.slot
 
-    def forget(self, now_s: float) -> None:
+    def evict(self, now_s: float) -> None:
         """Evict receipts that are too old or exceed a limit. The last entry is kept, as the next proposer must find
         it.
         """

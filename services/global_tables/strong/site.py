@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol
 from wire import data_pb2
 from wire import journal_pb2 as pb
 
-SEATS: Final = 3
+MEMBER_COUNT: Final = 3
 MAJORITY: Final = 2
 # The limits of a journal entry or a trial. The byte limit is exceeded by one write at most.
 BATCH_BYTES_MAX: Final = 1024 * 1024
@@ -38,7 +38,7 @@ class Site(Protocol):
         """Return the monotonic time."""
         ...
 
-    def patience_s(self) -> float:
+    def timeout_s(self) -> float:
         """Return how long a proposer may take for a write."""
         ...
 

@@ -13,14 +13,14 @@ from wire import journal_pb2 as pb
 
 # The journal size that is retained for a lagging third replica. Beyond it, that replica needs a full copy. A reachable
 # replica gets a much higher limit, because it may already be copying.
-AWAY_BYTES_MAX: Final = 256 * 1024 * 1024
+UNREACHABLE_BYTES_MAX: Final = 256 * 1024 * 1024
 BEHIND_BYTES_MAX: Final = JOURNAL_BYTES_MAX // 2
 
 
-def slot_to_trim(heads: Sequence[pb.JournalHead], replica_seats: Sequence[int], away_seats: Container[int]) -> int:
+def slot_to_trim(heads: Sequence[pb.JournalHead], replica_seats: Sequence[int], unreachable: Container[int]) -> int:
     """Return the highest slot that can be trimmed, based on each member's last known head, which may be stale."""
     by_progress = sorted(replica_seats, key=lambda seat: heads[seat].applied_slot)
-    bytes_max = AWAY_BYTES_MAX if by_progress[0] in away_seats else BEHIND_BYTES_MAX
-    size_bytes = max((head.size_bytes for seat, head in enumerate(heads) if seat not in away_seats), default=0)
+    bytes_max = UNREACHABLE_BYTES_MAX if by_progress[0] in unreachable else BEHIND_BYTES_MAX
+    size_bytes = max((head.size_bytes for seat, head in enumerate(heads) if seat not in unreachable), default=0)
     waited_for = by_progress[0 if size_bytes < bytes_max else -2]
     return min(heads[waited_for].applied_slot, max(head.forgotten_slot for head in heads))
