@@ -15,7 +15,7 @@ from local.clients.status_probe import NodeAnswer, RouterAnswer
 from local.data_dir.member_record import local_nodes
 from topology.catalog.state_machine import bootstrap_catalog
 from topology.placement import balance
-from topology.placement.partition_tree import Member, family_of
+from topology.placement.partition_tree import PartitionRange, family_of
 from topology.settings.cluster import ClusterSettings
 from topology.status import node_progress
 from topology.status.health import ClusterHealth, leader_of, most_current_replica, role_of
@@ -131,7 +131,7 @@ class ClusterStatus:
     zones_in_need: tuple[str, ...] = ()
     cache_nodes: tuple[CacheNodeRow, ...] = ()
     # The data partitions in the order of the ring. Empty if no node reported a layout.
-    ranges: tuple[Member, ...] = ()
+    ranges: tuple[PartitionRange, ...] = ()
     # The newest that a node reported. It is not part of the JSON.
     layout: catalog_pb2.Catalog | None = None
 

@@ -38,7 +38,7 @@ class PendingSplit:
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class PartitionRange:
     """One data partition. Hashes are in hex, and the range includes both."""
 
     id: int
@@ -66,7 +66,7 @@ class Member:
         return f"{100 * self.share:.1f} %" if self.share >= 0.001 else "<0.1 %"
 
 
-def family_of(layout: catalog_pb2.Catalog, statuses: Iterable[data_pb2.NodeStatus] = ()) -> list[Member]:
+def family_of(layout: catalog_pb2.Catalog, statuses: Iterable[data_pb2.NodeStatus] = ()) -> list[PartitionRange]:
     """The data partitions in the order of the ring."""
     led = (replica for status in statuses for replica in status.replicas if replica.role == "leader")
     leaders = {replica.partition: replica for replica in sorted(led, key=lambda replica: replica.term)}
@@ -75,9 +75,9 @@ def family_of(layout: catalog_pb2.Catalog, statuses: Iterable[data_pb2.NodeStatu
     return [_row(one, end, leaders.get(one.id)) for one, end in zip(ordered, ends, strict=False)]
 
 
-def _row(partition: catalog_pb2.Partition, end: int, leader: data_pb2.ReplicaStatus | None) -> Member:
+def _row(partition: catalog_pb2.Partition, end: int, leader: data_pb2.ReplicaStatus | None) -> PartitionRange:
     plan = partition.split
-    return Member(
+    return PartitionRange(
         id=partition.id,
         first_hash=partition.first_hash.hex(),
         last_hash=f"{end - 1:0{2 * HASH_BYTES}x}",
@@ -92,7 +92,7 @@ def _row(partition: catalog_pb2.Partition, end: int, leader: data_pb2.ReplicaSta
     )
 
 
-def branches(family: Iterable[Member]) -> dict[int, str]:
+def branches(family: Iterable[PartitionRange]) -> dict[int, str]:
     """By id, the lines of the tree that lead to a partition: one of `│`, ` `, `├` and `└` for each ancestor."""
     parents = {member.id: member.parent for member in family}
     last_children = {parent: child for child, parent in parents.items()}
