@@ -1,1 +1,1 @@
-"""What outlives a cluster: object stores, and the backups and recorded changes that lie in them."""
+"""Object stores, and the formats of the backups and recorded changes that are stored in them."""

@@ -1,7 +1,7 @@
-"""botocore sessions and clients for servers that cluster.yaml names. botocore is imported on first use.
+"""Creates botocore sessions and clients for the servers in cluster.yaml. botocore is imported on first use.
 
-Invariant: the address comes from the settings; so do the credentials, unless `credential_chain` asks for those of the
-environment, ~/.aws or a metadata service.
+Invariant: the address always comes from the settings. So do the credentials, unless `credential_chain` allows those of
+the environment, ~/.aws or a metadata service.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Any, Final
 from topology.settings.archive import S3Settings
 from topology.settings.security import KmsSettings
 
-# The second is for a connection that the server has closed meanwhile. Callers have their own pauses.
+# The second attempt covers a pooled connection that the server has closed. Callers do their own backoff.
 _ATTEMPTS_MAX: Final = 2
 
 
@@ -21,12 +21,12 @@ class NoCredentials(Exception):
 
 
 def new_session(settings: S3Settings | KmsSettings, section: str) -> Any:
-    """`section` is the name of the settings in cluster.yaml. Raises NoCredentials."""
+    """Create a session. `section` names the settings in cluster.yaml, for error messages. Raises NoCredentials."""
     return _session_with_chain(section) if settings.credential_chain else _session_with_keys(settings)
 
 
 def new_client(session: Any, service: str, endpoint: str, region: str, **options: Any) -> Any:
-    """`options` are those of botocore's Config."""
+    """Create a client that uses no proxy. `options` are passed to botocore's Config."""
     from botocore import config  # type: ignore[import-untyped]
 
     retries = {"mode": "standard", "total_max_attempts": _ATTEMPTS_MAX}
@@ -42,7 +42,7 @@ def _session_with_keys(settings: S3Settings | KmsSettings) -> Any:
     variables = {
         name: (None, None, os.devnull if name in ("config_file", "credentials_file") else default, convert)
         for name, (_, _, default, convert) in configprovider.BOTOCORE_DEFAUT_SESSION_VARIABLES.items()
-        # The one way to trust a private certificate authority.
+        # Keep AWS_CA_BUNDLE, which is the only way to trust a private certificate authority.
         if name != "ca_bundle"
     }
     isolated = session.Session(variables)
@@ -53,7 +53,7 @@ def _session_with_keys(settings: S3Settings | KmsSettings) -> Any:
 def _session_with_chain(section: str) -> Any:
     from botocore import exceptions, session
 
-    # Checked before a client exists: one without credentials would be kept, and never look for them again.
+    # Check before creating a client. A client without credentials would be cached and never look for them again.
     try:
         standard = session.Session()
         if standard.get_credentials() is None:

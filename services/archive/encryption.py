@@ -36,37 +36,35 @@ _ROOT_KEY: Final = "root_key"
 
 
 class KeyUnavailable(StoreUnavailable):
-    """A key that an object needs cannot be had. This says nothing about the data. The message names the cause."""
+    """The key that an object needs is unavailable. This does not imply that the data is damaged."""
 
 
 @dataclass(frozen=True, slots=True)
 class WrappedKey:
-    """A table's data key as its KMS encrypted it, with all that the KMS needs to decrypt it. Not secret."""
+    """A table's data key, encrypted by its KMS, with everything that the KMS needs to decrypt it. Not secret."""
 
     arn: str
-    # In base64.
+    # Base64-encoded.
     ciphertext: str
     context: dict[str, str]
 
     @staticmethod
     def of(arn: str, ciphertext: bytes, context: dict[str, str]) -> WrappedKey:
-        """From the ciphertext as the KMS returned it."""
         return WrappedKey(arn, base64.b64encode(ciphertext).decode(), context)
 
     @property
     def blob(self) -> bytes:
-        """The ciphertext as the KMS takes it."""
+        """The ciphertext as raw bytes, which is the form that the KMS accepts."""
         return base64.b64decode(self.ciphertext)
 
     @property
     def id(self) -> str:
-        """Distinguishes it from other data keys."""
         return hashlib.sha256(self.ciphertext.encode()).hexdigest()[:32]
 
 
 @dataclass(frozen=True, slots=True)
 class UsableKey:
-    """A table's data key in both forms."""
+    """A table's data key, both wrapped and in plaintext."""
 
     wrapped: WrappedKey
     plaintext: bytes = field(repr=False)
@@ -77,13 +75,13 @@ ObjectKey = UsableKey | str
 
 
 def is_encrypted(data: bytes) -> bool:
-    """Whether these stored bytes claim to be an encrypted object."""
+    """Whether stored bytes start with the magic number of an encrypted object."""
     return data.startswith(_MAGIC)
 
 
 @contextmanager
 def needing_root_key() -> Iterator[None]:
-    """Turns RootKeyUnavailable into KeyUnavailable."""
+    """Convert RootKeyUnavailable into KeyUnavailable."""
     try:
         yield
     except RootKeyUnavailable as error:
@@ -95,7 +93,7 @@ def _checksum(name: str, data: bytes) -> bytes:
 
 
 def _split(name: str, data: bytes) -> tuple[WrappedKey | str, bytes, bytes]:
-    """The key that an encrypted object names, its bytes before the nonce, and its nonce and ciphertext."""
+    """Split an encrypted object into its key reference, its bytes before the nonce, and its nonce and ciphertext."""
     body = data[:-_CHECKSUM_BYTES]
     if _checksum(name, body) != data[-_CHECKSUM_BYTES:]:
         raise Damaged(f"{name} is damaged")
@@ -112,7 +110,7 @@ def _split(name: str, data: bytes) -> tuple[WrappedKey | str, bytes, bytes]:
 
 
 class EncryptedArchive:
-    """An ObjectStore on top of another one. It does not use the root key until an object needs it."""
+    """An ObjectStore that encrypts the objects of another store. It uses the root key only when an object needs it."""
 
     def __init__(
         self,
@@ -123,7 +121,7 @@ class EncryptedArchive:
         write_key: ObjectKey | None = None,
         accepts_plaintext: bool = True,
     ) -> None:
-        """It reads objects under the root key and under `data_keys`. Without a `write_key` it writes plaintext."""
+        """Objects are decrypted with the root key or `data_keys`. Without `write_key`, new objects are plaintext."""
         self.list, self.delete = store.list, store.delete
         self._store = store
         self._root_key = root_key
@@ -132,11 +130,11 @@ class EncryptedArchive:
         self._accepts_plaintext = accepts_plaintext
 
     def put(self, name: str, data: bytes) -> None:
-        """Also raises KeyUnavailable."""
+        """Store an object, encrypted with the write key if there is one. Raises KeyUnavailable."""
         self._store.put(name, data if self._write_key is None else self._encrypt(name, data, self._write_key))
 
     def get(self, name: str) -> bytes:
-        """Also raises KeyUnavailable and Damaged."""
+        """Return the decrypted content of an object. Raises KeyUnavailable and Damaged."""
         data = self._store.get(name)
         if not is_encrypted(data) and not self._accepts_plaintext:
             raise Damaged(f"{name} is damaged: it is not encrypted")
@@ -146,7 +144,7 @@ class EncryptedArchive:
         return io.BytesIO(self.get(name))
 
     def decrypt(self, name: str, data: bytes) -> bytes:
-        """The content of an object that is stored as `data`. Raises KeyUnavailable and Damaged."""
+        """Return the content of an object that is stored as `data`. Raises KeyUnavailable and Damaged."""
         if not is_encrypted(data):
             return data
         named, head, encrypted = _split(name, data)
@@ -160,7 +158,7 @@ class EncryptedArchive:
             raise Damaged(f"{name} is damaged") from None
 
     def encrypt_in_place(self, name: str) -> None:
-        """Put an object under the write key, unless it is already. A missing or damaged one stays as it is."""
+        """Re-encrypt an object with the write key unless it already uses that key. Skips missing or damaged objects."""
         wanted = self._write_key
         assert wanted is not None
         try:

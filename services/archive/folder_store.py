@@ -1,7 +1,8 @@
-"""Objects as the files below a folder, which several processes may share.
+"""An object store that keeps objects as files in a directory, which several processes may share.
 
-Invariants: a file is written under another name, synced and renamed; no name leads out of the folder, though links that
-its owner has put there are followed; a folder that was seen and is gone is a disk that is away, not an empty store.
+Invariants: a file is written under a temporary name, synced and then renamed. No object name escapes the directory,
+although symlinks that its owner created are followed. If the directory disappears, the store is treated as an unmounted
+disk and not as empty.
 """
 
 from __future__ import annotations
@@ -29,12 +30,12 @@ from services.archive.stores import (
 )
 
 PARTIAL_PREFIX: Final = ".trizone-partial-"
-# Nobody has written to it for so long: its process was killed.
+# A partial file that has not been modified for this long was left by a killed process.
 PARTIAL_AGE_S_MAX: Final = 600
-# A cluster's directory may share its disk with nodes, which stop when it is full. It leaves this much free, or a fifth
-# of a smaller disk.
+# The directory may share its disk with nodes, which stop when the disk is full. The store therefore leaves this much
+# free, or a fifth of a smaller disk.
 RESERVE_BYTES: Final = 1 << 30
-# Such objects may use most of the reserve: manifests and shipped changes let nodes delete tables and stream records.
+# Small objects may use most of the reserve: manifests and shipped changes let nodes delete tables and stream records.
 SMALL_OBJECT_BYTES: Final = 256 * 1024
 SMALL_RESERVE_BYTES: Final = 32 << 20
 _FILE_NAME_BYTES_MAX: Final = 255
@@ -47,7 +48,7 @@ DiskUsage = Callable[[Path], tuple[int, int, int]]
 
 
 class FolderStore:
-    """An ObjectStore. The folder is made by the first put."""
+    """An ObjectStore in a local directory. The first `put` creates the directory."""
 
     def __init__(
         self,
@@ -56,9 +57,8 @@ class FolderStore:
         disk_usage: DiskUsage | None = None,
         names_in: Callable[[Path], list[str]] = os.listdir,
     ) -> None:
-        """`seen_file` tells later processes that the folder was there, or they would make one below a mount point.
-
-        With `disk_usage`, a put raises StoreUnavailable instead of using the disk's reserve.
+        """`seen_file` records that the directory has existed, so that no later process recreates it on an empty mount
+        point. With `disk_usage`, `put` raises StoreUnavailable instead of using the disk's reserve.
         """
         self._disk_usage = disk_usage
         self._names_in = names_in
@@ -70,13 +70,13 @@ class FolderStore:
         return str(self._root)
 
     def exists(self) -> bool:
-        """Whether the folder has been made. Raises StoreUnavailable when it has gone since, or is no folder."""
+        """Whether the directory was created. Raises StoreUnavailable if it has disappeared or is not a directory."""
         with self._translated():
             try:
                 os.close(os.open(self._root, os.O_RDONLY | os.O_DIRECTORY))
             except FileNotFoundError:
                 if self._was_seen or self._root.is_symlink() or (self._seen_file and self._seen_file.exists()):
-                    # Unless another thread has made it just now.
+                    # Raises, unless another thread has just created the directory.
                     self._root.stat()
                 return False
         if self._seen_file and not self._was_seen:
@@ -86,19 +86,19 @@ class FolderStore:
         return True
 
     def create(self) -> None:
-        """Make the folder unless it was there before."""
+        """Create the directory, unless it exists or has existed before."""
         if self.exists():
             return
         with self._translated():
             new = [folder for folder in (self._root, *self._root.parents) if not folder.exists()]
-            # For its owner only, as the data folder is: it holds items in the clear.
+            # Owner-only, like the data directory, because objects may contain plaintext items.
             self._root.mkdir(mode=0o700, parents=True, exist_ok=True)
             for folder in new:
                 sync_folder(folder.parent)
         self.exists()
 
     def put(self, name: str, data: bytes) -> None:
-        """See ObjectStore. Raises BadName if the disk cannot tell the name from that of another object."""
+        """Store an object. Raises BadName if a case-insensitive disk would confuse its name with another one."""
         self._check(name)
         if is_finder_file(name.rpartition("/")[2]):
             raise BadName(f"{name!r} is reserved: macOS creates files named .DS_Store and ._* on its own")
@@ -106,12 +106,12 @@ class FolderStore:
         if other := self._in_other_case(name):
             raise BadName(f"{name!r} collides with {other!r}, because the disk of {self} ignores case in names")
         self._check_space(len(data))
-        # All in one place, so that what a killed process left is found without a walk.
+        # All partial files are in the root, so that those of a killed process can be found without walking the tree.
         partial = self._root / f"{PARTIAL_PREFIX}{uuid.uuid4().hex}"
         with self._translated():
             try:
                 with partial.open("xb") as file:
-                    # By the clock of the file system, which may be that of another machine.
+                    # Use the file system's clock, which may be that of another machine.
                     self._remove_partials(before_s=os.fstat(file.fileno()).st_mtime - PARTIAL_AGE_S_MAX)
                     file.write(data)
                     file.flush()
@@ -138,7 +138,7 @@ class FolderStore:
                 yield from self._walk(folder + slash, begin, frozenset())
 
     def delete(self, name: str) -> None:
-        """See ObjectStore. Folders that become empty go as well."""
+        """Delete an object, and any directories that become empty."""
         self._check(name)
         with self._translated():
             if not self._is_object(name) or self._in_other_case(name):
@@ -148,7 +148,7 @@ class FolderStore:
             with suppress(OSError):
                 for folder in Path(name).parents[:-1]:
                     (self._root / folder).rmdir()
-            # Or a power cut could bring a manifest back without its objects.
+            # Otherwise a power failure could bring back a manifest without its objects.
             self._sync_folders(name)
 
     def _check(self, name: str) -> None:
@@ -157,11 +157,11 @@ class FolderStore:
         self.exists()
 
     def _in_other_case(self, name: str) -> str:
-        """The file or folder that a disk which ignores case would take for `name` or a part of it; empty if none."""
+        """Return the existing path that a case-insensitive disk would confuse with `name` or a parent of it, or ""."""
         folder = self._root
         with self._translated(), self._unless_missing():
             for part in Path(name).parts:
-                # On a disk that respects case, the second spelling rarely exists, so the folder is not read.
+                # On a case-sensitive disk, the second spelling rarely exists, so the directory is rarely listed.
                 if part != part.swapcase() and all(os.path.lexists(folder / one) for one in (part, part.swapcase())):
                     spellings = [one for one in self._names_in(folder) if one.casefold() == part.casefold()]
                     if spellings and part not in spellings:
@@ -186,7 +186,7 @@ class FolderStore:
         mode = 0
         with self._unless_missing():
             mode = (self._root / name).stat().st_mode
-        # Opening a named pipe would wait for ever.
+        # Opening a named pipe would block forever.
         return stat.S_ISREG(mode)
 
     def _file(self, name: str) -> BinaryIO:
@@ -205,7 +205,7 @@ class FolderStore:
                 partial.replace(self._root / name)
                 return
             except FileNotFoundError:
-                # A delete has removed the folder, which was still empty.
+                # A concurrent delete removed the directory while it was still empty.
                 if not attempts_left:
                     raise
             except (NotADirectoryError, IsADirectoryError) as error:
@@ -213,7 +213,7 @@ class FolderStore:
                 raise BadName(f"{name!r} would require a file and a directory with the same name in {self}") from error
 
     def _sync_folders(self, name: str) -> None:
-        """All up to the root: another writer may have made one and not synced it yet."""
+        """Sync all parent directories of `name`, because another writer may have created one and not synced it yet."""
         for folder in Path(name).parents:
             with self._unless_missing():
                 # The root comes last, and one flush of the drive covers all of them.
@@ -226,7 +226,7 @@ class FolderStore:
                     path.unlink()
 
     def _walk(self, folder: str, begin: str, above: frozenset[tuple[int, int]]) -> Iterator[ObjectInfo]:
-        """`above`: the folders that lead here, to which a link may lead back."""
+        """List objects recursively. `above` identifies the ancestors of `folder`, to detect symlink cycles."""
         found = []
         with self._unless_missing(), os.scandir(self._root / folder) as entries:
             own = (self._root / folder).stat()
@@ -236,7 +236,7 @@ class FolderStore:
             for entry in entries:
                 if entry.name.startswith(begin) and not entry.name.startswith(PARTIAL_PREFIX):
                     with self._unless_missing():
-                        # With its slash a folder is sorted where the names in it belong.
+                        # The trailing slash sorts a directory where the names inside it belong.
                         if entry.is_dir():
                             found.append(ObjectInfo(f"{folder}{entry.name}/", 0))
                         elif entry.is_file() and not is_finder_file(entry.name):
@@ -249,7 +249,7 @@ class FolderStore:
 
     @contextmanager
     def _unless_missing(self) -> Iterator[None]:
-        """Leaves the block when a file is not there, but raises when the whole store is not."""
+        """Suppress "no such file" errors, but raise StoreUnavailable if the whole directory has disappeared."""
         try:
             yield
         except OSError as error:

@@ -1,6 +1,6 @@
-"""From the settings to stores: which folder or bucket a name means.
+"""Maps the settings and bucket names to object stores.
 
-Invariant: a request gives the name of a bucket and no more; folders, addresses and credentials come from cluster.yaml.
+Invariant: a request supplies only a bucket name. Directories, addresses and credentials come from cluster.yaml.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from topology.settings.cluster import ClusterSettings
 
 
 def stores_of(settings: ClusterSettings, data_folder: Path, disk_usage: DiskUsage = shutil.disk_usage) -> Stores:
-    """The archive and the buckets of a cluster. No I/O."""
+    """Return the archive and the buckets of a cluster. Does no I/O."""
     return _ClusterStores(settings, data_folder, disk_usage)
 
 
 def open_store(url: str, s3: S3Settings, base_folder: Path) -> ObjectStore:
-    """`s3://bucket/prefix`, or a folder, which may be relative to `base_folder`. No I/O. Raises BadName."""
+    """Return the store at `s3://bucket/prefix` or in a directory relative to `base_folder`. No I/O. Raises BadName."""
     return _store_at(url, S3Server(s3), base_folder)
 
 
 def with_absolute_folders(settings: ClusterSettings, base_folder: Path) -> ClusterSettings:
-    """The settings of a file in `base_folder`, so that they mean the same in a file elsewhere."""
+    """Resolve the directories in the settings against `base_folder`, so that the settings can be saved elsewhere."""
 
     def absolute(url: str) -> str:
         return url if not url or url.startswith(S3_SCHEME) else str(_folder_at(url, base_folder))

@@ -1,7 +1,7 @@
-"""The manifest of a backup: all that a cluster needs to restore it, also one that has never seen the table. Blocking.
+"""The manifest of a backup, which has everything that any cluster needs to restore it. Blocking.
 
-`manifests/<id>.json` holds {"format", "sha256", "backup"}. Invariant: it is written behind the objects that it names
-and deleted before them. The manifest of an encrypted backup is written and read through an EncryptedArchive.
+`manifests/<id>.json` holds {"format", "sha256", "backup"}. Invariant: a manifest is written after the objects that it
+lists, and deleted before them. The manifest of an encrypted backup is accessed through an EncryptedArchive.
 """
 
 from __future__ import annotations
@@ -29,34 +29,33 @@ _PREFIX: Final = "manifests/"
 
 @dataclass(slots=True)
 class Manifest:
-    """One backup. What has a default is known when it is whole."""
+    """The description of one backup. The fields with defaults are final only once the backup is complete."""
 
     backup_id: str
     name: str
     # USER or SYSTEM.
     type: str
     created_ms: int
-    # As DescribeTable says it, and TimeToLiveDescription.
+    # The table's description as DescribeTable returns it, plus its TimeToLiveDescription.
     table: dict[str, Any]
-    # 0: never.
+    # 0 means that the backup never expires.
     expires_ms: int = 0
-    # It has the changes up to the end of this millisecond.
+    # The backup includes all changes up to the end of this millisecond.
     moment_ms: int = 0
     items: int = 0
     size_bytes: int = 0
     chain: Chain | None = None
-    # The manifest and all runs are encrypted: the runs with `data_key`, or without one under the root key.
+    # Whether the manifest and the runs are encrypted. The runs use `data_key` if it is set, and the root key otherwise.
     is_encrypted: bool = False
     data_key: WrappedKey | None = None
 
     @staticmethod
     def from_json(plain: dict[str, Any]) -> Manifest:
-        """The reverse of `to_json`."""
         chain, key = plain["chain"], plain.get("data_key")
         return Manifest(**plain | {"chain": chain and Chain.from_json(chain), "data_key": key and WrappedKey(**key)})
 
     def to_json(self) -> dict[str, Any]:
-        """That of a plaintext backup has no members for encryption, which older programs would refuse."""
+        """Return the JSON form. A plaintext backup omits the encryption fields, which older versions would reject."""
         plain = asdict(self)
         if not self.is_encrypted:
             del plain["is_encrypted"], plain["data_key"]
@@ -64,17 +63,16 @@ class Manifest:
 
     @property
     def arn(self) -> str:
-        """BackupArn. It has this cluster's account, even if a cluster with another account made the backup."""
+        """The BackupArn. It has this cluster's account, even if a cluster with another account took the backup."""
         return f"{in_own_account(self.table['TableArn'])}/backup/{self.backup_id}"
 
     def object_names(self) -> list[str]:
-        """Of all that it needs."""
         chain = self.chain
         return [name for run in chain.runs for name in run.names(chain.root)] if chain else []
 
 
 def backup_root(backup_id: str) -> str:
-    """What the names of a backup's objects begin with."""
+    """Return the common prefix of a backup's object names."""
     return f"backups/{backup_id}/"
 
 
@@ -83,7 +81,7 @@ def manifest_name(backup_id: str) -> str:
 
 
 def backup_ids(store: ObjectStore) -> list[str]:
-    """Of all backups in an archive, oldest first."""
+    """Return the ids of all backups in an archive, oldest first."""
     found = [one.name.removeprefix(_PREFIX).removesuffix(".json") for one in store.list(_PREFIX)]
     return sorted(filter(BACKUP_ID.fullmatch, found))
 
@@ -93,14 +91,14 @@ def _digest(backup: object) -> str:
 
 
 def write_manifest(store: ObjectStore, manifest: Manifest) -> None:
-    """From now on the backup exists."""
+    """Write a backup's manifest, which commits the backup."""
     plain = manifest.to_json()
     document = {"format": FORMAT, "sha256": _digest(plain), "backup": plain}
     store.put(manifest_name(manifest.backup_id), orjson.dumps(document, option=orjson.OPT_INDENT_2))
 
 
 def read_manifest(store: ObjectStore, backup_id: str) -> Manifest:
-    """Raises Damaged."""
+    """Read and verify a backup's manifest. Raises Damaged."""
     name = manifest_name(backup_id)
     try:
         document = orjson.loads(store.get(name))
@@ -125,10 +123,10 @@ def copy_backup(
     *,
     encrypt_with: str | None = None,
 ) -> None:
-    """Copy a backup into another archive, as it is stored. Raises Damaged.
+    """Copy a backup's stored objects into another archive. Raises Damaged.
 
-    Objects under a KMS key are checked by their checksums; a restore authenticates them. With `encrypt_with`, a version
-    of the root key, whatever is in plaintext is encrypted on the way.
+    Objects under a KMS key are verified only by their checksums, because a restore authenticates them. If
+    `encrypt_with` names a version of the root key, plaintext objects are encrypted with it during the copy.
     """
     names, reader = manifest.object_names(), EncryptedArchive(source, root_key)
     writer = EncryptedArchive(target, root_key, write_key=encrypt_with)

@@ -1,4 +1,4 @@
-"""A table as it was, from a base and the changes behind it. Blocking; memory is one object for each run."""
+"""Reconstructs a table at a past time from a base and later changes. Blocking. Holds one object per run in memory."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from services.archive.stores import ObjectStore
 
 
 def fraction_before(key: bytes) -> float:
-    """Which part of a table lies before an item key, which begins with a hash."""
+    """Estimate the fraction of a table that sorts before an item key, from the hash at the start of the key."""
     return int.from_bytes(key[:4].ljust(4, b"\x00"), "big") / 2**32
 
 
 def rewound(store: ObjectStore, root: str, base: Run, changes: list[Run]) -> Iterator[Version]:
-    """A base without the changes that it saw. In these runs each change must follow the item that it replaced."""
+    """Undo the changes that `base` includes. In `changes`, each change must be preceded by the item it replaced."""
     for key, versions in groupby(merge_runs(store, root, [*changes, base]), key=key_of):
         if record := next(versions)[2]:
             yield key, 0, record
 
 
 class Replay:
-    """Up to one closed hybrid time. Everything raises Damaged."""
+    """Reads a table as of a closed hybrid time. All methods raise Damaged."""
 
     def __init__(self, store: ObjectStore, chain: Chain, time: int, since: int | None = None) -> None:
         assert time <= chain.closed_time
@@ -43,7 +43,7 @@ class Replay:
                 yield version
 
     def items(self, after: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
-        """Key and record of each item behind the key `after`, in key order."""
+        """Yield the key and record of each item after the key `after`, in key order."""
         last_key = last_record = b""
         for key, _, record in self._versions(after):
             if last_record and key != last_key:
@@ -53,11 +53,11 @@ class Replay:
             yield last_key, last_record
 
     def as_base(self, after: bytes = b"") -> Iterator[Version]:
-        """The same for the run of a base."""
+        """Yield the items after the key `after` as versions with time 0, which is how a base stores them."""
         return ((key, 0, record) for key, record in self.items(after))
 
     def differences(self, after: bytes = b"") -> Iterator[tuple[bytes, int, bytes, bytes]]:
-        """Of each item that was written behind `since`: key, microsecond of its last write, record then and now."""
+        """Yield (key, last write time in microseconds, old record, new record) for each item written after `since`."""
         for key, versions in groupby(self._versions(after), key=key_of):
             old, new, time = b"", b"", 0
             for _, time, new in versions:

@@ -1,8 +1,8 @@
-"""Runs: versions of items, sorted by item key and then in log order, in objects of bounded size. Blocking.
+"""Runs: item versions, sorted by item key and then in log order, stored in objects of bounded size. Blocking.
 
-An object is `TZR1` and one zstd frame with a checksum. The frame holds the object's own name and a zero byte, then for
-each version: lengths of key(2) and record(4) | hybrid time(8) | key | record. An empty record is a deletion.
-Invariant: a name is written by one holder of a lease only, so a deposed worker cannot change an object that counts.
+An object is `TZR1` followed by one zstd frame with a checksum. The frame holds the object's own name, a zero byte, and
+for each version: key length(2) | record length(4) | hybrid time(8) | key | record. An empty record is a deletion.
+Invariant: each name is written by only one lease holder, so a deposed worker cannot change an object that is in use.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from services.archive.stores import ObjectMissing, ObjectStore
 from services.archive.zstd import zstd
 from wire.changes import decode_changes
 
-# Before compression. A merge holds one object of each of its runs. Not final: the simulation makes it small.
+# The size before compression. A merge holds one object per run. Not Final, because the simulation reduces it.
 OBJECT_BYTES = 2 * 1024 * 1024
 _MAGIC: Final = b"TZR1"
 _HEAD: Final = struct.Struct(">HIQ")
@@ -33,32 +33,32 @@ key_of: Final = itemgetter(0)
 
 
 class Damaged(Exception):
-    """The archive does not hold what it should. The text is for people."""
+    """An object in the archive is missing or corrupt. The message is shown to users."""
 
 
 @dataclass(slots=True)
 class Run:
-    """Where a run lies and what it holds."""
+    """The location and statistics of a run."""
 
-    # How many objects each writer has added, by the beginning of their names, in order.
+    # Maps each segment (the name prefix of one writer) to its number of objects, in the order of writing.
     segments: dict[str, int] = field(default_factory=dict)
     versions: int = 0
     stored_bytes: int = 0
     oldest_time: int = 0
     newest_time: int = 0
-    # How often its versions were merged.
+    # The number of times that the run's versions have been merged.
     level: int = 0
-    # What the last check found wrong with it.
+    # The damage that the last check found, or "".
     damage: str = ""
 
     def names(self, root: str) -> Iterator[str]:
-        """Of its objects, in order."""
+        """Yield the names of the run's objects, in order."""
         for segment, count in self.segments.items():
             for number in range(count):
                 yield _name(root, segment, number)
 
     def next_name(self, root: str, segment: str) -> str:
-        """Of the object that the writer of `segment` adds next."""
+        """Return the name of the next object in `segment`."""
         return _name(root, segment, self.segments.get(segment, 0))
 
     def count(self, segment: str, versions: Sequence[Version], stored_bytes: int) -> None:
@@ -74,17 +74,16 @@ def _name(root: str, segment: str, number: int) -> str:
 
 
 def segment_of(root: str, name: str) -> str:
-    """The segment that an object below `root` belongs to."""
     return name.removeprefix(root).partition(".")[0]
 
 
 def versions_in(row: bytes) -> list[Version]:
-    """The changes in a row of a recording."""
+    """Decode the changes in one row of a recording's stream."""
     return [(key, int.from_bytes(time, "big"), item) for _, key, item, time in decode_changes(row)]
 
 
 def take_object(versions: Iterator[Version]) -> list[Version]:
-    """As many as make one object; none at the end."""
+    """Take enough versions to fill one object. Returns an empty list when `versions` is exhausted."""
     taken: list[Version] = []
     size_bytes = 0
     for version in versions:
@@ -96,7 +95,7 @@ def take_object(versions: Iterator[Version]) -> list[Version]:
 
 
 def write_object(store: ObjectStore, name: str, versions: Iterable[Version]) -> int:
-    """Its compressed size."""
+    """Write versions as one object, and return its compressed size."""
     pieces, pack = [name.encode(), b"\x00"], _HEAD.pack
     for key, time, record in versions:
         pieces += (pack(len(key), len(record), time), key, record)
@@ -106,7 +105,7 @@ def write_object(store: ObjectStore, name: str, versions: Iterable[Version]) -> 
 
 
 def stored_object(store: ObjectStore, name: str) -> bytes:
-    """An object that has to exist. Raises Damaged."""
+    """Return the stored bytes of an object that must exist. Raises Damaged if it is missing."""
     try:
         return store.get(name)
     except ObjectMissing:
@@ -114,7 +113,7 @@ def stored_object(store: ObjectStore, name: str) -> bytes:
 
 
 def decode_object(name: str, data: bytes) -> bytes:
-    """The encoded versions in an object. Raises Damaged."""
+    """Decompress and verify an object, and return its encoded versions. Raises Damaged."""
     try:
         frame = zstd.ZstdDecompressor()
         plain = frame.decompress(data[len(_MAGIC) :], 4 * OBJECT_BYTES)
@@ -127,12 +126,12 @@ def decode_object(name: str, data: bytes) -> bytes:
 
 
 def read_object(store: ObjectStore, name: str) -> bytes:
-    """The encoded versions of an object. Raises Damaged."""
+    """Read an object, and return its encoded versions. Raises Damaged."""
     return decode_object(name, stored_object(store, name))
 
 
 def read_run(store: ObjectStore, root: str, run: Run) -> Iterator[Version]:
-    """Raises Damaged."""
+    """Yield the versions of a run in order. Raises Damaged."""
     unpack, head_bytes = _HEAD.unpack_from, _HEAD.size
     for name in run.names(root):
         plain, end = read_object(store, name), 0
@@ -144,5 +143,5 @@ def read_run(store: ObjectStore, root: str, run: Run) -> Iterator[Version]:
 
 
 def merge_runs(store: ObjectStore, root: str, runs: Iterable[Run]) -> Iterator[Version]:
-    """Runs in the order of their shipping, as one. The merge is stable, which keeps each item's log order."""
+    """Merge runs that are given in shipping order. The merge is stable, so each item's versions stay in log order."""
     return iter(heapq.merge(*[read_run(store, root, run) for run in runs], key=key_of))

@@ -1,7 +1,7 @@
-"""Objects in a bucket of an S3-compatible server, through botocore, which is imported at the first request.
+"""An object store in a bucket of an S3-compatible server. botocore is imported at the first request.
 
-Invariants: the address comes from the settings; so do the credentials, unless `s3.credential_chain` asks for those of
-the environment, ~/.aws or a metadata service; every wait has a limit.
+Invariants: the address always comes from the settings. So do the credentials, unless `s3.credential_chain` allows those
+of the environment, ~/.aws or a metadata service. Every wait has a timeout.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ CONNECT_TIMEOUT_S: Final = 3.0
 READ_TIMEOUT_S: Final = 15.0
 _CONNECTIONS_KEPT_MAX: Final = 32
 _BAD_NAME_CODES: Final = frozenset({"KeyTooLongError", "InvalidBucketName", "XMinioInvalidObjectName"})
-# A response with one of these statuses will be the same next time, unless it has one of the codes below.
+# A retry will not fix an error with one of these statuses, unless it has one of the codes below.
 _PERMANENT_STATUSES: Final = frozenset({301, 400, 401, 403, 404, 405, 501})
 _TEMPORARY_CODES: Final = frozenset(
     {"RequestTimeout", "IncompleteBody", "BadDigest", "ExpiredToken", "TokenRefreshRequired", "KMS.ThrottlingException"}
@@ -41,7 +41,7 @@ _TEMPORARY_CODES: Final = frozenset(
 
 
 class S3Server:
-    """The connections to one server, shared by its stores."""
+    """The connection pool for one S3 server, shared by all stores on that server."""
 
     def __init__(self, settings: S3Settings, read_timeout_s: float = READ_TIMEOUT_S) -> None:
         self.settings = settings
@@ -56,7 +56,7 @@ class S3Server:
             return self._client
 
     def _new_client(self) -> Any:
-        # Without one, botocore would choose Amazon's.
+        # Without an endpoint, botocore would connect to Amazon S3.
         if not self.settings.endpoint:
             raise StoreUnavailable("s3.endpoint is not set in cluster.yaml")
         try:
@@ -73,14 +73,14 @@ class S3Server:
             connect_timeout=CONNECT_TIMEOUT_S,
             read_timeout=self._read_timeout_s,
             max_pool_connections=_CONNECTIONS_KEPT_MAX,
-            # Many compatible servers do not know checksums in trailers; all know Content-MD5.
+            # Many S3-compatible servers do not support trailing checksums, but all support Content-MD5.
             request_checksum_calculation="when_required",
             response_checksum_validation="when_required",
         )
 
 
 class S3Store:
-    """An ObjectStore. `prefix` is empty or ends with a slash."""
+    """An ObjectStore in an S3 bucket. `prefix` is empty or ends with a slash."""
 
     def __init__(self, server: S3Server, bucket: str, prefix: str = "", options: BucketOptions = NO_OPTIONS) -> None:
         self._server = server
@@ -93,14 +93,14 @@ class S3Store:
         return f"s3://{self._bucket}/{self._prefix}".removesuffix("/")
 
     def exists(self) -> bool:
-        """False when the server says that there is no such bucket."""
+        """Return False only if the server reports that the bucket does not exist."""
         with self._translated():
             client = self._server.client()
             try:
                 client.head_bucket(Bucket=self._bucket)
             except client.exceptions.ClientError as error:
                 status: int = error.response["ResponseMetadata"]["HTTPStatusCode"]
-                # A key may be allowed one prefix only. If it is wrong, the next request is told why; a HEAD is not.
+                # The key may be limited to one prefix. If it is invalid, the next request reports why; HEAD cannot.
                 if status not in (400, 403, 404):
                     raise
                 return status != 404
@@ -121,7 +121,7 @@ class S3Store:
     def open(self, name: str) -> BinaryIO:
         with self._translated(name):
             download = _Download(partial(self._server.client().get_object, **self._address(name)))
-        # An import would parse such a page as data, and a check would report a good backup as damaged.
+        # The response is a web page. An import would parse it as data, and a check would report false damage.
         if not download.is_object:
             download.close()
             raise self._not_s3()
@@ -135,7 +135,7 @@ class S3Store:
                 if "IsTruncated" not in page:
                     raise self._not_s3()
                 for one in page.get("Contents", ()):
-                    # Consoles make such objects to show an empty folder.
+                    # S3 consoles create objects that end with a slash to represent empty folders.
                     if not one["Key"].endswith("/"):
                         yield ObjectInfo(one["Key"].removeprefix(self._prefix), one["Size"])
 
@@ -144,7 +144,7 @@ class S3Store:
             with self._translated(name):
                 response = self._server.client().delete_object(**self._address(name))
         except ObjectMissing:
-            # Amazon does not say so; others do.
+            # Unlike Amazon S3, some servers report an error when a missing object is deleted.
             return
         if _is_web_page(response):
             raise self._not_s3()
@@ -185,9 +185,9 @@ def _non_empty(**members: str) -> dict[str, str]:
 
 
 def _permanent_error_code(status: int, code: str) -> str:
-    """The code of an error that a retry will not fix; empty for any other."""
+    """Return the error code if a retry will not fix the error, and "" otherwise."""
     if not code or code.isdigit():
-        # Not S3's own error. A proxy may respond with 404 while the server behind it restarts.
+        # The error does not come from S3. A proxy may respond with 404 while the server behind it restarts.
         return "AccessDenied" if status in (401, 403) else ""
     return code if status in _PERMANENT_STATUSES and code not in _TEMPORARY_CODES else ""
 
@@ -199,7 +199,7 @@ def _is_web_page(response: Any) -> bool:
 
 
 class _Download:
-    """Goes on where a connection broke: servers hang up on a reader that is slow, as an import is."""
+    """A download that resumes after a broken connection, because servers disconnect slow readers such as imports."""
 
     def __init__(self, get_object: Callable[..., Any]) -> None:
         self._get_object = get_object

@@ -1,7 +1,6 @@
-"""What every object store promises, and how it fails.
+"""The interface of object stores, and their errors.
 
-Kept by services.archive.folder_store and services.archive.s3_store. Invariants: an object is there whole or not at all;
-a store that cannot be asked is never taken for one that lacks the object.
+Invariants: an object is either complete or absent. An unreachable store is never mistaken for a missing object.
 """
 
 from __future__ import annotations
@@ -19,11 +18,11 @@ _READ_BYTES: Final = 64 * 1024
 
 
 class StoreUnavailable(Exception):
-    """The store cannot be used right now, for example because it is down, full or slow. The text is for people."""
+    """The store cannot be used right now, for example because it is down, full or slow. Users see the message."""
 
 
 class StoreRefused(StoreUnavailable):
-    """The store rejected the request, and will keep doing so until somebody changes a permission or a setting.
+    """The store rejected the request, and will keep doing so until a permission or a setting is changed.
 
     Jobs that a user can simply start again fail at once. Backups and recovery keep waiting, so that nothing is lost.
     """
@@ -35,29 +34,27 @@ class StoreRefused(StoreUnavailable):
 
 
 class ObjectMissing(Exception):
-    """The store answers, and has no such object."""
+    """The store is reachable, but the object does not exist."""
 
 
 class BucketMissing(Exception):
-    """There is no such bucket."""
+    """The bucket does not exist."""
 
 
 class BadName(ValueError):
-    """A name that would lead out of the store, or that it cannot hold."""
+    """An object name would escape the store, or the store cannot represent it."""
 
 
 class ObjectInfo(NamedTuple):
-    """One line of a listing."""
-
     name: str
     size_bytes: int
 
 
 class BucketOptions(NamedTuple):
-    """What a request says about a bucket besides its name. An S3 server receives these; a folder ignores them."""
+    """The bucket options of a request. They are sent to an S3 server, and ignored by a directory store."""
 
     owner: str = ""
-    # S3's name for it: AES256 or aws:kms.
+    # The server-side encryption algorithm as S3 names it: AES256 or aws:kms.
     encryption: str = ""
     kms_key_id: str = ""
 
@@ -66,67 +63,66 @@ NO_OPTIONS: Final = BucketOptions()
 
 
 class ObjectStore(Protocol):
-    """Blocking and thread-safe; making one does no I/O. Every method may raise StoreUnavailable and BadName."""
+    """A blocking, thread-safe store. Creating one does no I/O. Every method may raise StoreUnavailable and BadName."""
 
     def put(self, name: str, data: bytes) -> None:
-        """Make or replace an object: atomic, and durable on return."""
+        """Create or replace an object atomically. The object is durable when this returns."""
 
     def get(self, name: str) -> bytes:
-        """A whole object. Raises ObjectMissing."""
+        """Return the content of an object. Raises ObjectMissing."""
 
     def open(self, name: str) -> BinaryIO:
-        """An object as a stream that cannot seek, whose reads may raise StoreUnavailable. Raises ObjectMissing."""
+        """Open an object as a non-seekable stream, whose reads may raise StoreUnavailable. Raises ObjectMissing."""
 
     def list(self, prefix: str) -> Iterator[ObjectInfo]:
-        """The objects whose names begin with this text, in any order: not every S3 server sorts them."""
+        """List the objects whose names start with `prefix`, in any order, because not every S3 server sorts them."""
 
     def delete(self, name: str) -> None:
-        """Remove an object if it is there."""
+        """Delete an object if it exists."""
 
 
 class Stores(Protocol):
-    """The stores of one cluster."""
+    """The archive and the buckets of one cluster."""
 
     @property
     def archive(self) -> ObjectStore:
-        """Where backups and recorded changes lie."""
+        """The store for backups and recorded changes."""
 
     def bucket(self, name: str, options: BucketOptions = NO_OPTIONS, *, create: bool = False) -> ObjectStore:
-        """What a request calls S3Bucket; only a folder is created. Blocking. Raises BucketMissing and BadName."""
+        """Open a request's S3Bucket. `create` applies only to directories. Blocks. Raises BucketMissing and BadName."""
 
 
 def check_prefix(prefix: str) -> None:
-    """Raises BadName unless names may begin so."""
+    """Raise BadName if `prefix` is not a valid start of an object name."""
     try:
         size_bytes = len(prefix.encode())
     except UnicodeEncodeError:
         raise BadName(f"{prefix!r} is not valid Unicode") from None
     if size_bytes > NAME_BYTES_MAX:
         raise BadName(f"an object name must have at most {NAME_BYTES_MAX} bytes, not {size_bytes}")
-    # Also for S3: a proxy in front of it may resolve dots, and so reach another bucket.
+    # This also applies to S3, because a proxy in front of it may resolve the dots and reach another bucket.
     if "\0" in prefix or {".", ".."} & set(prefix.split("/")[:-1]):
         raise BadName(f"{prefix!r} must not contain NUL, or . or .. as a directory name")
 
 
 def check_name(name: str) -> None:
-    """Raises BadName unless an object may be called so."""
     check_prefix(name)
     if name.rpartition("/")[2] in ("", ".", ".."):
         raise BadName(f"{name!r} is not a valid object name")
 
 
 class Source(Protocol):
-    """The bytes of an object as a store has them."""
+    """A store's raw byte stream of one object."""
 
     def read(self, size: int, /) -> bytes:
-        """At most so many; none at the end."""
+        """Read at most `size` bytes. Returns b"" at the end."""
 
     def close(self) -> None:
-        """Give up the rest."""
+        """Close the stream, discarding any unread bytes."""
 
 
 def stream_of(source: Source, translated: Callable[[], AbstractContextManager[None]]) -> BinaryIO:
-    """What ObjectStore.open returns. Every read is within `translated`, which turns foreign errors into ours."""
+    """Wrap `source` in a buffered stream. Each read runs inside `translated`, which converts the source's errors."""
     return io.BufferedReader(_RawStream(source, translated), _READ_BYTES)
 
 

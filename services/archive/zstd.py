@@ -1,4 +1,4 @@
-"""Zstandard under one name: a part of Python from 3.14 on, its backport before."""
+"""Imports Zstandard from the standard library on Python 3.14 and later, and from its backport otherwise."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""CreateBackup, DescribeBackup, ListBackups and DeleteBackup (API reference)."""
+"""The operations CreateBackup, DescribeBackup, ListBackups and DeleteBackup."""
 
 from __future__ import annotations
 
@@ -28,7 +28,6 @@ PAGE_BACKUPS_MAX: Final = 100
 
 
 async def create_backup(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises TableNotFoundException, TableInUseException, LimitExceededException."""
     table = find_table(cluster, call, request["TableName"])
     manifest = await begin_backup(cluster, table, request["BackupName"], cluster.new_id())
     return {"BackupDetails": backup_details(manifest, "CREATING")}
@@ -37,20 +36,20 @@ async def create_backup(cluster: Cluster, call: Call, request: Json) -> Json:
 async def begin_backup(
     cluster: Cluster, table: TableInfo, name: str, backup_id: str, *, is_archival: bool = False
 ) -> Manifest:
-    """Nothing happens if there is a backup with this id. Only the backup for archival works with an unusable key."""
+    """Start a backup, unless one with this id exists. Only an archival backup is allowed with an unusable key."""
     if not is_archival:
         check_key(table)
     if not table.is_active:
         raise DynamoError("TableInUseException", still_in_use(table.state, table.name).message)
     if table.global_table is not None and table.global_table.is_strong:
-        # A region that is left alone still gets a backup of what it has.
+        # Best effort, so that an isolated region can still back up the data that it has.
         await try_to_catch_up(cluster, table)
     now_ms = cluster.clock.wall_ms()
     manifest = Manifest(backup_id, name, "SYSTEM" if is_archival else "USER", now_ms, source_table(table, now_ms))
     manifest.is_encrypted = table.encryption != catalog_pb2.NOT_ENCRYPTED
     job = job_of(TAKE_BACKUP, manifest)
     if (key := data_key_of(table)) is not None:
-        # The backup keeps this key, even if the table gets another one before a worker begins.
+        # The backup keeps this key, even if the table's key changes before a worker starts the job.
         job.progress[DATA_KEYS] = [await saved_form(cluster, key)]
 
     def plan(table: TableInfo) -> TableChange | None:
@@ -63,13 +62,12 @@ async def begin_backup(
 
 
 async def describe_backup(cluster: Cluster, _call: Call, request: Json) -> Json:
-    """Raises BackupNotFoundException."""
     backup = await find_backup(cluster, request["BackupArn"])
     return {"BackupDescription": backup_description(backup.manifest, backup.status)}
 
 
 async def list_backups(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Oldest first."""
+    """List the backups that match the request, oldest first."""
     region, name = split_table_name(request.get("TableName", ""), call.region)
     prefix = table_arn(region, name and f"{name}/")
     after = backup_id_of(request["ExclusiveStartBackupArn"]) if "ExclusiveStartBackupArn" in request else ""
@@ -88,7 +86,7 @@ async def list_backups(cluster: Cluster, call: Call, request: Json) -> Json:
 
 
 async def find_available(cluster: Cluster, arn: str) -> Backup:
-    """Raises BackupNotFoundException, BackupInUseException."""
+    """Return a backup that is AVAILABLE. Raises BackupNotFoundException and BackupInUseException."""
     backup = await find_backup(cluster, arn)
     if backup.status != "AVAILABLE":
         raise DynamoError("BackupInUseException", f"Backup is being created: {arn}")
@@ -96,13 +94,13 @@ async def find_available(cluster: Cluster, arn: str) -> Backup:
 
 
 def _is_awaited_by_archival(cluster: Cluster, backup_id: str) -> bool:
-    """Whether a table is about to drop its rows because it has this backup."""
+    """Whether a table that is being archived relies on this backup and is about to drop its rows."""
     problems = [table.key_problem for table in cluster.copy.tables.by_id.values() if table.key_problem is not None]
     return any(one.backup_id == backup_id and one.archival == catalog_pb2.ARCHIVAL_BACKING_UP for one in problems)
 
 
 async def delete_backup(cluster: Cluster, _call: Call, request: Json) -> Json:
-    """Raises BackupNotFoundException, BackupInUseException. A worker deletes the objects."""
+    """Mark a backup as deleted. The upkeep job deletes its objects later."""
     backup = await find_available(cluster, request["BackupArn"])
     job = backup.job
     if await readers_of(cluster, job.id):

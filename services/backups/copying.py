@@ -1,6 +1,6 @@
-"""Copies a table from its partitions into a base, at a set pace. It goes on where an earlier worker stopped.
+"""Copies a table from its partitions into a base at a limited rate, resuming where an earlier worker stopped.
 
-Invariant: a base counts only if it is of the snapshots alone, or all changes behind its beginning are recorded.
+Invariant: a base is used only if it was read entirely from snapshots, or if all changes since its start were recorded.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from services.backups.shipping import Shipper
 from services.jobs.cluster import PartitionMoved
 from wire import data_pb2
 
-# A backup gives way to writers.
+# The factor by which a copy slows down while the cluster is busy with writes.
 BUSY_SLOWDOWN: Final = 4
 
 
 class _GapInChanges(Exception):
-    """A base has pages from behind the snapshots, and needs changes that a pause has left out."""
+    """A base has pages that are newer than the snapshots, and needs changes that a pause left unrecorded."""
 
 
 async def copy_table(recording: Recording, shipper: Shipper) -> Base:
-    """Add a base to the chain: the first one, or one behind damage."""
+    """Copy the table and add the base to the chain. Used for the first base, and to replace damaged objects."""
     chain, progress = recording.chain, recording.progress
     if "copying" not in progress:
-        # Behind damage it must have all that the lost runs had.
+        # After damage, the new base must include every change that the lost runs contained.
         await _begin(recording, shipper, await recording.partitions.now() if chain.bases else 0)
     while True:
         try:
@@ -56,7 +56,7 @@ async def _begin(recording: Recording, shipper: Shipper, complete_time: int) -> 
 
 
 async def _continue_copy(recording: Recording, shipper: Shipper) -> Base:
-    """Until the base is whole. Raises _GapInChanges."""
+    """Copy from the saved cursor until the base is complete. Raises _GapInChanges."""
     progress = recording.progress
     base: Base = progress["copying"]
     with recording.new_segment() as segment:
@@ -76,7 +76,7 @@ def _check_for_gap(base: Base, states: States) -> None:
 
 
 async def _rewind_to_opening(recording: Recording, shipper: Shipper, base: Base) -> Base:
-    """The first base as of the time from which clients were promised restores, also if no snapshot has lasted."""
+    """Rewind the first base to the recording's opening time, from which clients were promised restores."""
     chain, opened_time = recording.chain, await recording.partitions.opened_time()
     if base.valid_time == opened_time:
         return base
@@ -86,7 +86,7 @@ async def _rewind_to_opening(recording: Recording, shipper: Shipper, base: Base)
 
 
 async def _objects(recording: Recording, shipper: Shipper, base: Base, after: bytes) -> AsyncIterator[list[Version]]:
-    """The items behind a key, as many at a time as make an object."""
+    """Yield the items after the key `after`, in lists that each fill one object."""
     cluster = recording.cluster
     versions: list[Version] = []
     size_bytes, began_s = 0, cluster.clock.monotonic()
@@ -98,7 +98,7 @@ async def _objects(recording: Recording, shipper: Shipper, base: Base, after: by
         if size_bytes >= OBJECT_BYTES:
             yield versions
             versions, size_bytes = [], 0
-        # While old items are recorded, writers gain most by an early end.
+        # Old items are recorded until the copy ends, which slows down writers. A fast copy then helps them most.
         slowdown = BUSY_SLOWDOWN if shipper.is_cluster_busy and not recording.has_old_items else 1
         due_s = began_s + slowdown * page_bytes / cluster.settings.archive.copy_bytes_per_s
         await asyncio.sleep(max(0.0, due_s - cluster.clock.monotonic()))
@@ -108,20 +108,20 @@ async def _objects(recording: Recording, shipper: Shipper, base: Base, after: by
 
 
 async def _pages(recording: Recording, base: Base, after: bytes) -> AsyncIterator[data_pb2.Rows]:
-    """The items behind a key, in key order. Advances the base's `valid_time`. Raises _GapInChanges."""
+    """Yield pages of the items after the key `after`, and advance the base's `valid_time`. Raises _GapInChanges."""
     partitions = recording.partitions
     states = await partitions.states()
     opened_time = max(state.opened_time for state in states.values())
     base.valid_time = max(base.valid_time, opened_time)
     start = after
     while True:
-        # For each page, because a split may have given the rest of a partition's range to a child.
+        # Look up the partition for each page, because a split may have moved the rest of its range to a child.
         partition_map = recording.cluster.partition_map
         partition, _, end = partition_map.slices(start, b"")[0]
         if partition not in states:
             states = await partitions.states()
         time_min = states[partition].applied_time if base.complete_time else 0
-        # After one page of a later time, snapshots gain nothing.
+        # Once any page has come from the live table, reading snapshots has no benefit.
         from_snapshot = not time_min and base.valid_time == opened_time
         splits = partition_map.splits[partition]
         try:

@@ -1,4 +1,4 @@
-"""What a backup keeps of its table, and how the API shows it. Pure."""
+"""Builds the table description that a backup stores, and the API's descriptions of backups. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from topology.catalog.tables import TableInfo
 
 
 def source_table(table: TableInfo, now_ms: int) -> Json:
-    """Manifest.table: that of an ordinary table."""
+    """Return the value of `Manifest.table`: the table's description without the members of global tables."""
     of_regions = describe_regions(table)
     kept = {name: value for name, value in describe(table, now_ms).items() if name not in of_regions}
     return kept | {"TimeToLiveDescription": time_to_live_of(table)}
@@ -39,7 +39,7 @@ def backup_summary(manifest: Manifest, status: str) -> Json:
 
 
 def backup_description(manifest: Manifest, status: str) -> Json:
-    """The BackupDescription of DescribeBackup and DeleteBackup."""
+    """Build the BackupDescription that DescribeBackup and DeleteBackup return."""
     table = manifest.table
     features: Json = {member: indexes for member in INDEX_MEMBERS if (indexes := indexes_of(table, member))}
     if "StreamSpecification" in table:

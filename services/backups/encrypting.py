@@ -1,7 +1,7 @@
-"""The job that tells the catalog when the archive has no more plaintext of tables that are being encrypted.
+"""The job that updates the catalog once the archive has no plaintext left of a table that is being encrypted.
 
-It changes no object. Each is encrypted by the only job that may delete it: its recording, or services.backups.upkeep.
-Invariant: whatever begins after a table's encryption has started writes no plaintext, so the wait ends.
+This job changes no objects. An object is encrypted by the only job that may delete it: its recording, or the upkeep
+job. Invariant: jobs that start after a table's encryption has begun write no plaintext, so the wait ends.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ def _waiting_tables(cluster: Cluster) -> list[TableInfo]:
 
 
 async def follow_catalog(context: Context, jobs: list[Job]) -> None:
-    """Add the job while a table waits for it."""
+    """Add this job if it does not exist and a table still has plaintext in the archive."""
     if not jobs and _waiting_tables(context.cluster):
         await context.jobs.put(Job(ENCRYPT_ARCHIVE, ENCRYPT_ARCHIVE, {}))
 
 
 async def run(context: Context, _lease: Lease) -> None:
-    """Until no table waits. It has no progress: a successor begins again with what the other jobs have saved."""
+    """Run until no table has plaintext in the archive. Keeps no progress, because it only reads other jobs' state."""
     cluster = context.cluster
     await cluster.confirm()
-    # By table id, the backups that were being taken when the table was first seen here. They may be in plaintext.
+    # Maps table ids to the backups that were in progress when this job first saw the table. These may be plaintext.
     early_backups: dict[int, set[str]] = {}
     woken_for: set[str] = set()
     while tables := _waiting_tables(cluster):
         recordings = await _recordings(cluster)
-        # After the recordings: a backup has its record before its job ends.
+        # Read the records after the recordings, so that no backup is missed: its record is added before its job ends.
         records = map(Backup.of, await cluster.jobs.all_of(BACKUP))
         readable = [one for one in records if is_to_be_encrypted(cluster, one) and "purged_ms" not in one.job.progress]
         if new := {one.job.id for one in readable} - woken_for:
@@ -58,7 +58,7 @@ async def run(context: Context, _lease: Lease) -> None:
 
 
 async def _recordings(cluster: Cluster) -> list[Job]:
-    """The jobs that write runs, including those that only the catalog has so far."""
+    """Return the jobs that write runs, including jobs that so far exist only in the catalog."""
     begun = map(Job.from_catalog, jobs_in_catalog(cluster.copy).values())
     jobs = [job for job in begun if job.kind in (TAKE_BACKUP, RECOVERY)]
     jobs += await cluster.jobs.all_of(TAKE_BACKUP) + await cluster.jobs.all_of(RECOVERY)
@@ -66,7 +66,7 @@ async def _recordings(cluster: Cluster) -> list[Job]:
 
 
 def _belongs_to(table: TableInfo, job: Job) -> bool:
-    """The table of jobs waits for the whole archive, which has the backups of deleted tables too."""
+    """Whether `table` must wait for `job`. The job table waits for all jobs, which covers backups of deleted tables."""
     return table.region == SYSTEM_REGION or job.spec["table_arn"] == table_arn(table.region, table.name)
 
 

@@ -1,6 +1,6 @@
-"""Decides what the archive may drop because of its age.
+"""Expires the bases and runs that are older than the recovery period.
 
-That cannot be undone, so it depends neither on one machine's clock nor on what an earlier check found.
+Expiry cannot be undone, so it relies neither on one machine's clock nor on the result of an earlier check.
 """
 
 from __future__ import annotations
@@ -12,18 +12,18 @@ from services.backups.recording import Recording
 from services.jobs.agreed_time import agreed_time_ms
 from topology.settings.cluster import DAY_MS
 
-# Objects outlive the period by this: a restore of the earliest time may be on its way.
+# Objects are kept this much longer than the period, because a restore of the earliest time may be about to start.
 EXPIRY_SLACK_MS: Final = 600_000
 
 
 async def expire_bases(recording: Recording, days: int) -> None:
-    """Take the bases and runs that the recovery period no longer needs out of the chain."""
+    """Remove the bases and runs that the recovery period no longer needs from the chain."""
     cluster, chain, kept_ms = recording.cluster, recording.chain, days * DAY_MS + EXPIRY_SLACK_MS
     if chain.successor(end_of_ms(cluster.steady_clock.wall_ms() - kept_ms)) is None:
         return
     earliest = end_of_ms(await agreed_time_ms(cluster) - kept_ms)
     if (base := chain.successor(earliest)) is not None:
-        # It may have been damaged since its last check. Then the older base is all that brings its times back.
+        # The base may have been damaged since its last check. Then only the older base can restore those times.
         await recording.check_run(base.run)
         if not base.run.damage:
             recording.has_garbage |= chain.expire(earliest)

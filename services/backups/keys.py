@@ -1,7 +1,7 @@
-"""The keys with which a job reads and writes the archive.
+"""Manages the keys with which a job reads and writes the archive.
 
-Invariants: a recording saves a data key in its progress, wrapped by the root key, before it writes under it, so it
-never needs the KMS. A finished backup has only the KMS's ciphertext of its data key. No key is cached between jobs.
+Invariants: before a recording writes with a data key, it saves that key in its progress, wrapped by the root key, so it
+never needs the KMS. A finished backup keeps only the KMS's ciphertext of its data key. Jobs share no cached keys.
 """
 
 from __future__ import annotations
@@ -30,30 +30,30 @@ from services.kms.table_keys import encryption_context
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
 
-# In the progress of a recording: its data keys, oldest first.
+# The progress field that lists a recording's data keys, oldest first.
 DATA_KEYS: Final = "data_keys"
-# The id of the key that all its objects are encrypted with. Empty: they have several. Absent: some may be plaintext.
+# The progress field with the id of the key of all objects. Empty if keys are mixed; absent if some may be plaintext.
 ENCRYPTED_WITH: Final = "encrypted_with"
 ROOT_KEY_ID: Final = "root"
-# Earlier keys are kept for a deposed worker's late writes, and for objects that are put back from a copy.
+# Earlier keys are kept for a deposed worker's late writes, and for objects that are restored from a copy.
 DATA_KEYS_KEPT: Final = 16
 _WRAP_CONTEXT: Final = b"data key of a recording"
 
 
 def data_key_of(table: TableInfo) -> UsableKey | None:
-    """None if the table has no KMS key."""
+    """Return the table's data key, or None if the table has no KMS key."""
     if (key := table.key) is None:
         return None
     return UsableKey(WrappedKey.of(key.arn, key.wrapped_data_key, encryption_context(table.name)), key.data_key)
 
 
 def root_key_id(cluster: Cluster) -> str:
-    """The version of the root key that new objects are encrypted with."""
+    """Return the version of the root key that new objects are encrypted with."""
     return cluster.copy.tables.encryption.root_key_id
 
 
 async def saved_form(cluster: Cluster, key: UsableKey) -> Json:
-    """An element of DATA_KEYS. Raises KeyUnavailable."""
+    """Wrap a data key with the root key, as an entry for the DATA_KEYS list. Raises KeyUnavailable."""
     with needing_root_key():
         secret = await cluster.offload(cluster.root_key.wrap, root_key_id(cluster), key.plaintext, _WRAP_CONTEXT)
     return {"key": asdict(key.wrapped), "secret": secret.hex()}
@@ -73,17 +73,17 @@ async def _saved_keys(cluster: Cluster, progress: Json) -> list[UsableKey]:
 
 
 async def recording_reader(cluster: Cluster, progress: Json) -> EncryptedArchive:
-    """Reads the objects of the recording with this progress. Raises KeyUnavailable."""
+    """Return a store that can read the objects of the recording with this progress. Raises KeyUnavailable."""
     keys, is_mixed = await _saved_keys(cluster, progress), ENCRYPTED_WITH not in progress
     return EncryptedArchive(cluster.stores.archive, cluster.root_key, keys, accepts_plaintext=is_mixed)
 
 
 async def backup_key(cluster: Cluster, manifest: Manifest) -> list[UsableKey]:
-    """The data key of a backup, if it has one. Raises KeyUnavailable."""
+    """Return a list with the backup's data key, or an empty list if it has none. Raises KeyUnavailable."""
     if (key := manifest.data_key) is None:
         return []
     try:
-        # The KMS is asked first, so that a disabled key keeps its backups from being read.
+        # Try the KMS before the catalog, so that disabling a key makes its backups unreadable.
         return [UsableKey(key, await kms_of(cluster).decrypt(key.arn, key.blob, key.context))]
     except KmsRefused as error:
         raise KeyUnavailable(f"the KMS key {key.arn} of the backup cannot be used: {error}") from error
@@ -94,13 +94,13 @@ async def backup_key(cluster: Cluster, manifest: Manifest) -> list[UsableKey]:
 
 
 def key_in_catalog(cluster: Cluster, key: WrappedKey) -> UsableKey | None:
-    """The data key of a table whose KMS key is usable. The catalog no longer has that of an archived table."""
+    """Find the plaintext of `key` among the tables with usable KMS keys. An archived table no longer has it."""
     known = [data_key_of(table) for table in cluster.copy.tables.by_id.values() if table.key_problem is None]
     return next((one for one in known if one is not None and one.wrapped == key), None)
 
 
 def backup_store(cluster: Cluster, manifest: Manifest, data_keys: list[UsableKey] | None = None) -> EncryptedArchive:
-    """Reads the objects of a backup, and reads and writes its manifest."""
+    """Return a store that reads a backup's objects, and reads and writes its manifest."""
     return EncryptedArchive(
         cluster.stores.archive,
         cluster.root_key,
@@ -111,28 +111,28 @@ def backup_store(cluster: Cluster, manifest: Manifest, data_keys: list[UsableKey
 
 
 def key_id(key: ObjectKey | None) -> str | None:
-    """A value for ENCRYPTED_WITH. All versions of the root key count as one key."""
+    """Return the ENCRYPTED_WITH value for a key. All versions of the root key have the same value."""
     return key.wrapped.id if isinstance(key, UsableKey) else key and ROOT_KEY_ID
 
 
 class RecordingKeys:
-    """The keys of one recording under one lease. Everything raises KeyUnavailable."""
+    """The keys of one recording under one lease. All methods may raise KeyUnavailable."""
 
     def __init__(self, cluster: Cluster, lease: Lease, *, follows_table: bool) -> None:
-        """Unless it `follows_table`, a recording keeps the data key that it began with, or has none."""
+        """Without `follows_table`, the recording keeps the data key that it started with, if it had one."""
         self._cluster = cluster
         self._lease = lease
         self._progress = lease.job.progress
         self._follows_table = follows_table
         self._data_keys: list[UsableKey] | None = None
         self._lock = asyncio.Lock()
-        # What new objects are encrypted with; None: nothing.
+        # The key that new objects are encrypted with, or None for plaintext.
         self.current: ObjectKey | None = None
-        # How often that has changed.
+        # The number of times that `current` has changed.
         self.changes = 0
 
     async def store(self, table: TableInfo | None) -> EncryptedArchive:
-        """The archive for the next read or write, which goes by the table's encryption as it is now."""
+        """Return the store for the next read or write, using the table's current encryption."""
         cluster = self._cluster
         async with self._lock:
             if self._data_keys is None:
@@ -151,14 +151,14 @@ class RecordingKeys:
         )
 
     def note_all_under(self, key: ObjectKey) -> None:
-        """Record that no object of the recording needs another key any more."""
+        """Record that all objects of the recording are now encrypted with `key`."""
         self._progress[ENCRYPTED_WITH] = key_id(key)
         if self._data_keys:
             del self._progress[DATA_KEYS][:-DATA_KEYS_KEPT], self._data_keys[:-DATA_KEYS_KEPT]
 
     def _wanted(self, table: TableInfo | None, data_keys: list[UsableKey]) -> ObjectKey | None:
         if table is None:
-            # The recording has ended. What it still writes is deleted with it.
+            # The recording has ended. Any objects that it still writes are deleted with it.
             return root_key_id(self._cluster) or None
         if table.encryption == catalog_pb2.NOT_ENCRYPTED:
             return None

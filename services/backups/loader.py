@@ -1,6 +1,6 @@
-"""Fills the table of a restore or an import through the partitions' logs.
+"""Loads the items of a restore or an import into a new table through the partitions' logs.
 
-Invariant: rows are final values and no client has the table yet, so whatever is written twice does no harm.
+Invariant: rows are final values and clients cannot use the table yet, so writing a row twice is harmless.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from services.jobs.leases import Lease
 from topology.catalog.tables import CREATING, DELETING, TableInfo
 from wire import catalog_pb2, data_pb2
 
-# Of one operation. Small enough that the writes of clients get their turns between.
+# The size limits of one operation. They are small enough that client writes can run between operations.
 ROWS_BYTES: Final = 128 * 1024
 ROWS_MAX: Final = 512
-# Under way at a time: of many rows each, and of one item.
+# The limits on concurrent operations: for batches of rows, and for single items.
 ROW_BATCHES_IN_FLIGHT_MAX: Final = 4
 ITEMS_IN_FLIGHT_MAX: Final = 128
 _REFUSALS: Final = ("ValidationException", "ItemCollectionSizeLimitExceededException")
@@ -32,15 +32,15 @@ _Operation = tuple[int, int, bytes, bytes]
 
 
 class TableDeleted(Exception):
-    """A client has deleted the table, which cancels its load."""
+    """A client has deleted the table, which cancels the load."""
 
 
 class LoadRefused(Exception):
-    """A partition does not take an item. The text is DynamoDB's."""
+    """A partition rejected an item. The message is DynamoDB's error message."""
 
 
 def is_table_deleted(context: Context, table_uuid: str) -> bool:
-    """According to the worker's copy of the catalog."""
+    """Whether the table is gone or DELETING in the worker's copy of the catalog."""
     return not any(one.uuid == table_uuid and one.state != DELETING for one in context.copy.tables.by_id.values())
 
 
@@ -60,14 +60,14 @@ class Loader:
         return next((table for table in self._cluster.copy.tables.by_id.values() if table.uuid == self._uuid), None)
 
     def table(self) -> TableInfo:
-        """Raises TableDeleted."""
+        """Return the table that is being loaded. Raises TableDeleted."""
         table = self._find()
         if table is None or table.state == DELETING:
             raise TableDeleted("the table was deleted")
         return table
 
     async def begin(self) -> TableInfo | None:
-        """The table when it can be written; None: it has been loaded. Raises TableDeleted."""
+        """Wait until the table is writable and return it, or None if it is already loaded. Raises TableDeleted."""
         await self._cluster.confirm()
         while not _is_writable(self.table()):
             await self._job_list.next_poll()
@@ -75,7 +75,7 @@ class Loader:
         return self.table() if self._has_begun else None
 
     async def write(self, rows: list[tuple[bytes, bytes]]) -> None:
-        """Item keys and records; of equal keys the last one counts. Raises TableDeleted, LoadRefused."""
+        """Write (item key, record) pairs. For duplicate keys the last one wins. Raises TableDeleted and LoadRefused."""
         table = self.table()
         operations = self._operations(dict(rows), one_by_one=bool(table.local_indexes))
 
@@ -89,7 +89,7 @@ class Loader:
                 raise error
 
     def _operations(self, records: dict[bytes, bytes], *, one_by_one: bool) -> Iterator[_Operation]:
-        """Local indexes want each item to be written alone."""
+        """Group records into operations by partition. Tables with local indexes must be loaded `one_by_one`."""
         partition_map = self._cluster.partition_map
         keys_of: dict[int, list[bytes]] = {}
         for key in records:
@@ -112,7 +112,7 @@ class Loader:
                 await self._cluster.submit(kind, partition, table_id, item, key=key)
                 return
             except PartitionMoved:
-                # A LOAD_ITEM follows its key by itself.
+                # This only happens to LOAD_ROWS. A LOAD_ITEM is rerouted by its key automatically.
                 await self._regroup(table_id, data_pb2.Rows.FromString(item))
                 return
             except DynamoError as error:
@@ -122,15 +122,15 @@ class Loader:
             await asyncio.sleep(RETRY_S)
 
     async def _regroup(self, table_id: int, rows: data_pb2.Rows) -> None:
-        """Send rows again, by the map that now shows the split of their partition."""
+        """Resend rows whose partition has split, grouped by the updated partition map."""
         for operation in self._operations(dict(zip(rows.keys, rows.items, strict=True)), one_by_one=False):
             await self._send(table_id, operation)
 
     async def finish(self) -> None:
-        """All items are in; returns when the indexes are built and the table serves. Raises TableDeleted."""
+        """End the load, and wait until the indexes are built and the table is active. Raises TableDeleted."""
         await self._lease.save()
         await self._cluster.confirm()
-        # An earlier holder of the lease may have come further, and clients may have deleted the table since.
+        # An earlier lease holder may have finished the load, and a client may have deleted the table since then.
         if (table := self.table() if self._has_begun else self._find()) is not None:
             end = catalog_pb2.EndLoad(table_id=table.table_id)
             await self._cluster.command(catalog_pb2.CatalogCommand(end_load=end))
@@ -138,7 +138,7 @@ class Loader:
             await self._job_list.next_poll()
 
     async def abandon(self) -> None:
-        """Delete the table unless it was loaded; returns when it is gone."""
+        """Delete the table unless its load has finished, and wait until it is gone."""
         await self._cluster.confirm()
         while (table := self._find()) is not None and (table.load_job_json or table.state == DELETING):
             if table.load_job_json:

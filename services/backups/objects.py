@@ -1,4 +1,4 @@
-"""Work on many objects of the archive, one at a time in a thread: it ends soon when its job is cancelled."""
+"""Writes, checks and deletes archive objects. Each thread call handles one object, so cancellation is quick."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from services.archive.stores import ObjectStore, StoreUnavailable
 from services.jobs.cluster import Cluster
 
 T = TypeVar("T")
-# A check works for at most one part in so many of the time.
+# A check sleeps between objects, so that it works for about 1/N of the time.
 CHECK_TIME_DIVISOR: Final = 10
 PUT_S_MAX: Final = 10.0
 
 
 async def finish_write(cluster: Cluster, write: Callable[..., T], /, *arguments: Any) -> T:
-    """Write an object in a thread. If the caller is cancelled, it still waits a while for the write to end."""
+    """Write an object in a thread. If the caller is cancelled, wait up to PUT_S_MAX for the write to finish."""
     is_cancelled = False
 
     def write_unless_cancelled() -> T:
-        # A write that gets its thread late could outlast that wait.
+        # A write whose thread starts late could outlast the wait below.
         if is_cancelled:
             raise StoreUnavailable("the write was cancelled")
         return write(*arguments)
@@ -32,14 +32,14 @@ async def finish_write(cluster: Cluster, write: Callable[..., T], /, *arguments:
         return await asyncio.shield(writing)
     except asyncio.CancelledError:
         is_cancelled = True
-        # Or the object might arrive behind the deletion of its folder, and stay for ever.
+        # Otherwise the object could be written after its folder was deleted, and would never be removed.
         with suppress(StoreUnavailable, TimeoutError):
             await asyncio.wait_for(writing, PUT_S_MAX)
         raise
 
 
 async def find_damage(cluster: Cluster, store: ObjectStore, names: Iterable[str]) -> str:
-    """Read objects; what is wrong with the first bad one, else empty."""
+    """Read the objects, and return the error message for the first damaged one, or "" if all are intact."""
     for name in names:
         began_s = cluster.clock.monotonic()
         try:
@@ -55,6 +55,6 @@ async def names_below(cluster: Cluster, root: str) -> list[str]:
 
 
 async def delete_objects(cluster: Cluster, names: Iterable[str]) -> None:
-    """In this order."""
+    """Delete the objects in the given order."""
     for name in names:
         await cluster.offload(cluster.stores.archive.delete, name)

@@ -1,7 +1,7 @@
-"""What the worker of a recording asks of partitions.
+"""The requests that a recording's worker sends to partitions.
 
-Invariants: nothing here gives up. Without a majority the job's lease runs out, which cancels it; a failover must not
-undo a merge of hours. Whatever concerns all partitions reaches the whole ring, even if partitions split meanwhile.
+Invariants: requests are retried indefinitely, so that a failover does not undo hours of merging. Without a majority,
+the job's lease expires, which cancels them. A request to all partitions covers the whole ring, even during splits.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from wire import data_pb2
 
 T = TypeVar("T")
 RETRY_S: Final = 0.05
-# Each takes `timeouts.operation_ms`, while all partitions have leaders.
+# The number of attempts to read from a snapshot. Each can take `timeouts.operation_ms`, not counting elections.
 SNAPSHOT_ATTEMPTS: Final = 2
 States = dict[int, data_pb2.RecordingState]
 
 
 async def _with_retries(submit: Callable[[], Awaitable[T]]) -> T:
-    """Retry until there is a response. Raises PartitionMoved, which no retry of the same request can cure."""
+    """Retry a request until it succeeds. Raises PartitionMoved, which retrying the same request cannot fix."""
     while True:
         try:
             return await submit()
@@ -36,14 +36,14 @@ async def _with_retries(submit: Callable[[], Awaitable[T]]) -> T:
 
 
 class Partitions:
-    """Of one stream for the archive."""
+    """Sends requests to the partitions about the stream of one recording."""
 
     def __init__(self, cluster: Cluster, stream_id: int) -> None:
         self._cluster = cluster
         self._stream_id = stream_id
 
     async def states(self) -> States:
-        """As they are now, once all record. They cover the ring once, and each parent comes before its children."""
+        """Wait until all partitions record, and return their states. These cover the ring once, parents first."""
         while True:
             states = await _with_retries(partial(self._cluster.recording_states, self._stream_id))
             if all(state.opened_time for state in states.values()):
@@ -51,15 +51,15 @@ class Partitions:
             await asyncio.sleep(RETRY_S)
 
     async def opened_time(self) -> int:
-        """The hybrid time from which all record."""
+        """Return the hybrid time from which all partitions have been recording."""
         return max(state.opened_time for state in (await self.states()).values())
 
     async def now(self) -> int:
-        """The hybrid time of the newest entry anywhere."""
+        """Return the hybrid time of the newest applied entry in any partition."""
         return max(state.applied_time for state in (await self.states()).values())
 
     async def mark(self, partition: int, mark: data_pb2.RecordingMark, later_than: int = 0) -> None:
-        """Log an entry that concerns only this partition's own rows or time, so a new child does not need it."""
+        """Log a mark that affects only this partition's own rows or time, so a new child does not need it."""
         cluster, item = self._cluster, mark.SerializeToString()
         submit = partial(
             cluster.submit, data_pb2.RECORDING_MARK, partition, self._stream_id, item, issued_at=later_than
@@ -70,13 +70,13 @@ class Partitions:
                 return
 
     async def mark_all(self, mark: data_pb2.RecordingMark) -> None:
-        """Log the same entry in each, once all record. A child that is created later inherits its effect."""
+        """Wait until all partitions record, then log the mark in each. A child created later inherits its effect."""
         await self.states()
         item = mark.SerializeToString()
         await _with_retries(partial(self._cluster.submit_to_all, data_pb2.RECORDING_MARK, self._stream_id, item))
 
     async def changes(self, partition: int, state: data_pb2.RecordingState, after: int) -> data_pb2.StreamPage:
-        """One row or more behind the position `after`; `state` must show that there are some."""
+        """Read at least one row after the position `after`. `state` must show that such a row exists."""
         read = data_pb2.StreamRead(
             shard_ms=state.opened_time >> 16, position=after + 1, until=state.newest_position, limit=STREAM_RECORDS_MAX
         )
@@ -85,7 +85,7 @@ class Partitions:
         )
         page = data_pb2.StreamPage.FromString(await _with_retries(submit))
         while not page.rows:
-            # That replica lags.
+            # The replica that responded is lagging.
             await asyncio.sleep(RETRY_S)
             page = data_pb2.StreamPage.FromString(await _with_retries(partial(submit, prefers_leader=True)))
         return page
@@ -93,9 +93,9 @@ class Partitions:
     async def items(
         self, partition: int, splits: int, after: bytes, time_min: int, *, from_snapshot: bool
     ) -> data_pb2.BasePage:
-        """Those behind a key. `from_snapshot`: as they are now only if no replica has them as they were.
+        """Read a page of items after the key `after`. Raises PartitionMoved after more than `splits` splits.
 
-        Raises PartitionMoved if the partition has split more than `splits` times.
+        With `from_snapshot`, the live table is read only if no replica still has the snapshot.
         """
 
         async def read(*, needs_snapshot: bool) -> data_pb2.BasePage:

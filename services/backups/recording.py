@@ -1,7 +1,7 @@
-"""The state of a recording, which lies in the progress of its job, and the upkeep of its objects.
+"""The state of a recording, which is stored in its job's progress, and the maintenance of its objects.
 
-Invariants: an object counts when the saved chain names it; one is deleted only when no saved chain does and nobody
-reads.
+Invariants: an object is live once the saved chain lists it. It is deleted only when the saved chain no longer lists it
+and no restore or export is reading.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ log = get_logger()
 
 
 class Recording:
-    """Under one lease. The copy of the catalog must be newer than the job."""
+    """A recording under one lease. The worker's copy of the catalog must be newer than the job."""
 
     def __init__(self, context: Context, lease: Lease, root: str) -> None:
         self.cluster, self.job_list, self.lease = context.cluster, context.job_list, lease
         self.progress = progress = lease.job.progress
-        # Changed in place: the lease saves dataclasses as JSON.
+        # The chain is modified in place. The lease saves dataclasses in the progress as JSON.
         self.chain = progress["chain"] = Chain.from_json(progress["chain"]) if "chain" in progress else Chain(root)
         if "copying" in progress:
             progress["copying"] = Base.from_json(progress["copying"])
@@ -45,26 +45,26 @@ class Recording:
         self._keys = RecordingKeys(self.cluster, lease, follows_table=lease.job.kind == RECOVERY)
         self._numbers = count()
         self._writing: set[str] = set()
-        # An earlier holder may have left some.
+        # An earlier lease holder may have left unused objects.
         self.has_garbage = True
 
     @property
     def table(self) -> TableInfo | None:
-        """None: the stream has ended."""
+        """The recorded table, or None if the stream has ended."""
         copy = self.cluster.copy
         return copy.tables.by_id[self._stream.table_id] if self._stream.consumer in copy.recordings else None
 
     async def store(self) -> EncryptedArchive:
-        """The archive with the keys of this recording. Call it again for each write: the table's key may change."""
+        """Return the archive with this recording's keys. Call it for each write, because the table's key may change."""
         return await self._keys.store(self.table)
 
     async def write_key(self) -> ObjectKey | None:
-        """What objects are encrypted with from now on."""
+        """Return the key that new objects are encrypted with."""
         await self.store()
         return self._keys.current
 
     async def encrypt(self) -> ObjectKey | None:
-        """Put the objects that are in plaintext or under an earlier key under the current key, and return that key."""
+        """Re-encrypt all objects that are plaintext or use an earlier key, and return the current key."""
         while (key := await self.write_key()) is not None and key_id(key) != self.progress.get(ENCRYPTED_WITH):
             changes, begun = self._keys.changes, set(self._writing)
             # Runs that are being shipped may still get objects under the earlier key.
@@ -81,13 +81,13 @@ class Recording:
         return key
 
     async def end_stream(self) -> None:
-        """Partitions record no more, and a deleted table may go."""
+        """Stop recording on the partitions, which also lets the deletion of the table finish."""
         end = catalog_pb2.EndRecording(stream_id=self._stream.stream_id)
         await self.cluster.command(catalog_pb2.CatalogCommand(end_recording=end))
 
     @contextmanager
     def new_segment(self) -> Iterator[str]:
-        """A name that nobody else writes under. It is not swept meanwhile."""
+        """Yield a unique name prefix for new objects. `sweep` skips these objects until the block ends."""
         segment = f"{self.lease.job.lease_counter}-{next(self._numbers)}"
         self._writing.add(segment)
         try:
@@ -96,12 +96,11 @@ class Recording:
             self._writing.remove(segment)
 
     async def append_object(self, root: str, run: Run, segment: str, versions: Sequence[Version]) -> None:
-        """Add one object to a run."""
         store, name = await self.store(), run.next_name(root, segment)
         run.count(segment, versions, await finish_write(self.cluster, write_object, store, name, versions))
 
     async def write_run(self, root: str, versions: Iterator[Version], *, compacts: bool = False) -> Run:
-        """`versions` may block. `compacts`: it may take hours, while runs are shipped."""
+        """Write a new run. `versions` may block. Set `compacts` if this may take hours, while more runs are shipped."""
         run = Run()
         with self.new_segment() as segment:
             while taken := await self.cluster.offload(take_object, versions):
@@ -111,18 +110,20 @@ class Recording:
         return run
 
     async def write_base(self, root: str, time: int) -> Base:
-        """The table at a closed time, made of the archive alone. Raises Damaged."""
+        """Build a base for a closed time from the archive alone, without reading the table. Raises Damaged."""
         items = Replay(await self.store(), self.chain, time).as_base()
         return Base(await self.write_run(root, items, compacts=True), time, time)
 
     async def merge(self, runs: list[Run]) -> None:
-        """Make one run of neighbours. Versions of an item then lie side by side, and compress. Raises Damaged."""
+        """Merge adjacent runs into one. An item's versions are then adjacent and compress better. Raises Damaged."""
         root = self.chain.root
         self.has_garbage = True
         self.chain.replace(runs, await self.write_run(root, merge_runs(await self.store(), root, runs)))
 
     async def compact(self) -> None:
-        """Merge what is due. All long work calls it: the chain lies in one item, and a replay opens all its runs."""
+        """Run all due merges. Long tasks call this, since the chain must fit in one item and a replay opens all
+        runs.
+        """
         while runs := self.chain.next_merge():
             try:
                 await self.merge(runs)
@@ -132,14 +133,14 @@ class Recording:
                     await self._record_damage(run, await find_damage(self.cluster, store, run.names(self.chain.root)))
 
     async def check(self) -> None:
-        """Read every object. Damage that somebody has mended, from a copy of the archive, is forgotten."""
+        """Verify every object. This also clears damage that an operator has repaired from a copy of the archive."""
         began_ms = self.cluster.clock.wall_ms()
         for run in self.chain.runs:
             await self.check_run(run)
         self.progress["checked_ms"] = began_ms
 
     async def check_run(self, run: Run) -> None:
-        """Read the objects of one run, and note its damage."""
+        """Verify the objects of one run, and record any damage."""
         damage = ""
         for name in run.names(self.chain.root):
             if damage := await find_damage(self.cluster, await self.store(), [name]):
@@ -154,13 +155,13 @@ class Recording:
             log.error("archive_damaged", table=self.lease.job.spec["table_arn"], reason=damage)
 
     async def sweep(self) -> None:
-        """Delete the objects that do not count, unless a restore or an export may still go by an older chain."""
+        """Delete objects that the chain does not list, unless a restore or an export may still use an older chain."""
         root = self.chain.root
         names = await names_below(self.cluster, root)
         runs = self.chain.runs + ([self.progress["copying"].run] if "copying" in self.progress else [])
         named = {name for run in runs for name in run.names(root)}
         garbage = [name for name in names if name not in named and segment_of(root, name) not in self._writing]
-        # Also proves that nothing of the listing is a successor's.
+        # Saving also proves that the lease is still held, so no listed object was written by a later holder.
         await self.lease.save()
         if not await readers_of(self.cluster, self.lease.job.id):
             await delete_objects(self.cluster, garbage)

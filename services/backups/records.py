@@ -1,8 +1,7 @@
-"""Which backups there are: those being taken, and a record of each manifest in the archive.
+"""Lists and finds backups: those in progress, and those that have a record for their manifest in the archive.
 
-Invariants: a backup is CREATING as long as its job exists; a manifest without a record gets one, which is how a new
-cluster comes by the backups of an old one; the record of a deleted backup outlives its manifest, so that it does not
-come back.
+Invariants: a backup is CREATING as long as its job exists. A manifest without a record is adopted, which is how a new
+cluster finds an old cluster's backups. A deleted backup's record outlives its manifest, to prevent its adoption.
 """
 
 from __future__ import annotations
@@ -24,20 +23,19 @@ from services.kms.root import start_encryption
 from topology.base.job_kinds import BACKUP, READERS, TAKE_BACKUP, UPKEEP
 from wire.levels import BACKUPS_LEVEL
 
-# So long a list waits for the archive; then it shows the backups that the cluster knows.
+# The timeout for listing the archive. After it, ListBackups returns only the backups that already have records.
 LISTING_S_MAX: Final = 3.0
 
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """A job of the kind TAKE_BACKUP or BACKUP."""
+    """A job of kind TAKE_BACKUP (in progress) or BACKUP (finished), with its parsed manifest."""
 
     job: Job
     manifest: Manifest
 
     @staticmethod
     def of(job: Job) -> Backup:
-        """With its manifest read."""
         return Backup(job, Manifest.from_json(job.spec["manifest"]))
 
     @property
@@ -45,25 +43,25 @@ class Backup:
         return "CREATING" if self.job.kind == TAKE_BACKUP else "AVAILABLE"
 
     def is_deleted(self, now_ms: int) -> bool:
-        """By a client, or by its age."""
+        """Whether a client has deleted the backup, or it has expired."""
         return self.job.spec.get("is_deleted") or 0 < self.manifest.expires_ms <= now_ms
 
 
 def job_of(kind: str, manifest: Manifest, checked_ms: int = 0) -> Job:
-    """The item of a backup."""
+    """Build the job that represents a backup in the job table."""
     spec = {"table_arn": in_own_account(manifest.table["TableArn"]), "manifest": manifest.to_json()}
     return Job(kind, manifest.backup_id, spec, {"checked_ms": checked_ms}, is_active=kind == TAKE_BACKUP)
 
 
 async def wake_upkeep(cluster: Cluster) -> None:
-    """Let services.backups.upkeep look at the records now."""
+    """Make the upkeep job examine the backup records now."""
     await cluster.jobs.wake(UPKEEP)
 
 
 async def add_records(
     cluster: Cluster, manifests: list[Manifest], checked_ms: int = 0, *, is_adopted: bool = False
 ) -> list[Job]:
-    """Note backups whose manifests are in the archive. `is_adopted`: another cluster has made them."""
+    """Add records for backups whose manifests are in the archive. `is_adopted` means that another cluster took them."""
     jobs = [job_of(BACKUP, manifest, checked_ms) for manifest in manifests]
     for job in jobs:
         if is_adopted:
@@ -75,7 +73,7 @@ async def add_records(
 
 
 async def _adopt(cluster: Cluster, unknown_ids: list[str]) -> tuple[list[Job], list[str]]:
-    """The new records, and for each encrypted backup that gets none, the reason."""
+    """Add records for unknown manifests. Return the new records, and the reasons why encrypted backups were skipped."""
     manifests: list[Manifest] = []
     problems = []
     store = EncryptedArchive(cluster.stores.archive, cluster.root_key)
@@ -87,7 +85,7 @@ async def _adopt(cluster: Cluster, unknown_ids: list[str]) -> tuple[list[Job], l
             problems.append(str(error))
     if any(manifest.is_encrypted for manifest in manifests):
         try:
-            # A record has the names of the key attributes.
+            # A record contains the names of the key attributes, so the job table must be encrypted first.
             await start_encryption(cluster)
         except DynamoError as error:
             problems.append(error.message)
@@ -96,8 +94,8 @@ async def _adopt(cluster: Cluster, unknown_ids: list[str]) -> tuple[list[Job], l
 
 
 async def all_backups(cluster: Cluster, *, adopts: bool) -> list[Backup]:
-    """Oldest first, without deleted ones."""
-    # In this order: one that is finished meanwhile is in both, not in neither.
+    """Return all backups that are not deleted, oldest first. With `adopts`, also adopt unknown manifests."""
+    # Read in this order, so that a backup that finishes between the reads appears twice instead of being missed.
     begun, taken = begun_jobs(cluster.copy, TAKE_BACKUP), await cluster.jobs.all_of(TAKE_BACKUP)
     jobs = begun | {job.id: job for job in await cluster.jobs.all_of(BACKUP) + taken}
     if adopts:
@@ -110,7 +108,7 @@ async def all_backups(cluster: Cluster, *, adopts: bool) -> list[Backup]:
 
 
 def backup_id_of(arn: str) -> str:
-    """Raises ValidationException."""
+    """Extract the backup id from an ARN. Raises ValidationException."""
     table, _, backup_id = arn.partition("/backup/")
     if not (table.startswith("arn:") and backup_id):
         raise validation("Invalid Backup ARN")
@@ -118,7 +116,7 @@ def backup_id_of(arn: str) -> str:
 
 
 async def find_backup(cluster: Cluster, arn: str) -> Backup:
-    """Raises BackupNotFoundException, and ValidationException if the root key of the backup is not available."""
+    """Find a backup by ARN. Raises BackupNotFoundException, or ValidationException if its root key is unavailable."""
     backup_id, jobs = arn.rpartition("/")[2], cluster.jobs
     if BACKUP_ID.fullmatch(backup_id):
         begun = begun_jobs(cluster.copy, TAKE_BACKUP).get(backup_id)
@@ -133,13 +131,13 @@ async def find_backup(cluster: Cluster, arn: str) -> Backup:
 
 
 def readers_among(jobs: list[Job], source_id: str) -> list[Job]:
-    """The restores and exports that still read a backup or a recording."""
+    """Return the restores and exports in `jobs` that are still reading the given backup or recording."""
     readers = [job for job in jobs if job.kind in READERS and job.is_active and not job.progress.get("has_read")]
     return [job for job in readers if job.spec["source"]["id"] == source_id]
 
 
 async def readers_of(cluster: Cluster, source_id: str) -> list[Job]:
-    """Those that there are now, also a restore that only the catalog has so far."""
+    """Fetch the restores and exports that are reading a source, including restores that are only in the catalog."""
     jobs = [Job.from_catalog(job) for job in jobs_in_catalog(cluster.copy).values()]
     for kind in READERS:
         jobs += await cluster.jobs.all_of(kind, unfinished=True)

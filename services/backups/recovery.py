@@ -1,6 +1,6 @@
-"""The job of a table with point-in-time recovery, from its first base to the deletion of its objects.
+"""The job that records a table for point-in-time recovery, from the first base to the deletion of its objects.
 
-Invariant: restores and exports that have begun are served, also when recovery is switched off or the table is deleted.
+Invariant: restores and exports that have started can finish, even if recovery is disabled or the table is deleted.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ async def run(context: Context, lease: Lease) -> None:
     cluster, job = context.cluster, lease.job
     await cluster.confirm()
     recording = Recording(context, lease, recovery_root(cluster, job.id))
-    # Asked first, so that switching recovery off frees the nodes also while the archive is away.
+    # Check this first, so that disabling recovery frees the nodes even while the archive is unreachable.
     if "manifest" not in job.progress and await _is_needed(recording):
         shipper = Shipper(recording, is_eager=True)
         async with shipper.following(), asyncio.TaskGroup() as group:
@@ -46,7 +46,7 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 def _setting(recording: Recording) -> Json | None:
-    """None: recovery was switched off, and perhaps on again with another recording."""
+    """Return the table's recovery setting, or None if recovery is disabled or now uses another recording."""
     setting: Json = recording.table.settings.get(SETTING, {}) if recording.table else {}
     return setting if setting.get("Id") == recording.lease.job.id else None
 
@@ -64,7 +64,7 @@ async def _is_needed(recording: Recording) -> bool:
 async def _seal_system_backup(recording: Recording, shipper: Shipper) -> None:
     cluster, table = recording.cluster, recording.table
     assert table is not None
-    # Saved, or each try would leave objects under another id.
+    # Save the id, or each attempt would leave objects behind under a different id.
     backup_id = recording.progress.setdefault("backup_id", cluster.new_id())
     await recording.lease.save()
     now_ms = cluster.clock.wall_ms()
@@ -89,7 +89,7 @@ async def _run_due_tasks(recording: Recording, shipper: Shipper) -> None:
     job, chain, progress = recording.lease.job, recording.chain, recording.progress
     settings, now_ms = recording.cluster.settings.archive, recording.cluster.clock.wall_ms()
     await recording.encrypt()
-    # A reader that meets damage raises the revision.
+    # A restore or an export that finds damage increments the revision to request a check.
     if now_ms - progress["checked_ms"] >= settings.check_interval_ms or progress.get("checked", 1) != job.revision:
         await recording.check()
         progress["checked"] = job.revision

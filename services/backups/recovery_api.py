@@ -1,7 +1,7 @@
-"""UpdateContinuousBackups and DescribeContinuousBackups (API reference), and the times that can be restored.
+"""The operations UpdateContinuousBackups and DescribeContinuousBackups, and the window of restorable times.
 
-The table's settings name its recording. Invariant: switching recovery off only takes that name away; the recording's
-worker ends it when no restore or export needs it any more.
+The table's settings hold the id of its recording. Invariant: disabling recovery only removes that setting. The worker
+ends the recording once no restore or export needs it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from topology.base.job_kinds import RECOVERY
 from topology.catalog.tables import TableInfo
 from topology.settings.cluster import DAY_MS
 
-# {"Id": of the job, "Days": the period, "NotBeforeMs": what a shorter period has given up}
+# The table setting: {"Id": job id, "Days": recovery period, "NotBeforeMs": cutoff left by an earlier, shorter period}
 SETTING: Final = "Recovery"
 DAYS_MAX: Final = 35
 # The end of the year 9999.
@@ -33,7 +33,7 @@ _SECONDS_MAX: Final = 253_402_300_799
 
 
 def to_ms(seconds: float) -> int:
-    """A timestamp of a request, however large. A double may lie a little below the millisecond that it stands for."""
+    """Convert a request's timestamp to milliseconds, clamping it. Allows for doubles that are slightly too low."""
     return math.floor(max(0, min(seconds, _SECONDS_MAX)) * 1000 + 0.001)
 
 
@@ -42,34 +42,34 @@ def _format_time(time_ms: int) -> str:
 
 
 def kept_since_ms(setting: Json, now_ms: int) -> int:
-    """Where the recovery period begins."""
+    """Return the start of the recovery period."""
     return int(max(setting["NotBeforeMs"], now_ms - setting["Days"] * DAY_MS))
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveryWindow:
-    """The times of a table that can be restored, both ends included."""
+    """The range of times to which a table can be restored, including both ends."""
 
     recording_id: str
     earliest_ms: int
     latest_ms: int
-    # Without a base while the first one is being copied.
+    # The chain has no base while the first one is still being copied.
     chain: Chain
 
     @property
     def earliest_second_ms(self) -> int:
-        """What clients are told: those that drop fractions must be able to give it back."""
+        """The earliest time as reported to clients. It is rounded up, because some clients drop fractional seconds."""
         return math.ceil(self.earliest_ms / 1000) * 1000
 
     @property
     def missing(self) -> list[tuple[int, int]]:
-        """First and last millisecond of what damage has taken."""
+        """The first and last millisecond of each span in the window that is lost to damage."""
         spans = [(first >> 16, ((last + 1) >> 16) - 1) for first, last in self.chain.missing()]
         spans = [(max(first, self.earliest_ms), min(last, self.latest_ms)) for first, last in spans]
         return [(first, last) for first, last in spans if first <= last]
 
     def refusal(self, time_ms: int, since_ms: int | None = None) -> str:
-        """Why a time, or the changes from `since_ms` to it, cannot be had; empty: it can."""
+        """Return why `time_ms`, or the changes from `since_ms` to it, cannot be restored, or "" if they can."""
         first_ms = time_ms if since_ms is None else since_ms
         if first_ms < self.earliest_ms or time_ms > max(self.latest_ms, self.earliest_second_ms):
             return f"the time must be between {_format_time(self.earliest_ms)} and {_format_time(self.latest_ms)}"
@@ -79,28 +79,27 @@ class RecoveryWindow:
         return ""
 
     def source(self, time_ms: int, since_ms: int | None = None) -> Json:
-        """For the spec of a job that reads it."""
+        """Build `spec["source"]` for a restore or an export that reads this recording."""
         return {"kind": RECOVERY, "id": self.recording_id, "time_ms": time_ms, "since_ms": since_ms}
 
 
 def recovery_root(cluster: Cluster, job_id: str) -> str:
-    """The prefix of the objects that a recovery job writes to the archive."""
+    """Return the prefix of the objects that a recovery job writes to the archive."""
     return f"recovery/{cluster.cluster_id}/{job_id}/"
 
 
 def find_table(cluster: Cluster, call: Call, given: str) -> TableInfo:
-    """Raises TableNotFoundException."""
+    """Find a table by name or ARN. Raises TableNotFoundException."""
     not_found = DynamoError("TableNotFoundException", f"Table not found: {given.rpartition('/')[2]}")
     return find_any(cluster.services, call, given, not_found)
 
 
 def has_recovery(table: TableInfo) -> bool:
-    """Whether its times can be restored."""
     return SETTING in table.settings and table.is_active
 
 
 async def window_of(cluster: Cluster, table: TableInfo) -> RecoveryWindow:
-    """Raises PointInTimeRecoveryUnavailableException."""
+    """Compute the table's current recovery window. Raises PointInTimeRecoveryUnavailableException."""
     setting = table.settings.get(SETTING, {})
     stream = cluster.copy.recordings.get(recording_name(RECOVERY, setting["Id"])) if has_recovery(table) else None
     if stream is None:
@@ -112,7 +111,7 @@ async def window_of(cluster: Cluster, table: TableInfo) -> RecoveryWindow:
     job = await cluster.jobs.get(RECOVERY, setting["Id"])
     chain = Chain.from_json(job.progress["chain"]) if job is not None and "chain" in job.progress else Chain("")
     first = chain.bases[0].valid_time if chain.bases else max(state.opened_time for state in states)
-    # By the nodes' clocks too: the latest time has every acknowledged write.
+    # Consider the nodes' clocks too, so that the latest restorable time includes every acknowledged write.
     now_ms = max(cluster.clock.wall_ms(), *(state.applied_time >> 16 for state in states))
     earliest_ms = max(first >> 16, kept_since_ms(setting, now_ms))
     return RecoveryWindow(
@@ -121,7 +120,6 @@ async def window_of(cluster: Cluster, table: TableInfo) -> RecoveryWindow:
 
 
 async def describe_continuous_backups(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises TableNotFoundException."""
     table = find_table(cluster, call, request["TableName"])
     recovery: Json = {"PointInTimeRecoveryStatus": "DISABLED"}
     if has_recovery(table):
@@ -137,7 +135,7 @@ async def describe_continuous_backups(cluster: Cluster, call: Call, request: Jso
 
 
 async def update_continuous_backups(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises ValidationException, TableNotFoundException, ContinuousBackupsUnavailableException."""
+    """Enable or disable point-in-time recovery, or change the recovery period."""
     wanted = request["PointInTimeRecoverySpecification"]
     is_enabled, days = wanted["PointInTimeRecoveryEnabled"], wanted.get("RecoveryPeriodInDays")
     if days is not None and not is_enabled:

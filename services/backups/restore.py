@@ -1,4 +1,4 @@
-"""The job of both restores. Invariant: the table becomes ACTIVE with all its items, or it is deleted."""
+"""The job that restores a backup or a point in time. Invariant: the table becomes ACTIVE complete, or is deleted."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def run(context: Context, lease: Lease) -> None:
             await loader.finish()
             return
         except (Damaged, LoadRefused, StoreRefused, TableDeleted) as error:
-            # A refusal may name attributes. The job's progress, which has it, is encrypted along with the tables.
+            # The error may name attributes, so it is kept out of the log. The job's progress is encrypted.
             is_withheld = isinstance(error, LoadRefused) and bool(context.copy.tables.encryption.root_key_id)
             reason = "the table has refused an item" if is_withheld else str(error)
             log.error("restore_failed", table=job.spec["table_arn"], reason=reason)
@@ -44,7 +44,7 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 def is_cancelled(context: Context, job: Job) -> bool:
-    """DeleteTable cancels a restore."""
+    """Whether the target table was deleted, which cancels a restore."""
     return is_table_deleted(context, job.spec["uuid"])
 
 
@@ -62,12 +62,12 @@ async def _load(context: Context, lease: Lease, loader: Loader) -> None:
 
 
 def next_rows(versions: Iterator[Version], target: KeySchema) -> tuple[list[tuple[bytes, bytes]], bytes] | None:
-    """The next keys and records for the target table, and the last key as the source has it; None at the end."""
+    """Return the next rows for the target table and the last source key, or None at the end."""
     rows = [(key, record) for key, _, record in take_object(versions)]
     if not rows:
         return None
     last_key = rows[-1][0]
-    # One key shows whether the source had the same hash key, which may not be known any more.
+    # The source's hash key may no longer be known. Rehashing one key shows whether it equals the target's.
     if target.rehashed(last_key) != last_key:
         rows = [(target.rehashed(key), record) for key, record in rows]
     return rows, last_key

@@ -1,4 +1,4 @@
-"""RestoreTableFromBackup and RestoreTableToPointInTime (API reference): a loading table, and the job that fills it."""
+"""RestoreTableFromBackup and RestoreTableToPointInTime. Each creates a loading table and the job that fills it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from wire.catalog_pb2 import NOT_ENCRYPTED
 
 
 def create_request(source: Json, request: Json) -> Json:
-    """The CreateTable request for a copy of a described table, with a restore's overrides. Pure."""
+    """Build the CreateTable request for a restore from the source's description and the overrides. Pure."""
     mode_before = billing_mode_of(source)
     mode = request.get("BillingModeOverride", mode_before)
 
@@ -46,7 +46,7 @@ def create_request(source: Json, request: Json) -> Json:
         known = {index["IndexName"]: for_mode(index) for index in indexes_of(source, member)}
         for index in request.get(member.removesuffix("es") + "Override", known.values()):
             before = known.get(index["IndexName"], {})
-            # Items were checked against the keys that there were, and against no others.
+            # The items were validated only against the key schemas of the source's indexes.
             if before.get("KeySchema") != index["KeySchema"]:
                 raise validation(
                     f"Index {index['IndexName']} does not match a secondary index that existed in the source table "
@@ -61,12 +61,12 @@ def create_request(source: Json, request: Json) -> Json:
 
 
 async def _inherited_key(cluster: Cluster, region: str, table: Json) -> str:
-    """The KMS key of a restore without SSESpecificationOverride: that of the source, if it has one."""
+    """Return the KMS key for a restore without SSESpecificationOverride: the source's key, or "" if it has none."""
     if "SSEDescription" not in table:
         return ""
     if split_table_name(table["TableArn"], region)[0] != region:
         raise validation("Invalid Request: sseSpecificationOverride must be provided for cross-region restores")
-    # A cluster that restores another cluster's backup can read it, but does not have its key for new tables.
+    # A cluster may be able to read another cluster's backup without having its key for new tables.
     arn = await find_key(cluster, region, table["TableName"], table["SSEDescription"]["KMSMasterKeyArn"])
     return arn or AWS_MANAGED_ALIAS
 
@@ -94,7 +94,6 @@ async def _restore(cluster: Cluster, call: Call, request: Json, table: Json, sou
 
 
 async def restore_from_backup(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises BackupNotFoundException, BackupInUseException, TableAlreadyExistsException, TableInUseException."""
     manifest = (await find_available(cluster, request["BackupArn"])).manifest
     if (key := manifest.data_key) is not None:
         cluster.authorizer.require_key(call.caller, ("kms:Decrypt",), key.arn, manifest.table["TableName"])
@@ -104,7 +103,6 @@ async def restore_from_backup(cluster: Cluster, call: Call, request: Json) -> Js
 
 
 async def restore_to_point_in_time(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises TableNotFoundException, PointInTimeRecoveryUnavailableException, InvalidRestoreTimeException and those."""
     names = list(picked(request, "SourceTableArn", "SourceTableName").values())
     if len(names) != 1:
         raise validation("Invalid Request: Exactly one of SourceTableArn and SourceTableName must be specified")

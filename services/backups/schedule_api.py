@@ -1,6 +1,6 @@
-"""Schedules of backups as jobs: set, removed and shown for the admin port. services.backups.schedules runs them.
+"""Creates, changes, removes and lists backup schedules for the admin port. Each schedule is a job.
 
-Invariant: a schedule is known by its table and its name, so setting it again changes it, and it keeps its backups.
+Invariant: a schedule is identified by its table and name, so setting it again updates it and keeps its backups.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from services.jobs.table import Job
 from topology.base.job_kinds import SCHEDULE
 from wire.levels import BACKUPS_LEVEL, needs_finished_upgrade
 
-# Each renews a lease every second.
+# The number of schedules is limited because each one renews a lease every second.
 SCHEDULES_MAX: Final = 100
 
 
@@ -34,12 +34,12 @@ class _ScheduleRequest(BaseModel):
 
 
 async def schedule_rows(cluster: Cluster) -> list[Json]:
-    """Every schedule with its state. Raises DynamoError."""
+    """Return the settings and state of every schedule. Raises DynamoError."""
     return [_row(job, cluster.clock.wall_ms()) for job in await cluster.jobs.all_of(SCHEDULE)]
 
 
 async def change_schedule(cluster: Cluster, region: str, request: Json) -> Json:
-    """Add, change or remove a schedule; its row. Raises DynamoError."""
+    """Add, change or remove a schedule, and return its row. Raises DynamoError."""
     try:
         wanted = _ScheduleRequest.model_validate(request)
     except ValidationError as error:

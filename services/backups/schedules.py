@@ -1,7 +1,7 @@
-"""The job of a schedule: a backup for each due time, and the deletion of those that newer ones replace.
+"""The job of a backup schedule. It takes a backup at each due time, and deletes backups that newer ones replace.
 
-Invariant: a backup's id is its due time and a mark of schedule and table. So a worker that repeats its predecessor's
-step makes no second backup, and no name that a client chooses makes a backup the schedule's.
+Invariant: a backup's id consists of its due time and a hash of the schedule and table. So a worker that repeats a step
+creates no second backup, and a client's backup is never mistaken for a scheduled one, whatever its name.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from services.jobs.table import Job, ignoring
 from services.jobs.waiting import wait_for_event
 
 BUSY_POLL_S: Final = 1.0
-# The wall clock may jump, and a backup that was being restored may have become free.
+# Poll even when idle: the wall clock may jump, and a backup that was being restored may have become deletable.
 IDLE_POLL_S: Final = 60.0
 
 
@@ -44,19 +44,19 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 def _handled_until_ms(job: Job) -> int:
-    """Up to when nothing is due any more."""
+    """Return the time up to which all due backups have been started."""
     return int(max(job.spec["first_ms"] - 1, job.progress.get("last_ms", 0)))
 
 
 async def _step(cluster: Cluster, lease: Lease, timetable: Timetable) -> bool:
-    """Whether a backup is under way."""
+    """Delete surplus backups, and start a backup if one is due. Return whether a backup is in progress."""
     job, spec = lease.job, lease.job.spec
     job.progress.update(next_ms=timetable.next_after(_handled_until_ms(job)), revision=job.revision)
     await cluster.confirm()
     table = cluster.copy.tables.find(spec["region"], spec["table"])
     if table is None:
         raise resource_not_found(f"table {spec['table']} not found")
-    # With the table's id: backups of an empty successor must not replace those of a table that was deleted.
+    # Include the table id, so that backups of a recreated, empty table do not replace those of the deleted table.
     mark = blake2b(f"{spec['mark']} {table.table_id}".encode(), digest_size=4).hexdigest()
     own = [
         {"arn": one.manifest.arn, "status": one.status, "damage": one.job.progress.get("damage")}
@@ -67,10 +67,10 @@ async def _step(cluster: Cluster, lease: Lease, timetable: Timetable) -> bool:
         lease.check()
         with ignoring("BackupInUseException", "BackupNotFoundException"):
             await cluster.client.call("DeleteBackup", BackupArn=backup["arn"])
-    # One at a time, or they would pile up while the archive is away.
+    # Take one backup at a time, or they would pile up while the archive is unreachable.
     if any(backup["status"] == "CREATING" for backup in own):
         return True
-    # A backup that is dated in the future would stop the schedule until then, and count as newer than all others.
+    # Use the steady clock. A backup dated in the future would stall the schedule and count as the newest one.
     due_ms = timetable.due(_handled_until_ms(job), cluster.steady_clock.wall_ms())
     if due_ms is None:
         return False

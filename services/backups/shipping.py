@@ -1,7 +1,7 @@
-"""Brings the changes of a recording from the partitions to the archive, and closes times.
+"""Ships a recording's changes from the partitions to the archive, and closes times (docs/decisions/0033).
 
-Invariants: changes leave the nodes only when their run is durable and the saved chain names it. The changes of an item
-are shipped in the order of their writes, because a replay takes the last one.
+Invariants: nodes trim changes only after their run is durable and listed in the saved chain. An item's changes are
+shipped in write order, because a replay uses the last one.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from services.backups.recording import Recording
 from services.backups.records import readers_among
 from wire import data_pb2
 
-# Of changes as partitions hold them: so many are sorted in memory.
+# The limit on the stream rows that are sorted in memory to form one run.
 RUN_BYTES: Final = 16 * 1024 * 1024
-# Of a partition's room for history, a recording waits for no more than one part in so many.
+# Changes are shipped at the latest when they fill 1/N of a partition's share of the space for streams.
 STREAM_SPACE_DIVISOR: Final = 8
 # About two thousand small writes a second.
 BUSY_BYTES_PER_S: Final = 256 * 1024
 
 
 def _sorted_versions(rows: list[bytes]) -> Iterator[Version]:
-    """The work is done when the first is asked for: in the thread that writes the run."""
+    """Decode and sort the rows. This is a generator, so that the work happens in a thread while the run is written."""
     found: list[Version] = []
     for row in rows:
         found += versions_in(row)
@@ -37,9 +37,9 @@ def _sorted_versions(rows: list[bytes]) -> Iterator[Version]:
 
 
 def reachable_time(newest: int, wall_ms: int) -> int:
-    """How far the nodes' clocks may be moved to close a time: a router's wrong clock must not drag them along.
+    """Return how far the nodes' clocks may be advanced to close a time. A router's wrong clock must not move them.
 
-    After a clock was set back they stand still, perhaps for hours, and clients were told the next whole second.
+    After a clock is set back, hybrid time stands still, maybe for hours. Clients were promised the next whole second.
     """
     newest_ms = newest >> 16
     return end_of_ms(newest_ms + -newest_ms % 1000 if newest_ms > wall_ms + 1000 else newest_ms)
@@ -47,20 +47,20 @@ def reachable_time(newest: int, wall_ms: int) -> int:
 
 class Shipper:
     def __init__(self, recording: Recording, *, is_eager: bool) -> None:
-        """Unless `is_eager` it ships only what is asked for or takes much room: a backup seldom needs more."""
+        """Without `is_eager`, ship only on request or when space runs low, which is usually enough for a backup."""
         self._recording = recording
         self._partitions = recording.partitions
         self._is_eager = is_eager
-        # By partition, of the last row that is shipped.
+        # The position of the last shipped row of each partition.
         self._positions: dict[str, int] = recording.progress.setdefault("positions", {})
-        # When the partitions were asked last, and the bytes that they had applied.
+        # The time of the last poll, and the total bytes that the partitions had applied by then.
         self._applied = 0.0, 0
         self.is_cluster_busy = False
         self._lock = asyncio.Lock()
 
     @asynccontextmanager
     async def following(self) -> AsyncIterator[None]:
-        """Ship meanwhile whatever is due."""
+        """Ship changes in the background while the block runs."""
         async with asyncio.TaskGroup() as group:
             task = group.create_task(self._follow())
             yield
@@ -98,15 +98,15 @@ class Shipper:
         return self._is_eager and (is_time or 2 * sum(sizes) >= RUN_BYTES)
 
     async def close_opening(self) -> None:
-        """Return when the chain has all that the snapshots of the partitions lack to be of one moment."""
+        """Wait until the chain has all changes needed to bring the partitions' snapshots to the same point in time."""
         await self.close(end_of_ms(await self._partitions.opened_time() >> 16))
 
     async def close(self, time: int) -> None:
-        """Return when the chain has every change up to a hybrid time."""
+        """Wait until the chain has every change up to a hybrid time."""
         while True:
             if await self._try_to_close(time):
                 return
-            # A transaction is open, or the time has not come.
+            # A transaction is still open, or the time is still in the future.
             await asyncio.sleep(RETRY_S)
 
     async def _try_to_close(self, time: int) -> bool:
@@ -125,7 +125,7 @@ class Shipper:
             return True
 
     async def _ship(self, states: States) -> None:
-        """All that the partitions had when they said this."""
+        """Ship all rows up to the positions in `states`, save the chain, and let the partitions trim those rows."""
         recording, chain = self._recording, self._recording.chain
         self._note_gaps(states)
         while True:
@@ -144,7 +144,10 @@ class Shipper:
         await asyncio.gather(*[self._partitions.mark(partition, mark) for partition, mark in marks.items()])
 
     def _note_gaps(self, states: States) -> None:
-        """More is trimmed than the chain has if the job's own partition was revived from a replica that was behind."""
+        """Record damage for rows that were trimmed but are missing from the chain.
+
+        This happens if the job's own partition was recovered from quorum loss using a lagging replica.
+        """
         chain = self._recording.chain
         for partition, state in states.items():
             if (trimmed := state.trimmed_position) > self._positions.get(str(partition), 0):
@@ -154,10 +157,10 @@ class Shipper:
                 self._positions[str(partition)] = trimmed
 
     async def _read(self, states: States) -> tuple[list[bytes], dict[str, int]]:
-        """The rows of one run, and how far they reach.
+        """Read the rows of one run. Return them with the last position read from each partition.
 
-        An item's changes from before a split are in the parent. `states` has the parent first, as of after the split,
-        and a partition is read only when all before it are exhausted.
+        An item's changes from before a split are in the parent. `states` lists the parent first, with its state after
+        the split, and a partition is read only when all earlier ones are exhausted.
         """
         rows: list[bytes] = []
         positions, size_bytes = {}, 0

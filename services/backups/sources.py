@@ -1,4 +1,4 @@
-"""What a restore or an export reads: `spec["source"]` of its job."""
+"""Opens the backup or recording that a restore or an export reads, as named by `spec["source"]` of its job."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from topology.base.job_kinds import BACKUP
 class ClosableStore:
     """An ObjectStore whose `get` fails once it is closed.
 
-    A thread cannot be cancelled, and one step of a replay may skip over a whole table. This ends it at the next object.
+    Threads cannot be cancelled, and one replay step may skip a whole table. Closing ends it at the next object.
     """
 
     def __init__(self, store: ObjectStore) -> None:
@@ -36,13 +36,12 @@ class ClosableStore:
         return self._store.get(name)
 
     def close(self) -> None:
-        """Make every later `get` fail."""
         self._is_closed = True
 
 
 @asynccontextmanager
 async def open_source(context: Context, lease: Lease) -> AsyncIterator[Replay]:
-    """Waits until the archive has all of it. Reading ends with the block, also in other threads. Raises Damaged."""
+    """Wait until the archive has the source, and yield a replay whose reads stop with the block. Raises Damaged."""
     cluster, source = context.cluster, lease.job.spec["source"]
     time, since = end_of_ms(source["time_ms"]), source["since_ms"] and end_of_ms(source["since_ms"])
     job, chain = await _closed_chain(context, source, time)
@@ -58,7 +57,7 @@ async def open_source(context: Context, lease: Lease) -> AsyncIterator[Replay]:
 async def _closed_chain(context: Context, source: Json, time: int) -> tuple[Job, Chain]:
     await context.cluster.confirm()
     while True:
-        # Before the chain is read: that of a stream which has ended is final.
+        # Check this before reading the chain, because a chain is final only once its stream has ended.
         is_recording = recording_name(source["kind"], source["id"]) in context.copy.recordings
         job = await context.jobs.get(source["kind"], source["id"])
         plain = job and (job.spec["manifest"] if job.kind == BACKUP else job.progress).get("chain")
@@ -70,7 +69,7 @@ async def _closed_chain(context: Context, source: Json, time: int) -> tuple[Job,
 
 
 async def report_damage(context: Context, lease: Lease) -> None:
-    """Have the source checked now."""
+    """Request an immediate check of the backup or recording that this job reads."""
     source = lease.job.spec["source"]
     job = await context.jobs.get(source["kind"], source["id"])
     if job is not None and job.kind == BACKUP:

@@ -1,6 +1,6 @@
-"""Beginning a recording: a hidden stream of a table, and the job that ships it to the archive.
+"""Starts a recording, which is a hidden stream of a table plus the job that ships it to the archive.
 
-Invariant: stream and job come with one catalog command, so that neither is ever left without the other.
+Invariant: one catalog command creates both the stream and the job, so neither ever exists without the other.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
 from wire.levels import DEFERRED_ROWS_LEVEL
 
-# Each of them may store every write once more.
+# Each recording may store another copy of every write.
 RECORDINGS_OF_TABLE_MAX: Final = 50
-# Longer than elections take: what a client writes behind the answer is not to be in its backup.
+# Longer than an election takes. A backup should not include writes that a client makes after the response.
 OPENING_MS_MAX: Final = 10_000
 
 
 def recording_name(kind: str, job_id: str) -> str:
-    """What the catalog calls the stream of a job."""
+    """Return the consumer name of a job's stream in the catalog."""
     return f"{kind} {job_id}"
 
 
 def new_recording(cluster: Cluster, table: TableInfo, job: Job) -> catalog_pb2.Stream:
-    """For a catalog command. Raises LimitExceededException."""
+    """Build the stream of a new recording for a catalog command. Raises LimitExceededException."""
     if len(table.recordings) >= RECORDINGS_OF_TABLE_MAX or len(cluster.copy.recordings) >= limits.STREAMS_MAX:
         raise limit_exceeded(
             f"Subscriber limit exceeded: Only {RECORDINGS_OF_TABLE_MAX} backups of a table can be created at a time, "
@@ -46,17 +46,17 @@ def new_recording(cluster: Cluster, table: TableInfo, job: Job) -> catalog_pb2.S
 
 
 def is_opening(cluster: Cluster, job: Job) -> bool:
-    """Whether some partition may not record for a job yet."""
+    """Whether some partition may not have started recording for this job yet."""
     stream = cluster.copy.recordings.get(recording_name(job.kind, job.id))
     return stream is not None and stream.state == catalog_pb2.STREAM_ENABLING
 
 
 async def begin_recording(cluster: Cluster, table: TableInfo, job: Job, plan: ChangePlanner) -> None:
-    """Carry out a plan that may add the recording of `job`; returns when all partitions record."""
+    """Apply a plan that may add the recording of `job`, and wait until all partitions record."""
     await cluster.jobs.create()
     await cluster.change_table(table, plan)
     if recording_name(job.kind, job.id) in cluster.copy.recordings:
-        # It has happened: after an error the client would make a second one.
+        # The recording already exists. Returning an error would make the client retry and create a second one.
         with suppress(DynamoError):
             await cluster.jobs.put(job)
         await cluster.wait_for(lambda: not is_opening(cluster, job), OPENING_MS_MAX)

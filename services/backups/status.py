@@ -1,4 +1,4 @@
-"""Backups, recovery and the jobs around them, for `trizone backup` and the console: what the API has no members for."""
+"""Reports details of backups, recovery and transfer jobs that the API lacks, for `trizone backup` and the console."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ def _progress(job: Job, now_ms: int, **defaults: object) -> Json:
 
 
 def job_row(job: Job, now_ms: int) -> Json:
-    """A restore, export, import or bulk operation. `ended_ms` is 0 while it runs."""
+    """Describe a restore, export, import or bulk operation. `ended_ms` is 0 while it runs."""
     started_ms = int(job.id.partition("-")[0])
-    # Restores have no outcome: they ended when their worker released the lease.
+    # Restores store no outcome, so their end time is the time when the worker released the lease.
     ended_ms = round(1000 * job.progress.get("outcome", {}).get("EndTime", job.renewed_at_ms / 1000))
     return {
         "kind": job.kind,
@@ -61,7 +61,7 @@ async def _recovery(cluster: Cluster, table: TableInfo, job: Job) -> Json:
 
 
 async def overview(cluster: Cluster) -> Json:
-    """Of all regions. It does not wait for the archive."""
+    """Return the backups, recoveries and transfer jobs of all regions, without accessing the archive."""
     now_ms = cluster.clock.wall_ms()
     recorders = {job.id: job for job in await cluster.jobs.all_of(RECOVERY)}
     recoveries = []

@@ -1,7 +1,7 @@
-"""The job of CreateBackup, and what the last backup of a deleted table shares with it.
+"""The job of CreateBackup. The recovery job also uses `seal` and `publish` for the last backup of a deleted table.
 
-Invariant: a backup is read back whole before its manifest is written, and what that will say is saved first: a deposed
-worker can only write the same.
+Invariant: a backup is read back completely before its manifest is written. The manifest's content is saved in the job
+first, so a deposed worker can only write the same manifest.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from topology.base.job_kinds import BACKUP
 from wire import data_pb2
 from wire.levels import PAUSES_LEVEL
 
-# So many are counted at a time.
+# The number of items that are counted in one thread call.
 STEP_ITEMS: Final = 2048
 
 
@@ -51,7 +51,7 @@ def is_recording_changes(_context: Context, job: Job) -> bool:
 
 
 async def pause_while_queued(context: Context, lease: Lease) -> None:
-    """Otherwise the writes to a busy table would pile up on the nodes for as long as its backup waits."""
+    """Pause a queued backup's recording, so that the writes to a busy table do not pile up on the nodes."""
     await context.cluster.confirm()
     recording = Recording(context, lease, backup_root(lease.job.id))
     if await _needs_copy(recording):
@@ -61,13 +61,13 @@ async def pause_while_queued(context: Context, lease: Lease) -> None:
 
 
 async def _needs_copy(recording: Recording) -> bool:
-    # With a record: a schedule's late repeat of a backup that is whole, whose objects must stay as they are.
+    # If a record exists, a schedule has restarted a backup that is already complete. Its objects must not change.
     has_record = await recording.cluster.jobs.get(BACKUP, recording.lease.job.id) is not None
     return recording.table is not None and "manifest" not in recording.progress and not has_record
 
 
 async def _pause(recording: Recording, shipper: Shipper) -> None:
-    """Spare the writers the recording: while snapshots last, the backup needs no change behind its moment."""
+    """Pause the recording to relieve writers. While the snapshots exist, the backup needs no later changes."""
     has_begun = "copying" in recording.progress or bool(recording.chain.bases)
     if not has_begun and recording.cluster.copy.level >= PAUSES_LEVEL:
         await shipper.close_opening()
@@ -75,13 +75,13 @@ async def _pause(recording: Recording, shipper: Shipper) -> None:
 
 
 async def seal(recording: Recording, shipper: Shipper, manifest: Manifest, time_min: int) -> None:
-    """Note the manifest of a backup as of `time_min`, or of the first time behind it that can be had."""
+    """Complete a backup as of the first available time at or after `time_min`, and put its manifest in the progress."""
     root, chain = backup_root(manifest.backup_id), recording.chain
     is_own = chain.root == root
     if is_own:
-        # Now, while there is next to nothing to read.
+        # Encrypt now, while there are almost no objects to read.
         await recording.encrypt()
-    # Before the copy, while little has to be shipped for it.
+    # Close the opening time before the copy, while few changes have to be shipped for it.
     await shipper.close_opening()
     while "manifest" not in recording.progress:
         base = chain.current_base or await copy_table(recording, shipper)
@@ -108,7 +108,7 @@ def _next_sizes(items: Iterator[tuple[bytes, bytes]]) -> list[int]:
 
 
 async def publish(recording: Recording) -> None:
-    """Let the sealed backup exist, if there is one, and end the stream."""
+    """Write the manifest and the record of the sealed backup, if there is one, and end the stream."""
     cluster, progress = recording.cluster, recording.progress
     if recording.table is None:
         return

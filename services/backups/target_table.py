@@ -1,4 +1,4 @@
-"""The table of a restore or an import. Invariant: it is CREATING until its job says that all items are in."""
+"""Creates the table of a restore or an import. Invariant: it stays CREATING until its job has loaded all items."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def create_loading_table(
     *,
     is_encrypted: bool = False,
 ) -> TableInfo:
-    """Make the table of a CreateTable request together with its job. Raises what CreateTable does.
+    """Create the table of a CreateTable request together with its job. Raises the same errors as CreateTable.
 
     `is_encrypted` encrypts the table even if the request names no KMS key.
     """
@@ -45,7 +45,7 @@ async def create_loading_table(
     await cluster.jobs.create()
     result = await cluster.command(catalog_pb2.CatalogCommand(create_table=command))
     table = created_table(cluster.services, result, wanted.name, uuid)
-    # Else a worker takes it from the catalog.
+    # If this fails, a worker adds the job from the catalog.
     with suppress(DynamoError):
         await cluster.jobs.put(job)
     await check_again(cluster, table.table_id)

@@ -1,6 +1,6 @@
-"""When a schedule is due, and which of its backups it may delete. Pure, but for reading a time zone's file.
+"""Computes when a schedule is due, and which of its backups it may delete. Pure, except for reading time zone files.
 
-Invariant: a backup is deleted only when as many newer ones as are to be kept are AVAILABLE and without known damage.
+Invariant: a backup is deleted only when `keep` newer backups are AVAILABLE and have no known damage.
 """
 
 from __future__ import annotations
@@ -17,26 +17,26 @@ NAME_LENGTH_MAX: Final = 255
 
 
 class Timetable:
-    """A cron expression in a time zone. Its methods raise ValueError with a text for people."""
+    """A cron expression in a time zone. Its methods raise ValueError with a message for users."""
 
     def __init__(self, cron: str, timezone: str) -> None:
         self._cron = cron
         try:
-            # Small images have no files of time zones.
+            # Minimal container images have no time zone files.
             self._zone: tzinfo = UTC if timezone == "UTC" else ZoneInfo(timezone)
         except (ZoneInfoNotFoundError, ValueError, OSError) as error:
             raise ValueError(f"unknown time zone {timezone!r}; expected a name such as Europe/Berlin") from error
 
     def next_after(self, time_ms: int) -> int:
-        """The first due time behind `time_ms`."""
-        # In an hour that comes twice, the times of its first round are given in the second too.
+        """Return the first due time after `time_ms`."""
+        # In the repeated hour at the end of daylight saving time, CronSim also yields times from the first pass.
         found = next((due_ms for due_ms in self._times(time_ms, reverse=False) if due_ms > time_ms), None)
         if found is None:
             raise ValueError(f"cron expression {self._cron!r} never matches")
         return found
 
     def due(self, after_ms: int, now_ms: int) -> int | None:
-        """The last due time behind `after_ms` up to now: it stands for all that were missed."""
+        """Return the latest due time in (`after_ms`, `now_ms`], or None. One backup covers all missed times."""
         first_ms = self.next_after(after_ms)
         if first_ms > now_ms:
             return None
@@ -52,13 +52,13 @@ class Timetable:
 
 
 def dated_name(stem: str, time_ms: int) -> str:
-    """A backup's name that ends in a second in UTC."""
+    """Return a backup name that ends with a UTC timestamp, truncating `stem` if necessary."""
     end = f"-{datetime.fromtimestamp(time_ms // 1000, UTC):%Y%m%dT%H%M%SZ}"
     return stem[: NAME_LENGTH_MAX - len(end)] + end
 
 
 def surplus(backups: Iterable[dict[str, Any]], keep: int) -> list[dict[str, Any]]:
-    """Those of a schedule's backups, as services.backups.status shows them, that newer ones replace."""
+    """Return the available backups that are older than the `keep` newest intact ones."""
     available = sorted((one for one in backups if one["status"] == "AVAILABLE"), key=lambda one: one["arn"])
     intact = [place for place, one in enumerate(available) if not one["damage"]]
     return available[: intact[-keep]] if len(intact) >= keep else []

@@ -1,6 +1,6 @@
-"""The one job that looks after whole backups: it checks and encrypts them, and deletes those that are not needed.
+"""The job that maintains finished backups. It verifies and encrypts them, and purges deleted and expired ones.
 
-Woken by services.backups.records. Invariant: it goes on as long as there is a record.
+There is one such job per cluster. Invariant: it runs as long as any backup record exists.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ log = get_logger()
 
 POLL_MS: Final = 60_000
 CATALOG_POLL_S: Final = 1.0
-# Longer than a router takes from reading a manifest to adding its record.
+# How long a deleted backup's record is kept: longer than a router takes from reading a manifest to adding its record.
 TOMBSTONE_MS: Final = 60_000
 
 
 async def run(context: Context, lease: Lease) -> None:
     cluster, interval_ms = context.cluster, context.settings.archive.check_interval_ms
-    # It may have been woken because a table is being encrypted.
+    # Refresh the catalog, because the job may have been woken by the encryption of a table.
     await cluster.confirm()
     while not lease.stopping.is_set() and (records := await cluster.jobs.all_of(BACKUP)):
         now_ms, encrypts_all = cluster.clock.wall_ms(), cluster.copy.tables.encryption.encrypts_all
@@ -53,7 +53,7 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 async def _sleep(cluster: Cluster, lease: Lease, seconds: float, encrypts_all: bool) -> None:
-    """Ends early when the cluster begins to encrypt everything, which may involve no table that would wake this job."""
+    """Sleep, but stop early if `encrypts_all` changes, since that may involve no table that would wake this job."""
     until_s = cluster.clock.monotonic() + seconds
     while not lease.stopping.is_set() and encrypts_all == cluster.copy.tables.encryption.encrypts_all:
         left_s = until_s - cluster.clock.monotonic()
@@ -67,7 +67,7 @@ async def _purge(cluster: Cluster, backup: Backup) -> None:
     if "purged_ms" in job.progress:
         is_due = cluster.clock.wall_ms() - job.progress["purged_ms"] >= TOMBSTONE_MS
         if is_due and not await _may_be_published_again(cluster, job.id):
-            # That job may have written the manifest again, which would be adopted as a backup.
+            # The recovery job may have rewritten the manifest, which would then be adopted as a backup.
             await delete_objects(cluster, [manifest_name(job.id)])
             await cluster.jobs.discard(job)
     elif not await readers_of(cluster, job.id):
@@ -94,7 +94,7 @@ def is_to_be_encrypted(cluster: Cluster, backup: Backup) -> bool:
 
 
 async def _encrypt(cluster: Cluster, lease: Lease, backup: Backup) -> None:
-    """The objects first, so that a manifest that says it is encrypted has no plaintext runs."""
+    """Encrypt a backup. The objects come first, so that a manifest marked as encrypted has no plaintext runs."""
     job, manifest = backup.job, replace(backup.manifest, is_encrypted=True)
     store = EncryptedArchive(cluster.stores.archive, cluster.root_key, write_key=root_key_id(cluster))
     for name in await names_below(cluster, backup_root(job.id)):
@@ -105,12 +105,12 @@ async def _encrypt(cluster: Cluster, lease: Lease, backup: Backup) -> None:
         if not is_encrypted(await cluster.offload(cluster.stores.archive.get, manifest_name(job.id))):
             lease.check()
             await finish_write(cluster, write_manifest, store, manifest)
-    # Unless a client has deleted it in the meantime.
+    # `same` skips this update if a client has deleted the backup in the meantime.
     await cluster.jobs.update(job, {"spec": job.spec | {"manifest": manifest.to_json()}}, same=("spec",))
 
 
 async def _needs_check(cluster: Cluster, backup: Backup) -> bool:
-    """When its time has come, or the object that was bad has been put back."""
+    """Whether the check interval has passed, or the object that was damaged has been repaired."""
     progress, manifest = backup.job.progress, backup.manifest
     if cluster.clock.wall_ms() - progress["checked_ms"] >= cluster.settings.archive.check_interval_ms:
         return True
@@ -120,7 +120,7 @@ async def _needs_check(cluster: Cluster, backup: Backup) -> bool:
 
 
 async def _find_damage(cluster: Cluster, manifest: Manifest, names: list[str]) -> str:
-    """Of objects whose key is not available, only the checksums are verified."""
+    """Return the first damage found, or "". If an object's key is unavailable, only its checksum is verified."""
     keys: list[UsableKey] = []
     try:
         keys = await backup_key(cluster, manifest)
