@@ -45,7 +45,7 @@ class ClientPorts:
     link: str
     host: str
     http_port: int
-    # 0: none.
+    # 0 if there is no SDK port.
     grpc_port: int
     http: HttpListener
     rpc: RpcServer
@@ -56,7 +56,7 @@ class ClientPorts:
 def interception_of(
     core: RouterCore, holdback: Holdback, tasks: TaskOwner
 ) -> tuple[RequestLog, Injector] | tuple[None, None]:
-    """What stands between all client ports and the operations, if fault injection is enabled."""
+    """Create the request log and fault injector that wrap the operations, if fault injection is enabled."""
     cluster = core.cluster
     if not cluster.settings.fault_injection.enabled:
         return None, None
@@ -67,7 +67,7 @@ def interception_of(
 
 @dataclass(frozen=True, slots=True)
 class PortBuilder:
-    """What all client ports of one router share."""
+    """Builds the client ports of a router from the parts that they share."""
 
     settings: ClusterSettings
     own: RouterSettings
@@ -79,7 +79,7 @@ class PortBuilder:
     request_log: RequestLog | None
 
     def build(self) -> list[ClientPorts]:
-        """The router's own ports, then those of its links. Raises CertificateProblem."""
+        """Return the router's own ports, followed by the ports of its private links. Raises CertificateProblem."""
         recordings = Recordings(self.access, self.core.authorizer.require, SystemClock())
         return [self._ports(link, recordings) for link in (None, *self.settings.links_of(self.own.id))]
 
@@ -152,7 +152,7 @@ class PortBuilder:
         if (certificates := self.certificates) is None:
             return None
         if link is None:
-            # Other routers show their certificates at the SDK's port.
+            # Other routers present their certificates at the SDK port.
             return certificates.server(alpn, "optional" if alpn == "h2" else "none")
         make = partial(ServerTls, alpn=alpn, client_certificate="required")
         cert_file, key_file = link.cert_file or certificates.cert_file, link.key_file or certificates.key_file

@@ -1,7 +1,7 @@
-"""Wires routing, operations and features: a router without its listeners.
+"""Wires routing, operations and features into a router without listeners.
 
-Made by server.router_process on the machine's clock and network, and by the simulation on those of a seed. Invariant:
-nothing here reads a clock, draws at random or opens a connection but by what it is given.
+Real processes pass in the system's clock and network, and the simulation passes in seeded ones. Invariant: the core
+uses only the clock, randomness and connections that are passed to it.
 """
 
 from __future__ import annotations
@@ -56,17 +56,17 @@ from wire.services import OpenPipeChannel, open_pipe_channel
 
 @dataclass(frozen=True, slots=True)
 class RouterCore:
-    """What answers requests, before anything connects."""
+    """The parts of a router that handle requests, without any listeners."""
 
     copy: CatalogCopy
     reader: CatalogReader
     counts: Counts
     dispatcher: Dispatcher
     operations: Operations
-    # What large requests make this process hold.
+    # The memory budget for large requests.
     memory: MemoryBudget
     write_check: WriteCheck
-    # By kind: write, read.
+    # Keyed by "write" and "read".
     transactions: Mapping[str, TransactionCounts]
     cluster: Cluster
 
@@ -82,7 +82,7 @@ def _request_budget(memory_bytes: int) -> MemoryBudget:
 
 
 def region_hello(settings: ClusterSettings, cluster_id: str) -> RegionHello:
-    """By what the routers of all regions know a process of this cluster."""
+    """Return the greeting that identifies a process of this cluster to the routers of other regions."""
     # Older routers compare only the token.
     token = settings.regions.token and qualified(settings.regions.token, settings.account_id)
     return RegionHello(token=token, cluster_id=cluster_id)
@@ -110,7 +110,7 @@ def _coordinators(
         assert copy.partition_map is not None, "a table and the map come from the same catalog"
         return copy.partition_map.locate(ring_hash)
 
-    # Ids need to differ, not to be secret: no system call for each.
+    # Transaction ids must be unique but need not be secret, so avoid a system call for each.
     id_bytes = random.Random(rng.getrandbits(128)).randbytes
     writer = TransactionWriter(dispatcher, id_bytes, locate)
     reader = TransactionReader(dispatcher, id_bytes, locate, dispatcher.state.have_one_leader)
@@ -179,10 +179,11 @@ def build_core(
     node_sources: NodeSources | None = None,
     root_key: RootKey | None = None,
 ) -> RouterCore:
-    """Wire a router on the running loop.
+    """Wire a router on the running event loop.
 
-    `rng` makes ids that no other process may make: the system's, on a machine. `memory_bytes` is what this one may use.
-    By default, `offload` uses threads, `region_transport` gRPC, and `root_key` the file that the settings name.
+    `rng` generates ids that must be unique across processes, so real processes pass SystemRandom. `memory_bytes` is the
+    memory that this process may use. By default, `offload` uses threads, `region_transport` uses gRPC, and `root_key`
+    is read from the file that the settings name.
     """
     copy, counts = CatalogCopy(settings.streams.delay_ms), Counts(features.OPERATIONS.metric_names)
     dispatcher = Dispatcher(

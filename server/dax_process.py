@@ -1,7 +1,7 @@
-"""The process of a cache node: wiring, start and stop.
+"""Wires, starts and stops the process of a cache node.
 
-Invariant: it stops in the order that lets requests finish: first the client port, then its part in the cache cluster,
-then the streams to the storage nodes.
+Invariant: the shutdown order lets requests finish. The node closes its client port, leaves the cache cluster, and then
+closes its streams to the storage nodes.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ from wire.metrics_port import serve_metrics
 log = get_logger()
 
 _GC_THRESHOLDS: Final = (50_000, 20, 50)
-# Other cache nodes, routers and commands.
+# The limit on connections from other cache nodes, routers and commands.
 _PEER_CONNECTIONS_MAX: Final = 256
 
 
@@ -88,7 +88,7 @@ async def run(
 async def _start(
     settings: ClusterSettings, own: CacheNodeSettings, core: RouterCore, tasks: TaskOwner, stack: AsyncExitStack
 ) -> None:
-    """Start the parts of the node, and add what stops each of them to `stack`."""
+    """Start the parts of the node, and push their shutdown callbacks onto `stack`."""
     cluster, certificates = core.cluster, core.dispatcher.certificates
     access = AccessFiles(settings.security.access_file, ()) if settings.security.access_file else None
     if certificates is not None:

@@ -54,7 +54,7 @@ REGION_METHODS: Final = {name: handler for feature in FEATURES for name, handler
 
 
 def job_kinds() -> dict[str, Kind]:
-    """Every kind of job, by its stored name. Imports the code of the jobs."""
+    """Return every kind of job, keyed by its stored name. This imports the jobs' code."""
     return {name: kind for feature in FEATURES for name, kind in feature.job_kinds().items()}
 
 
@@ -65,6 +65,6 @@ def create_parts(cluster: Cluster, tasks: TaskOwner) -> None:
 
 
 def rest_api(cluster: Cluster, folder: Path, tasks: TaskOwner) -> RestHandler:
-    """A handler that offers each request to the features in turn."""
+    """Return a handler that offers each request to the features in turn."""
     handlers = [feature.rest_api(cluster, folder, tasks) for feature in FEATURES if feature.rest_api]
     return lambda exchange, method, path: any(handler(exchange, method, path) for handler in handlers)

@@ -1,7 +1,7 @@
-"""The file in which a router remembers the cluster's nodes, and the options that tell a process where to find nodes.
+"""The file in which a router saves the list of nodes, and the options that tell a process where to find nodes.
 
-Used by the entry points of routers and workers. Invariant: the file is only a hint. A process also starts if the file
-is missing, damaged or from another cluster, and keeps serving if it cannot be written.
+Invariant: the file is only a hint. A process still starts if the file is missing, damaged or from another cluster, and
+keeps serving if it cannot be written.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _SUFFIX: Final = ".nodes.json"
 
 
 class NodeFile:
-    """Each router writes its own file, so that several can share a directory."""
+    """A router's saved list of nodes. Each router writes its own file, so that several can share a directory."""
 
     def __init__(self, folder: Path, router_id: str, cluster_id: str) -> None:
         self._path = folder / f"{router_id}{_SUFFIX}"
@@ -37,7 +37,7 @@ class NodeFile:
         self._has_warned = False
 
     def load(self) -> catalog_pb2.Catalog:
-        """The newest list of this cluster in the directory, so that a new router can use that of another. Blocks."""
+        """Return this cluster's newest list in the directory, so that a new router can use another's file. Blocks."""
         records = [_read(path) for path in self._path.parent.glob(f"[!.]*{_SUFFIX}")]
         own = [record for record in records if record.cluster_id == self._cluster_id]
         return max(own, key=lambda record: record.version, default=catalog_pb2.Catalog())
@@ -77,17 +77,16 @@ class NodeOptions:
     seeds: Sequence[str] = ()
 
     def sources(self, router_id: str, cluster_id: str, *, is_worker: bool = False) -> NodeSources:
-        """Reads the file, so call it before the event loop starts."""
+        """Load the saved nodes. This reads files, so call it before the event loop starts."""
         file = NodeFile(self.state, router_id, cluster_id)
         return NodeSources(saved=file.load(), save=None if is_worker else file.save, seeds=self.seeds)
 
     def for_worker(self, addresses: Iterable[str]) -> list[str]:
-        """The arguments for a worker. It also gets the router's `addresses`, in case they could not be saved."""
+        """Return a worker's arguments. They include the router's `addresses`, in case those could not be saved."""
         return [f"--state={self.state}", *(f"--join={seed}" for seed in dict.fromkeys([*self.seeds, *addresses]))]
 
 
 def add_node_options(parser: argparse.ArgumentParser) -> None:
-    """Add --state and --join."""
     parser.add_argument(
         "--state",
         type=Path,

@@ -1,7 +1,6 @@
-"""`python -m router --config DIR/cluster.yaml --id r1`: the entry point of a router process.
+"""The entry point of a router process: `python -m router --config DIR/cluster.yaml --id r1`.
 
-Started by `trizone up`. Exit status: 0 after SIGTERM, 1 when it cannot run (the reason is the last line on standard
-error), 2 for wrong arguments.
+Exit status: 0 after SIGTERM, 1 if it cannot run (the reason is the last line on standard error), 2 for wrong arguments.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ TAKE_OVER_OPTION = "--take-over"
 
 
 def _fault_token(folder: Path, *, is_enabled: bool) -> str:
-    """What the console's fault buttons need. Without it the person at the page is asked."""
+    """Read the token for the console's fault buttons. If it is missing, the console prompts the user for it."""
     try:
         return read_token(folder) if is_enabled else ""
     except MissingFaultToken as error:
@@ -34,12 +33,12 @@ def _fault_token(folder: Path, *, is_enabled: bool) -> str:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the router; the exit status."""
+    """Run the router, and return the exit status."""
     parser = argparse.ArgumentParser(
         prog="python -m router", description="Run a Trizone router, which serves the DynamoDB API."
     )
     add_process_options(parser, "router")
-    # For `trizone upgrade`, not for people: connect, say so on this file descriptor, take the ports when they are free.
+    # Used by `trizone upgrade`: connect to the nodes, report readiness on this descriptor, then wait for the ports.
     parser.add_argument(TAKE_OVER_OPTION, type=int, dest="ready_descriptor", help=argparse.SUPPRESS)
     options = parser.parse_args(arguments)
     try:

@@ -1,7 +1,7 @@
-"""The router process: wiring, start and stop.
+"""Wires, starts and stops the router process.
 
-Called by server.router_main. Invariant: what is started here is stopped here, in the order that lets requests under way
-finish: first no new connections, then the answers, then the streams to the nodes.
+Invariant: the shutdown order lets requests in flight finish. The router stops accepting connections, sends the
+remaining responses, and then closes its streams to the nodes.
 """
 
 from __future__ import annotations
@@ -48,17 +48,17 @@ from topology.settings.cluster import ClusterSettings
 
 log = get_logger()
 
-# The collector's default of 700 objects makes it run several times a millisecond under load, to find nothing: requests
-# make no cycles.
+# With the default threshold of 700 objects, the garbage collector runs several times a millisecond under load. It finds
+# nothing, because requests create no reference cycles.
 _GC_THRESHOLDS = (50_000, 20, 50)
 
 
 @dataclass(frozen=True, slots=True)
 class RouterParts:
-    """The wired router, before anything listens."""
+    """A fully wired router that is not listening yet."""
 
     core: RouterCore
-    # The router's own, then those of its private links.
+    # The router's own ports, followed by the ports of its private links.
     ports: list[ClientPorts]
     large: LargeCalls
     access: AccessFiles | None
@@ -102,7 +102,7 @@ def build(
 
 
 def _access_files(settings: ClusterSettings, router_id: str) -> AccessFiles | None:
-    """Raises UnusableFile."""
+    """Load the access files, if any are configured. Raises UnusableFile."""
     security, links = settings.security, settings.links_of(router_id)
     if links and not (security.access_file and security.certificates):
         raise UnusableFile("private_links requires security.access_file and security.certificates")
@@ -115,7 +115,7 @@ def _responding_node(core: RouterCore) -> str:
 
 
 def _serve_admin(parts: RouterParts, settings: ClusterSettings, identity: RouterIdentity) -> Callable[[], None]:
-    """Start the admin port (metrics and console); returns what stops it. Raises OSError when the port is taken."""
+    """Start the admin port, and return a function that stops it. Raises OSError if the port is in use."""
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
     PlatformCollector(registry=registry)
@@ -151,7 +151,7 @@ def _serve_admin(parts: RouterParts, settings: ClusterSettings, identity: Router
 async def _start_serving(
     parts: RouterParts, settings: ClusterSettings, identity: RouterIdentity, ready_descriptor: int | None
 ) -> Callable[[], None]:
-    """Open all ports and connect. Returns what closes the admin port. Raises OSError when a port is taken."""
+    """Open all ports and connect to the nodes. Returns a function that closes the admin port. Raises OSError."""
     starts: list[Callable[[], Awaitable[object]]] = []
     for ports in parts.ports:
         starts.append(partial(ports.http.start, ports.host, ports.http_port))
@@ -172,7 +172,7 @@ async def _start_serving(
     take_over.report_ready(ready_descriptor)
     for start in starts:
         await take_over.bind_when_free(start)
-    # Last: the predecessor keeps this one until it has drained.
+    # The admin port comes last, because the previous router keeps it until it has drained.
     return await take_over.bind_when_free(serve_admin)
 
 
@@ -196,15 +196,16 @@ async def run(
     worker_options: Callable[[list[str]], list[str]],
     ready_descriptor: int | None = None,
 ) -> int:
-    """Serve until SIGTERM or SIGINT; the exit status. Raises OSError when a port is taken.
+    """Serve until SIGTERM or SIGINT, and return the exit status. Raises OSError if a port is in use.
 
-    With `ready_descriptor` another router has the ports still, and is asked to go when this one says there that it is
-    connected (server.take_over). `worker_options` turns the addresses of joined nodes into arguments for the worker.
+    If `ready_descriptor` is given, a previous router still holds the ports. It is stopped once this router reports on
+    that descriptor that it is connected (server.take_over). `worker_options` turns the addresses of joined nodes into
+    the worker's arguments.
     """
     loop = asyncio.get_running_loop()
     stop = StopRequest()
     own = settings.router(identity.router_id)
-    # Each port takes as many connections as the settings say.
+    # The connection limit applies separately to the HTTP port and the SDK port.
     connections_max = settings.limits.connections_max + sum(link.connections_max for link in settings.links_of(own.id))
     allow_open_files(2 * connections_max + limits.OTHER_OPEN_FILES)
     tasks = TaskOwner(stop.fail)
@@ -225,17 +226,17 @@ async def run(
             grpc_port=own.grpc_port,
             metrics_port=own.metrics_port,
         )
-        # Only with all ports: then the router that this one replaces has ended its worker.
+        # Start the worker only after binding all ports. By then, the previous router has stopped its worker.
         worker.start("worker", _supervisor(parts, identity, worker_options).run())
         worker.start("encryption", apply_settings(parts.core.cluster))
         if parts.access is not None:
             tasks.start("access-files", parts.access.watch())
             tasks.start("key-labels", LabelFollower(parts.core.cluster, parts.access).run())
-        # Also without fault injection, which an earlier run may have had.
+        # Do this even without fault injection, which may have been enabled in an earlier run.
         parts.holdback.release_leftover()
         await stop.wait()
         log.info("router_stopping")
-        # First, for functions that are running call this router.
+        # Stop the worker first, because its running functions call this router.
         await worker.close()
         drain_ms = settings.timeouts.drain_ms
         await asyncio.gather(*(server.stop(drain_ms) for ports in parts.ports for server in (ports.http, ports.rpc)))

@@ -1,7 +1,7 @@
-"""A router that takes the ports of its predecessor: connected first, so that clients miss it for milliseconds only.
+"""Takes over the ports of the previous router during `trizone upgrade`.
 
-Used by server.router_process when `trizone upgrade` starts a router beside the one that it replaces. The predecessor
-closes its ports as soon as it is asked to stop, and drains its connections while this one serves new ones already.
+The new router connects to the nodes first, so the ports are unavailable for only milliseconds. The previous router
+closes its ports as soon as it is told to stop, and drains its connections while the new router serves new ones.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from typing import TypeVar
 
 from router.routing.catalog_copy import CatalogCopy
 
-# Between two tries for a port. Its holder is asked to go only when this router is ready, so few tries are needed.
+# The delay between attempts to bind. The previous router is stopped as soon as this one is ready, so few are needed.
 _RETRY_S = 0.002
-# Beyond the longest drain: whoever holds the port still is no predecessor.
+# Longer than the longest drain. A process that still holds the port after that is not the previous router.
 _PORT_TIMEOUT_S = 60.0
 _CATALOG_TIMEOUT_S = 30.0
 
@@ -24,7 +24,7 @@ Bound = TypeVar("Bound")
 
 
 async def wait_for_catalog(copy: CatalogCopy, now_s: float) -> None:
-    """Until a node has sent the catalog. Raises TimeoutError when none does."""
+    """Wait until a node has sent the catalog. Raises TimeoutError if none does."""
     known: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
     def settle(is_met: bool) -> None:
@@ -37,7 +37,7 @@ async def wait_for_catalog(copy: CatalogCopy, now_s: float) -> None:
 
 
 def report_ready(descriptor: int) -> None:
-    """Tell whoever started this process that the predecessor may go."""
+    """Notify the parent process that it can stop the previous router."""
     try:
         os.write(descriptor, b"\n")
     finally:
@@ -45,7 +45,7 @@ def report_ready(descriptor: int) -> None:
 
 
 async def bind_when_free(bind: Callable[[], Awaitable[Bound]]) -> Bound:
-    """Bind as soon as the port is free. Raises what `bind` raises, OSError when the port stays in use."""
+    """Retry `bind` while the port is in use. Raises TimeoutError if it stays in use, or any other error of `bind`."""
     async with asyncio.timeout(_PORT_TIMEOUT_S):
         while True:
             try:

@@ -1,7 +1,7 @@
-"""`python -m services DATA_FOLDER ROUTER_ID`: the worker of a router, started by services.jobs.supervisor.
+"""The entry point of a router's worker process: `python -m services DATA_FOLDER ROUTER_ID`.
 
-It stops at SIGTERM and at the end of its standard input. When it leaves for lack of work it first writes there the
-catalog version that it has seen.
+The worker stops on SIGTERM or when its standard input closes. Before it exits for lack of work, it writes the last
+catalog version that it saw back to that descriptor, for services.jobs.supervisor.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from services.jobs.delivery_reports import RouterChannel
 from services.jobs.worker import Worker
 from topology.settings.cluster import ClusterSettings
 
-# A run is some 100,000 tuples, and a collection by the defaults would look through them again and again.
+# An archive run holds about 100,000 tuples, which the garbage collector would scan repeatedly with its defaults.
 _GC_THRESHOLDS = (50_000, 20, 50)
 
 
@@ -45,7 +45,7 @@ async def serve(
     node_sources: NodeSources,
     reports_descriptor: int | None,
 ) -> None:
-    """Work until there is nothing to do, or until told to stop."""
+    """Run jobs until none are left or the worker is told to stop."""
     loop, clock, channel = asyncio.get_running_loop(), SystemClock(), sys.stdin.fileno()
 
     def stop(*_reason: object) -> None:
@@ -84,7 +84,7 @@ async def serve(
 
 
 def main() -> int:
-    """Run the worker; the exit status."""
+    """Run the worker, and return the exit status."""
     parser = argparse.ArgumentParser(
         prog="python -m services", description="Run a background job worker. Routers start this process automatically."
     )
@@ -106,7 +106,7 @@ def main() -> int:
         sources = node_options.sources(options.router_id, cluster_id, is_worker=True)
         uvloop.run(serve(settings, cluster_id, options.folder, options.router_id, sources, options.reports))
     except Exception as error:
-        # The log is the router's, and has JSON lines only.
+        # The worker shares the router's log, which must contain only JSON lines.
         logs.get_logger().error("worker_failed", exc_info=error)
         return 1
     return 0

@@ -1,1 +1,1 @@
-"""server.admin: see OVERVIEW.md."""
+"""The admin port of a router, which serves metrics, the console and its API. See OVERVIEW.md."""

@@ -1,8 +1,7 @@
-"""The admin port's web application: `/metrics` for Prometheus, `/` the console, `/api/` what its page asks.
+"""The admin port's WSGI application: `/metrics` for Prometheus, the console at `/`, and its API under `/api/`.
 
-Served by server.admin.server, made by server.admin.console. Invariants: only the files of the page and the use of a
-link need no sign-in; every other request is authorized by server.admin.routes; every request but `/metrics` passes
-server.admin.guard first; a response is JSON or a file of the package, with headers that keep strangers out.
+Invariants: only the page's files and the sign-in route are served without authorization. Every request except
+`/metrics` passes server.admin.guard first. The console's responses carry headers that block other sites.
 """
 
 from __future__ import annotations
@@ -42,9 +41,9 @@ _TYPES = {
     ".js": "text/javascript; charset=utf-8",
     ".svg": "image/svg+xml",
 }
-# In the WSGI environment: the peer's end of the connection, and ours (server.admin.server).
+# The key in the WSGI environment under which server.admin.server stores the peer's address and the local one.
 CONNECTION_ENDS = "trizone.connection_ends"
-# No script, style, frame or connection but our own, and in nobody's frame.
+# The page may load only from its own origin, and no other page may frame it.
 _HEADERS = [
     (
         "Content-Security-Policy",
@@ -64,7 +63,7 @@ Wsgi = Callable[[Environ, StartResponse], Iterable[bytes]]
 
 
 class Console(Protocol):
-    """What the application serves (server.admin.console)."""
+    """The backend of the application, implemented in server.admin.console. Reports are returned as JSON."""
 
     token: str
     cluster_id: str
@@ -82,39 +81,39 @@ class Console(Protocol):
     write_hold: WriteHoldBridge
 
     def snapshots(self) -> Generator[bytes]:
-        """The cluster as it is, again and again. Raises TooManyViewers."""
+        """Yield snapshots of the cluster as they are taken. Raises TooManyViewers."""
         ...
 
     def counters(self) -> bytes:
-        """What this router has counted, for the console of another one."""
+        """Return this router's request counters, for the console of another router."""
         ...
 
     def transactions(self) -> bytes:
-        """What the nodes say of transactions."""
+        """Return the nodes' report on transactions."""
         ...
 
     def triggers(self) -> bytes:
-        """The triggers with their status."""
+        """Return the triggers and their status."""
         ...
 
     def backups(self, caller: Caller) -> bytes:
-        """Backups, recovery windows, jobs and schedules."""
+        """Return the backups, recovery windows, jobs and schedules."""
         ...
 
     def access(self, caller: Caller) -> bytes:
-        """Why the access file on disk is not the one in force, if it is not, and the warnings about policies."""
+        """Return the error that kept the access file from being reloaded, if any, and the policy warnings."""
         ...
 
     def regions(self) -> bytes:
-        """Regions, global tables, links and lags."""
+        """Return the regions, global tables, links and replication lags."""
         ...
 
     def encryption(self) -> bytes:
-        """The root key in use, the KMS and the encrypted tables."""
+        """Return the root key in use, the KMS and the encrypted tables."""
         ...
 
     def rotate_root_key(self, request: dict[str, Any]) -> bytes:
-        """Put another version of the root key in use."""
+        """Switch to another version of the root key."""
         ...
 
     def link(self, body: bytes) -> bytes:
@@ -122,26 +121,26 @@ class Console(Protocol):
         ...
 
     def schedule(self, caller: Caller, request: dict[str, Any], region: str) -> bytes:
-        """Add, change or remove a schedule of backups."""
+        """Add, change or remove a backup schedule."""
         ...
 
     def call(self, caller: Caller, name: str, body: bytes, region: str, host: str) -> Reply:
-        """A DynamoDB operation."""
+        """Run the DynamoDB operation `name`."""
         ...
 
     def inject_fault(self, request: dict[str, Any], token: str, ends: tuple[SocketAddress, SocketAddress]) -> Reply:
-        """A fault button, asked for over a connection with these ends: the peer's, and ours."""
+        """Inject the fault in `request`. `ends` holds the peer's socket address and the local one."""
         ...
 
 
 class Application:
-    """The WSGI application."""
+    """The WSGI application of the admin port."""
 
     def __init__(self, console: Console, metrics: Wsgi, metrics_without_tables: Wsgi) -> None:
         self._console = console
         self._metrics = metrics
         self._metrics_without_tables = metrics_without_tables
-        # Read once: a page of one version never gets scripts of another.
+        # The files are read once, so that an upgrade on disk cannot mix a page with scripts of another version.
         self._files = {f"/{path.name}": path.read_bytes() for path in PAGE.iterdir() if path.suffix in _TYPES}
         index = self._files.pop("/index.html")
         index = index.replace(REGION_MARK, console.own_region.encode())
@@ -149,7 +148,6 @@ class Application:
         self._files["/"] = index.replace(TOKEN_MARK, console.token.encode())
 
     def __call__(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
-        """Answer one request."""
         try:
             if environ["PATH_INFO"].rstrip("/") == routes.METRICS:
                 _, caller = self._authorize(environ, routes.METRICS, b"")
@@ -187,7 +185,8 @@ class Application:
             raise Refusal(
                 HTTPStatus.FORBIDDEN, "console token is missing or predates a router restart; reload the page"
             )
-        # Also where it says nothing: closing a connection with unread bytes resets it, and cuts a long answer short.
+        # Read the body even if it is unused: closing with unread bytes resets the connection and truncates the
+        # response.
         body = _body(environ) if method == "POST" else b""
         if name == routes.SIGN_IN:
             return Reply(b"{}", headers=[self._console.sign_in.start_session(str(_object(body).get("code")))])
@@ -231,7 +230,7 @@ class Application:
             "/api/table-revisions": lambda: console.resets.revisions(),
             "/api/throttle": lambda: console.throttling.switch(_object(body)),
             "/api/throttling": lambda: console.throttling.report(),
-            # For commands. Who gets this far could read the token from the page as well.
+            # For CLI commands. A caller that gets this far could also read the token from the page.
             "/api/token": lambda: orjson.dumps({"token": console.token, "cluster_id": console.cluster_id}),
             "/api/transactions": console.transactions,
             "/api/triggers": console.triggers,
@@ -243,12 +242,12 @@ class Application:
         return orjson.dumps({"code": code, "principal": caller.principal.arn, "expires_in_s": limits.LINK_S})
 
     def _session(self, caller: Caller) -> bytes:
-        """A browser cannot read why an event stream was refused, so the page asks here."""
+        """Return the principal and any denial. A browser cannot read why an event stream was refused."""
         denial = self._console.rights.denial(caller, routes.STATE)
         return orjson.dumps({"principal": caller.principal.arn, "state_denial": denial})
 
     def _stream(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
-        """Server-sent events: a snapshot of the cluster whenever there is a new one."""
+        """Stream snapshots of the cluster as server-sent events."""
         self._require_host(environ)
         self._require_own_page(environ)
         _require_method(environ["REQUEST_METHOD"], "GET")
@@ -262,10 +261,10 @@ class Application:
         return self._events(visitor, snapshots)
 
     def _events(self, visitor: Visitor, snapshots: Generator[bytes]) -> Iterator[bytes]:
-        """Ends when the visitor's session or permission does."""
+        """Yield the events of a stream until the visitor's session ends or its permission is revoked."""
         visible = SnapshotFilter(self._console.rights, SystemClock.monotonic)
         with closing(snapshots), suppress(Refusal):
-            # Something at once, so that the browser knows that the stream is open.
+            # Send something immediately, so that the browser reports the stream as open.
             yield b"retry: 500\n\n"
             for unfiltered in snapshots:
                 snapshot = visible.apply(self._console.sign_in.caller_of(visitor), unfiltered)
@@ -289,7 +288,7 @@ def _require_method(method: str, wanted: str) -> None:
 
 
 def _body(environ: Environ) -> bytes:
-    """The request's body. Raises Refusal when it is too long or of unknown length."""
+    """Read the request's body. Raises Refusal if its length is invalid or over the limit."""
     try:
         length = int(environ.get("CONTENT_LENGTH") or 0)
     except ValueError:

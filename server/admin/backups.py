@@ -1,6 +1,6 @@
-"""Backups, recovery and schedules for the console's page, `trizone backup` and `trizone status`.
+"""Backups, recovery and schedules for the console, `trizone backup` and `trizone status`.
 
-Invariant: a cluster that never had a job is answered from the router's copy of the catalog: no node is asked.
+Invariant: if the cluster never had a job, the report comes from the router's copy of the catalog and queries no node.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from topology.base.job_kinds import UPKEEP
 
 
 async def backup_report(cluster: Cluster) -> Json:
-    """Backups, recovery windows, jobs and schedules of all regions. Raises DynamoError."""
+    """Return the backups, recovery windows, jobs and schedules of all regions. Raises DynamoError."""
     if not work_indicators(cluster.copy):
         return {"backups": [], "recoveries": [], "jobs": [], "schedules": [], "archive_problem": ""}
     upkeep = await cluster.jobs.get(UPKEEP, UPKEEP)
@@ -31,7 +31,7 @@ class BackupBridge(LoopBridge):
     """Serves the backup endpoints. Every method can raise Refusal."""
 
     def report(self) -> Json:
-        """What `trizone backup list --json` prints."""
+        """Return the report that `trizone backup list --json` prints."""
         return self._run(backup_report(self._cluster))
 
     def schedule(self, request: Json, region: str, authorize: Callable[[], None] | None) -> bytes:

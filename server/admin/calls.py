@@ -1,7 +1,7 @@
-"""A DynamoDB request of the console, handed from its thread to the router's event loop and back.
+"""Passes the console's DynamoDB requests from its threads to the router's event loop, and returns the responses.
 
-Called by server.admin.app. Invariant: the console's requests take the way of every other one (`Operations.dispatch`),
-so that it shows what a client would get; its thread waits, the loop never does.
+Invariants: these requests go through `Operations.dispatch` like any other, so the console shows what a client would
+get. Only the calling thread blocks, never the event loop.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from router.operations.registry import target_of
 
 @dataclass(frozen=True, slots=True)
 class CallResult:
-    """What a client would get, and who served it (`n1;az-a`, or nobody)."""
+    """The response that a client would get. `served_by` is the responding node and its AZ (`n1;az-a`), or empty."""
 
     status: int
     body: bytes
@@ -30,7 +30,7 @@ class CallResult:
 
 
 class ConsoleCall:
-    """router.operations.call.Call for a thread that waits."""
+    """An implementation of router.operations.call.Call whose result another thread waits for."""
 
     __slots__ = (
         "_responding_node",
@@ -45,7 +45,7 @@ class ConsoleCall:
         "target",
     )
 
-    # The page sends nothing again by itself.
+    # Console requests carry no client write id, so their retries are not deduplicated.
     client_write = None
 
     def __init__(
@@ -63,25 +63,23 @@ class ConsoleCall:
         self._result: concurrent.futures.Future[CallResult] = concurrent.futures.Future()
 
     def succeed(self, body: bytes) -> None:
-        """Answer with this JSON."""
         self._complete(200, body)
 
     def fail(self, error: DynamoError) -> None:
-        """Answer an error."""
         self._complete(error_status(error), error_body(error))
 
     def _complete(self, status: int, body: bytes) -> None:
-        # The loop answers, the waiting thread gives up: the first one counts.
+        # The event loop's response can race with the waiting thread's timeout. The first result wins.
         with suppress(concurrent.futures.InvalidStateError):
             self._result.set_result(CallResult(status, body, self._responding_node()))
 
     def wait(self, timeout_s: float) -> CallResult:
-        """The answer. Raises TimeoutError."""
+        """Block until the call completes. Raises TimeoutError."""
         return self._result.result(timeout_s)
 
 
 class LoopCalls:
-    """Runs requests on the router's loop."""
+    """Runs DynamoDB requests on the router's event loop for callers in other threads."""
 
     def __init__(
         self,
@@ -96,7 +94,7 @@ class LoopCalls:
         self._wait_s = wait_s
 
     def call(self, name: str, body: bytes, *, caller: Caller, region: str, host: str) -> CallResult:
-        """One operation by its API name, with its JSON body."""
+        """Run the operation with the API name `name` and a JSON body. A timeout becomes an internal server error."""
         call = ConsoleCall(name, body, caller=caller, region=region, host=host, responding_node=self._responding_node)
         self._loop.call_soon_threadsafe(self._operations.dispatch, call.target, call)
         try:

@@ -1,7 +1,7 @@
-"""The cluster as the console draws it, from what its nodes said last.
+"""Builds the console's view of nodes and partitions from the latest node statuses. Pure.
 
-Called by server.admin.snapshots for each snapshot. Pure: time is an argument. Invariant: nothing is invented: who did
-not answer is shown as such, and a leader is only who says so itself, in the highest term.
+Invariant: only reported state is shown. A node that did not respond is marked as such, and a replica is shown as leader
+only if it reports that role itself in the highest term.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ UP, SILENT, DOWN = "up", "silent", "down"
 
 @dataclass(frozen=True, slots=True)
 class NodeSnapshot:
-    """What is known of a node: its state, why, and what it said last (only while it is up)."""
+    """A node's state and the reason for it. `status` is its latest report, and is set only while the node is up."""
 
     state: str
     reason: str = ""
@@ -29,24 +29,24 @@ class NodeSnapshot:
 
 
 class LagHistory:
-    """How long a follower has lacked something: what leaders had applied at the last snapshots."""
+    """The leaders' applied indexes at recent snapshots, used to measure how long a follower has been behind."""
 
     def __init__(self) -> None:
         self._snapshots: deque[tuple[float, dict[int, int]]] = deque(maxlen=limits.LAG_SNAPSHOTS)
 
     def add(self, now_s: float, applied: dict[int, int]) -> None:
-        """The leaders' applied indexes at this snapshot, by partition."""
+        """Record the leaders' applied indexes, keyed by partition."""
         self._snapshots.append((now_s, applied))
 
     def behind_ms(self, partition: int, applied_index: int) -> int:
-        """For how long a replica at `applied_index` has lacked what its leader had; 0 when not even for one snapshot.
+        """Return how long ago the leader was first seen to be past `applied_index`.
 
-        At most as long as is remembered.
+        The result is 0 if that was at the latest snapshot, and is capped at the length of the history.
         """
         now_s = since_s = self._snapshots[-1][0]
         for taken_s, applied in reversed(self._snapshots):
             if partition not in applied:
-                continue  # nobody led it then
+                continue  # the partition had no leader at that time
             if applied[partition] <= applied_index:
                 break
             since_s = taken_s
@@ -56,7 +56,7 @@ class LagHistory:
 def partitions_of(
     snapshots: Mapping[str, NodeSnapshot], placed: Mapping[int, tuple[str, ...]], lag_history: LagHistory, now_s: float
 ) -> list[dict[str, Any]]:
-    """Every partition with its leader and replicas; `placed` says where replicas are of which nobody speaks."""
+    """Describe each partition's leader and replicas. `placed` gives the nodes of partitions that no node reports."""
     by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {number: {} for number in placed}
     for node, snapshot in snapshots.items():
         for replica in snapshot.status.replicas if snapshot.status is not None else ():
@@ -102,20 +102,20 @@ def _replica(
     role = role_of(replica, is_leader=is_leader)
     if leader is None:
         return {"node": node, "role": role, "applied": replica.applied_index, "lag": None, "behind_ms": None}
-    # A learner serves no reads, so nobody sees how stale it is.
+    # A learner serves no reads, so its staleness does not affect clients.
     can_be_stale = not is_leader and node not in leader.learners
     return {
         "node": node,
         "role": role,
         "applied": replica.applied_index,
-        # Nodes answer one after the other: a replica may be seen later than its leader, and ahead of it.
+        # Nodes respond at different times, so a replica can appear to be ahead of its leader.
         "lag": max(0, leader.last_index - replica.applied_index),
         "behind_ms": lag_history.behind_ms(replica.partition, replica.applied_index) if can_be_stale else 0,
     }
 
 
 def storage_problems(nodes: Sequence[pb.NodeStatus], time_text: Callable[[int], str]) -> list[Problem]:
-    """Full disks, lost writes, and stream records that have reached their limit."""
+    """Report full disks, lost writes, and stream records that have reached their size limit."""
     found = [Problem("disk", f"the disk of {node.node_id} is full") for node in nodes if node.disk_full]
     for replica in (replica for node in nodes for replica in node.replicas):
         name = f"partition {replica.partition}"
@@ -129,7 +129,7 @@ def storage_problems(nodes: Sequence[pb.NodeStatus], time_text: Callable[[int], 
 
 
 def is_degraded(nodes: Sequence[Mapping[str, Any]]) -> bool:
-    """Whether a node is not up, does not reach another one, or has an injected fault. `nodes`: results of `node_of`.
+    """Whether any node is not up, cannot reach a peer, or has an injected fault. `nodes` come from `node_of`.
 
     Retired nodes hold no replicas, so only their faults count.
     """

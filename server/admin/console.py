@@ -1,6 +1,6 @@
-"""The console of one router, wired: snapshots, requests, faults, and the server they are reached through.
+"""Wires up a router's console: snapshots, requests, fault injection and the server of the admin port.
 
-Made by server.router_process. Invariant: what is opened here is closed by `stop`; the event loop only runs the
+Invariants: the function that `serve` returns closes everything that is opened here. The event loop runs only the
 console's requests and its checks of background work.
 """
 
@@ -73,7 +73,7 @@ from wire.tls_roles import ROUTER
 
 log = get_logger()
 
-# Beyond the time that an operation may take: it ends by itself, with a reason.
+# Extra waiting time, so that an operation hits its own timeout first and reports the reason.
 CALL_MARGIN_S = 2.0
 # A rotation of the root key also waits for the nodes, and rewraps the keys of the built-in KMS.
 ROTATE_MARGIN_S = 30.0
@@ -81,17 +81,17 @@ ROTATE_MARGIN_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class RouterIdentity:
-    """Which router of which cluster this is, and what lies in the cluster's folder."""
+    """The ids of this router and its cluster, and the cluster's directory."""
 
     router_id: str
     cluster_id: str
     folder: Path
-    # Empty where fault injection is off, or the token is not known here.
+    # Empty if fault injection is off or this router cannot read the token.
     fault_token: str = ""
 
 
 class RouterConsole:
-    """server.admin.app.Console of one router process. Made on its running loop."""
+    """Implements server.admin.app.Console. Must be created on the router's running event loop."""
 
     def __init__(
         self,
@@ -116,7 +116,7 @@ class RouterConsole:
         self._context = RouterContext(settings, identity.router_id, core, identity.folder, credentials)
         self.cluster_id = identity.cluster_id
         self.own_region = settings.regions.own or DEFAULT_REGION
-        # Lent only within this machine, and there to our own user: to others its file is closed, too.
+        # The router supplies the token only over loopback and to its own user, the only one who can read its file.
         self._fault_token = identity.fault_token if is_loopback(own.bind_host) else ""
         self._process_id = secrets.token_hex(8)
         self._clock = clock or SystemClock()
@@ -157,47 +157,41 @@ class RouterConsole:
         self._feed.start()
 
     def snapshots(self) -> Generator[bytes]:
-        """The cluster as it is, again and again. Raises TooManyViewers."""
+        """Yield snapshots of the cluster as they are taken. Raises TooManyViewers."""
         return self._feed.join()
 
     def counters(self) -> bytes:
-        """What this router has counted."""
         return orjson.dumps(read_counters(self._counts))
 
     def transactions(self) -> bytes:
-        """What the nodes say of transactions."""
         return self._transactions.take(self._context.targets().addresses)
 
     def triggers(self) -> bytes:
-        """The triggers with their status."""
         return self._triggers()
 
     def access(self, caller: Caller) -> bytes:
-        """Why the access file on disk is not the one in force, if it is not, and the warnings about policies."""
+        """Return the error that kept the access file from being reloaded, if any, and the policy warnings."""
         if (gate := self._gate) is None:
             return orjson.dumps({"problem": "", "warnings": []})
         warnings = gate.access.warnings + gate.warnings.current()
         if self.rights.sees_table_metrics(caller):
-            # These name tables.
+            # These warnings reveal table names.
             warnings += resource_policy_warnings(self._copy)
         return orjson.dumps({"problem": gate.access.problem, "warnings": warnings})
 
     def backups(self, caller: Caller) -> bytes:
-        """Backups, recovery windows, jobs and schedules."""
+        """Return the backup report. Raises Refusal unless the caller may see every row."""
         report = self._backups.report()
         self.rights.require(caller, backup_needs(report))
         return orjson.dumps(report)
 
     def regions(self) -> bytes:
-        """Regions, global tables, links and lags."""
         return self.region_bridge.report()
 
     def encryption(self) -> bytes:
-        """The root key in use, the KMS and the encrypted tables."""
         return self._encryption.report()
 
     def rotate_root_key(self, request: dict[str, Any]) -> bytes:
-        """Put another version of the root key in use."""
         return self._encryption.rotate(request)
 
     def link(self, body: bytes) -> bytes:
@@ -205,20 +199,20 @@ class RouterConsole:
         return self.region_bridge.link(body)
 
     def schedule(self, caller: Caller, request: dict[str, Any], region: str) -> bytes:
-        """Add, change or remove a schedule of backups."""
+        """Add, change or remove a backup schedule."""
         region = _checked_region(region or self.own_region)
         authorize = partial(self.rights.require, caller, schedule_needs(request, region))
         return self._backups.schedule(request, region, None if caller.principal.is_root else authorize)
 
     def call(self, caller: Caller, name: str, body: bytes, region: str, host: str) -> Reply:
-        """A DynamoDB operation, answered as the service does."""
+        """Run the DynamoDB operation `name`, and return the response that a client would get."""
         region = _checked_region(region or self.own_region)
         result = self._calls.call(name, body, caller=caller, region=region, host=host)
         headers = [("X-Trizone-Served-By", result.served_by)] if result.served_by else []
         return Reply(result.body, status=result.status, headers=headers)
 
     def inject_fault(self, request: dict[str, Any], token: str, ends: tuple[SocketAddress, SocketAddress]) -> Reply:
-        """A fault button; the answer has, by node, why it did not take part, or an empty text."""
+        """Inject a fault. The reply maps each node to its error, or to "" if the node accepted the request."""
         if not token and self._fault_token and is_own_user(*ends):
             token = self._fault_token
         if not token:
@@ -237,18 +231,18 @@ class RouterConsole:
         return Reply(orjson.dumps({"nodes": done}))
 
     def close(self) -> None:
-        """End every open page's stream, and the recording."""
+        """Stop recording, and end the event streams of all open pages."""
         self._feed.close()
         self._transactions.close()
 
 
 def _checked_region(given: str) -> str:
-    """Judged as a client's: it becomes part of ARNs and of the catalog's keys."""
+    """Validate a region name as for a client's request, because it becomes part of ARNs and catalog keys."""
     return scope_of(f"console/0/{given}/dynamodb/aws4_request".encode()).region
 
 
 def serve(console: RouterConsole, registry: CollectorRegistry, host: str, port: int) -> Callable[[], None]:
-    """Start the admin port; returns what stops it. Raises OSError when the port is taken."""
+    """Start the admin port, and return a function that stops it. Raises OSError if the port is in use."""
     with_tables = CollectorRegistry()
     for collector in (registry, console.region_bridge, console.capacity):
         with_tables.register(collector)

@@ -1,6 +1,6 @@
-"""DAX for the console's page and header, and for `trizone dax ttl`.
+"""The DAX endpoints, for the console's DAX view and header and for `trizone dax ttl`.
 
-Invariant: in a cluster without DAX, nothing here opens a connection.
+Invariant: in a cluster without DAX, this module opens no connections.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ START_UP_S: Final = 20.0
 
 
 class DaxBridge(LoopBridge):
-    """Serves the DAX endpoints. Every method for the threads of the admin port can raise Refusal."""
+    """Serves the DAX endpoints. The synchronous methods can raise Refusal."""
 
     def __init__(self, cluster: Cluster, wait_s: float) -> None:
         super().__init__(cluster, wait_s + RELOAD_TIMEOUT_S)
@@ -38,7 +38,7 @@ class DaxBridge(LoopBridge):
         self._starting_until_s = cluster.clock.monotonic() + START_UP_S
 
     def report(self) -> bytes:
-        """The same JSON as `trizone dax --json`."""
+        """Return the report that `trizone dax --json` prints."""
         self._require_dax()
         return orjson.dumps(dax_report(self._cluster.settings, self._nodes.status()))
 
@@ -53,7 +53,7 @@ class DaxBridge(LoopBridge):
         return b"{}"
 
     def set_ttls(self, request: Json) -> bytes:
-        """Change one or both TTLs, or go back to those of cluster.yaml. Returns the group in use and its TTLs."""
+        """Set one or both TTLs, or revert to cluster.yaml. Returns the parameter group in use and its TTLs."""
         self._require_dax()
         item_ms, query_ms = (_checked_ttl(request.get(name)) for name in ("item_ttl_ms", "query_ttl_ms"))
         is_setting = request.get("is_setting") is True
@@ -63,7 +63,7 @@ class DaxBridge(LoopBridge):
         return orjson.dumps(self._run(work))
 
     async def problems(self) -> list[Problem]:
-        """For the header. It runs on the event loop."""
+        """Return the DAX problems to show in the console's header. Runs on the event loop."""
         if not self._cluster.settings.dax.nodes:
             return []
         report = dax_report(self._cluster.settings, await self._control.status())

@@ -15,7 +15,7 @@ from services.jobs.cluster import Cluster
 
 
 async def with_own_key(cluster: Cluster, report: Json) -> Json:
-    """Add this router's `RootKeyFile` to a report of topology.status.table_status, and its `RouterProblem` or ""."""
+    """Add this router's `RootKeyFile` and `RouterProblem` (empty if there is none) to an encryption report."""
     version, path, problem = report["RootKeyId"], cluster.root_key.file.name, ""
     try:
         # The router may still have the key in memory, but it would not have it after a restart.
@@ -32,12 +32,11 @@ class EncryptionBridge(LoopBridge):
     """Serves the encryption endpoints. Every method can raise Refusal."""
 
     def report(self) -> bytes:
-        """The root key in use, the KMS and the encrypted tables."""
+        """Return the root key in use, the KMS and the encrypted tables."""
         return orjson.dumps(self._run(self._report()))
 
     async def _report(self) -> Json:
         return await with_own_key(self._cluster, await describe_encryption(self._cluster))
 
     def rotate(self, request: Json) -> bytes:
-        """Rotate the root key."""
         return orjson.dumps(self._run(rotate_root_key(self._cluster, request)))

@@ -1,8 +1,7 @@
-"""The console's fault buttons: from a button to rules, from rules to nodes.
+"""Translates the console's fault buttons into fault rules, and sends the rules to the nodes.
 
-Called by server.admin.console. Invariant: every fault but a kill heals by itself, and nothing is broken without the
-cluster's fault token: the router has it, and lends it only to its own user on its own machine; everybody else brings
-it.
+Invariants: every fault except a kill expires automatically. Every fault requires the cluster's fault token, which the
+router supplies only for its own user on its own machine.
 """
 
 from __future__ import annotations
@@ -25,12 +24,12 @@ from wire.tls import Certificates
 
 
 class InvalidFault(ValueError):
-    """A request that cannot be; the text says why."""
+    """A fault request is invalid. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class FaultTargets:
-    """Who can be broken: AZs of nodes and routers by id, and where nodes are told."""
+    """The AZ of each node and router, and the address of each node, all keyed by id."""
 
     nodes: Mapping[str, str]
     routers: Mapping[str, str]
@@ -38,13 +37,13 @@ class FaultTargets:
 
 
 def require_fault_token(request: Mapping[str, Any], fault_token: str) -> None:
-    """Raises Refusal unless the request's `token` is the cluster's. Without a `fault_token`, it always does."""
+    """Raise Refusal unless the request's `token` equals `fault_token`. An empty `fault_token` matches nothing."""
     if not fault_token or not hmac.compare_digest(str(request.get("token")).encode(), fault_token.encode()):
         raise Refusal(HTTPStatus.UNAUTHORIZED, WRONG_TOKEN)
 
 
 def fault_targets_of(settings: ClusterSettings, routing: PartitionMap | None, layout: Catalog) -> FaultTargets:
-    """The routers of the settings, and the nodes of the router's own map or of `layout`, whichever is newer."""
+    """Take the routers from the settings, and the nodes from `routing` or `layout`, whichever is newer."""
     zones = {node.id: node.az for node in layout.nodes or settings.nodes}
     addresses = {node.id: node.address for node in layout.nodes}
     if routing is not None and routing.version > layout.version:
@@ -55,7 +54,7 @@ def fault_targets_of(settings: ClusterSettings, routing: PartitionMap | None, la
 
 
 def rules_for(request: Mapping[str, Any], targets: FaultTargets) -> RulesByNode:
-    """What each node is told for a button. Raises InvalidFault."""
+    """Return the rules to send to each node for a fault request. Raises InvalidFault."""
     action, target = request.get("action"), str(request.get("target", ""))
     if action in ("kill", "pause") and target not in targets.nodes:
         raise InvalidFault(f"node {target!r} does not exist in this cluster")
@@ -84,7 +83,7 @@ def _number(request: Mapping[str, Any], name: str, maximum: float) -> float:
 def apply_fault(
     request: Mapping[str, Any], targets: FaultTargets, token: str, certificates: Certificates | None = None
 ) -> dict[str, str]:
-    """Do what a button asks for; by node why it did not take part, or "". Raises InvalidFault."""
+    """Inject or heal a fault. Returns each node's error, or "" for success. Raises InvalidFault."""
     requests: dict[str, Any]
     if request.get("action") == "heal":
         requests = {node: pb.ClearFaultsRequest() for node in targets.nodes}

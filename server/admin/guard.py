@@ -1,11 +1,8 @@
-"""Who may ask the console what: the defence of a port that can read all data and break nodes.
+"""Protects the admin port, which can read all data and inject faults, against cross-site requests. Pure.
 
-Called by server.admin.app for every request but `/metrics`. Pure. Invariant: a page of another site, open in the
-browser of somebody who can reach this port, reads nothing and changes nothing here.
-
-Three doors: the Host must be one that no stranger's name server can point at us (DNS rebinding); what the browser says
-of where a request comes from must be this page; what changes or reads items carries a token that only this page was
-given.
+Invariant: a page from another site can neither read nor change anything, even if its browser can reach this port. There
+are three checks. The Host header must be a name that an attacker's DNS server cannot point at this router (DNS
+rebinding). The request's origin must be the console. A POST must carry the token that is embedded in the page.
 """
 
 from __future__ import annotations
@@ -16,14 +13,14 @@ from collections.abc import Collection, Mapping
 from urllib.parse import urlsplit
 
 TOKEN_HEADER = "HTTP_X_TRIZONE_CONSOLE"
-# What Sec-Fetch-Site says of our own page, and of an address typed in by a person.
+# The values of Sec-Fetch-Site for the console's own page, for a typed URL, and for a client that is not a browser.
 _OWN_SITE = ("same-origin", "none", "")
 
 
 def is_known_host(header: str, names: Collection[str]) -> bool:
-    """Is the Host header an IP address, `localhost` or one of the configured `names`?
+    """Whether the Host header is an IP address, `localhost` or one of the configured `names`.
 
-    A stranger's page reaches us under its own name only, whatever address that name has by now.
+    An attacker's page always sends its own domain as the host, even if that domain now resolves to this router.
     """
     try:
         host = urlsplit(f"//{header}").hostname or ""
@@ -39,7 +36,7 @@ def is_known_host(header: str, names: Collection[str]) -> bool:
 
 
 def is_own_page(environ: Mapping[str, str]) -> bool:
-    """Does the request come from the console's page, or from no page at all (curl, another router)?"""
+    """Whether the request comes from the console's page or from no page at all (curl, another router)."""
     if environ.get("HTTP_SEC_FETCH_SITE", "") not in _OWN_SITE:
         return False
     origin = environ.get("HTTP_ORIGIN")
@@ -50,5 +47,5 @@ def is_own_page(environ: Mapping[str, str]) -> bool:
 
 
 def has_token(environ: Mapping[str, str], token: str) -> bool:
-    """Does the request carry the token of this process's page? Compared in constant time."""
+    """Whether the request carries this process's console token. The comparison takes constant time."""
     return hmac.compare_digest(environ.get(TOKEN_HEADER, "").encode("latin-1", "replace"), token.encode())

@@ -1,7 +1,6 @@
-"""What the console remembers while no page is open: events, the samples of its charts, and since when a node is down.
+"""The console's history: events, chart samples and the start times of outages. Pure.
 
-Fed by server.admin.snapshots. Pure: time is an argument. It is kept in memory and bounded, so it starts again with the
-router's process.
+The history is recorded even while no page is open. It is bounded and kept in memory, so it is lost at a restart.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ class Observation:
     # The other routers whose admin port does not respond.
     silent_routers: frozenset[str] = frozenset()
     problems: Mapping[str, Problem] = field(default_factory=dict)
-    # The newest so far. It is empty until a node reports one.
+    # The newest catalog seen so far. It is empty until a node reports one.
     layout: Catalog = field(default_factory=Catalog)
 
 
@@ -100,7 +99,6 @@ class History:
             self._samples.popleft()
 
     def to_json(self) -> Json:
-        """Everything, for the page."""
         return {
             "events": list(self._events),
             # Each: time, requests/s, errors/s, median and 99th percentile latency, staleness, elections, throttled/s.
@@ -150,7 +148,7 @@ def _membership_changes(before: Catalog, now: Catalog) -> Iterator[Change]:
     old, new = node_progress.node_states(before), node_progress.node_states(now)
     for node in now.nodes:
         state = new[node.id]
-        # In the first layout, only a node that is still joining is new.
+        # When the first layout arrives, only nodes that are still joining count as new.
         is_new = node.id not in old and (bool(old) or state == "joining")
         if is_new:
             yield Change(GOOD, f"{node.id} joined in {node.az}")
@@ -160,7 +158,7 @@ def _membership_changes(before: Catalog, now: Catalog) -> Iterator[Change]:
 
 
 def _moves(before: Catalog, now: Catalog) -> Iterator[Change]:
-    """Completed moves are found by comparing replicas, because a small one starts and ends between two samples."""
+    """Yield events for replica moves. A small move can start and end between samples, so replicas are compared."""
     zones = {node.id: node.az for node in (*before.nodes, *now.nodes)}
     earlier = {partition.id: partition for partition in before.partitions}
     for partition in now.partitions:
@@ -180,7 +178,7 @@ def _moves(before: Catalog, now: Catalog) -> Iterator[Change]:
 
 
 def _splits(before: Catalog, now: Catalog) -> Iterator[Change]:
-    """A split usually starts and ends between two samples. Those in the first layout are not news."""
+    """Yield events for splits, which usually start and end between samples. Splits in the first layout are skipped."""
     earlier = {partition.id: partition for partition in before.partitions}
     for one in now.partitions:
         if earlier and one.parent and one.id not in earlier:
@@ -191,7 +189,7 @@ def _splits(before: Catalog, now: Catalog) -> Iterator[Change]:
 
 
 def _faults(nodes: Sequence[Json]) -> set[str]:
-    """Injected faults in words. The many rules that cut off or delay an AZ count as one fault."""
+    """Describe the injected faults. All the rules that cut off or delay one AZ count as one fault."""
     zone_faults = {
         f"{prefix}-{node['az']}-": f"{node['az']} is {effect}"
         for node in nodes
@@ -216,7 +214,7 @@ def _fault_changes(before: Observation, now: Observation) -> Iterator[Change]:
 
 
 def _leader_changes(before: Observation, now: Observation) -> Iterator[Change]:
-    """Partitions whose leadership moved between the same two nodes share an event."""
+    """Yield one event for all partitions whose leadership moved between the same two nodes."""
     leaders = {partition["id"]: partition["leader"] for partition in before.partitions}
     moves: dict[tuple[str, str], dict[int, int]] = {}
     for partition in now.partitions:

@@ -18,7 +18,7 @@ from services.capacity.history import save_now
 from services.capacity.keys_api import describe_keys
 from services.jobs.cluster import Cluster
 
-# In progress at once. Each holds the history of a table in memory.
+# The limit on concurrent reports. Each report holds a table's consumption history in memory.
 REPORTS_MAX: Final = 4
 # The extra time for reading and replaying a long history.
 REPORT_MARGIN_S: Final = 30.0
@@ -33,7 +33,7 @@ class KeysBridge(LoopBridge):
         self._free = threading.Semaphore(REPORTS_MAX)
 
     def report(self, caller: Caller, body: Json, region: str) -> bytes:
-        """The diagnosis of a table. `{"save_only": true}` only saves what this router has counted. Raises Refusal."""
+        """Return a table's diagnosis. `{"save_only": true}` only saves this router's counts. Raises Refusal."""
         if body == {"save_only": True}:
             return orjson.dumps(self._run(self._save()))
         if not self._free.acquire(blocking=False):
@@ -48,7 +48,7 @@ class KeysBridge(LoopBridge):
         return {"saved": await save_now(self._cluster)}
 
     async def _report(self, caller: Caller, body: Json, region: str) -> Json:
-        # Like a client's region, it must not name the region of the hidden tables.
+        # Validate the region as for a client's request, so that it cannot be the region of the system tables.
         region = scope_of(f"console/0/{region}/dynamodb/aws4_request".encode()).region
         try:
             return await describe_keys(self._cluster, caller, region, body)

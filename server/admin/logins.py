@@ -53,12 +53,12 @@ class SecretStore(Generic[_T]):
         return secret
 
     def get(self, secret: str) -> _T | None:
-        """The value, unless the secret is unknown or has expired."""
+        """Return the value, or None if the secret is unknown or has expired."""
         with self._lock:
             return self._unexpired(self._entries.get(_digest(secret)))
 
     def take(self, secret: str) -> _T | None:
-        """Like `get`, but the secret is no longer valid afterwards."""
+        """Return the value and invalidate its secret. Returns None if the secret is unknown or has expired."""
         with self._lock:
             return self._unexpired(self._entries.pop(_digest(secret), None))
 

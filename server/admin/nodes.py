@@ -1,8 +1,7 @@
-"""Asks nodes how they are, and tells them what to break: the admin port's own calls, apart from the streams for data.
+"""The admin port's own calls to the nodes, which poll their status and inject faults.
 
-Used by server.admin.snapshots (state) and server.admin.faults. Runs in threads of the admin port. Invariant: a node
-that says nothing delays nobody: there is one question to each at a time, and what is not answered yet is read at a
-later snapshot.
+These calls run in the admin port's threads and do not use the data streams. Invariant: an unresponsive node does not
+delay snapshots. Each node has at most one request in flight, and a late response is read at a later snapshot.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _FAULT_REASONS = {
 
 
 class _Node:
-    """One node: its channel, the question that is under way, the last answer."""
+    """The polling state of one node: its channel, the call in flight and its latest snapshot."""
 
     def __init__(self, address: str, certificates: Certificates | None) -> None:
         self.channel = BlockingChannel(address, certificates)
@@ -40,7 +39,7 @@ class _Node:
         self.responded_s = 0.0
 
     def poll(self, finished: threading.Event) -> bool:
-        """Begin to ask, unless a question is under way; says which. Sets `finished` when the question has an end."""
+        """Request the node's status, and set `finished` when the call ends. Returns False if a call is in flight."""
         if self.call is not None:
             return False
         self.call = self.channel.start(ADMIN_STATUS, pb.StatusRequest(), pb.NodeStatus, limits.RESPONSE_S_MAX)
@@ -48,7 +47,7 @@ class _Node:
         return True
 
     def read(self, node_id: str, cluster_id: str, now_s: float) -> None:
-        """Take the answer if there is one by now."""
+        """Update the snapshot if the call in flight has finished."""
         if self.call is None or not self.call.done():
             return
         call, self.call = self.call, None
@@ -67,7 +66,7 @@ class _Node:
 
 
 class StateReader:
-    """What every node said last. One thread uses it."""
+    """Polls the nodes and keeps the latest status of each. Not thread-safe."""
 
     def __init__(self, cluster_id: str, clock: Clock, certificates: Certificates | None = None) -> None:
         self._certificates = certificates
@@ -77,7 +76,7 @@ class StateReader:
         self._finished = threading.Event()
 
     def poll(self, addresses: Mapping[str, str], wait_s: float) -> None:
-        """Begin to ask the nodes at these addresses by id, and wait for answers at most `wait_s`."""
+        """Request the status of the nodes in `addresses`, keyed by id, and wait up to `wait_s` for the responses."""
         for removed in self._nodes.keys() - addresses.keys():
             self._nodes.pop(removed).channel.close()
         awaited = []
@@ -87,7 +86,7 @@ class StateReader:
                 if known is not None:
                     known.channel.close()
                 known = self._nodes[node_id] = _Node(address, self._certificates)
-            # Who has not answered the last question yet is not waited for again.
+            # Do not wait again for a node whose previous call is still in flight.
             if known.poll(self._finished):
                 awaited.append(known)
         until_s = self._now_s() + wait_s
@@ -97,7 +96,7 @@ class StateReader:
             self._finished.clear()
 
     def read(self) -> dict[str, NodeSnapshot]:
-        """What is known of each node now."""
+        """Return the latest snapshot of each node, keyed by id."""
         now_s = self._now_s()
         snapshots = {}
         for node_id, node in self._nodes.items():
@@ -117,7 +116,7 @@ class StateReader:
 def send_fault_requests(
     addresses: Mapping[str, str], requests: Mapping[str, Any], token: str, certificates: Certificates | None = None
 ) -> dict[str, str]:
-    """Send each node its SetFaultsRequest or ClearFaultsRequest, all at once; by node why it did not take it, or ""."""
+    """Send each node its SetFaultsRequest or ClearFaultsRequest in parallel. Returns each node's error, or ""."""
     metadata = ((FAULT_TOKEN_METADATA, token),)
     with closing(Channels({node: addresses[node] for node in requests}, certificates)) as channels:
         waiting = {}

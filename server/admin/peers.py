@@ -1,7 +1,7 @@
-"""Whose process is at the other end of a connection within this machine: the kernel's table of sockets says it.
+"""Finds the user who owns the other end of a local connection, using the kernel's socket tables.
 
-Called by server.admin.console, which lends the fault token to nobody but the router's own user. Invariant: where it
-cannot be known (another machine, another system than Linux, a connection that its peer has closed) the answer is no.
+The console supplies the fault token only for the router's own user. Invariant: if the owner cannot be determined (a
+remote peer, a system other than Linux, a closed connection), the peer is treated as a different user.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from collections.abc import Iterable
 
 from runtime.system.machine import SOCKET_TABLES
 
-# Address and port of one end of a connection, as `getsockname` and `getpeername` begin.
+# A host and port: the first two fields that `getsockname` and `getpeername` return.
 SocketAddress = tuple[str, int]
 _WORD_BYTES = 4
-# A socket that its process has closed has another state, and seems to be root's.
+# Only established sockets count, because a socket that its process has closed appears to belong to root.
 _ESTABLISHED = "01"
 
 
 def is_own_user(peer: SocketAddress, own: SocketAddress) -> bool:
-    """Does the process at `peer`, connected to our `own` end, run as the same user as this one?"""
+    """Whether the process at `peer`, which is connected to `own`, runs as the same user as this process."""
     for table in SOCKET_TABLES:
         try:
             lines = table.read_text(encoding="ascii").splitlines()[1:]
@@ -33,12 +33,12 @@ def is_own_user(peer: SocketAddress, own: SocketAddress) -> bool:
 
 
 def user_of(lines: Iterable[str], local: SocketAddress, remote: SocketAddress) -> int | None:
-    """Whose the open socket with these ends is, by the lines of a socket table; None: there is none. Pure."""
+    """Return the user id of the established socket with these addresses in a socket table, or None. Pure."""
     wanted = [(_unmapped(ipaddress.ip_address(host)), port) for host, port in (local, remote)]
     ports = tuple(f":{port:04X}" for _, port in wanted)
     for line in lines:
         _, one, other, state, _, _, _, user, *_ = line.split()
-        # Ports first: few lines are left whose addresses have to be read.
+        # Compare the ports first, so that few addresses need to be parsed.
         is_candidate = state == _ESTABLISHED and one.endswith(ports[0]) and other.endswith(ports[1])
         if is_candidate and [_parse_address(one), _parse_address(other)] == wanted:
             return int(user)
@@ -46,7 +46,7 @@ def user_of(lines: Iterable[str], local: SocketAddress, remote: SocketAddress) -
 
 
 def _parse_address(text: str) -> tuple[str, int]:
-    """`0100007F:1F40`: the address in words of this machine's byte order, and the port."""
+    """Parse an address such as `0100007F:1F40`: 32-bit words in host byte order, followed by the port."""
     address, port = text.split(":")
     words = bytes.fromhex(address)
     if sys.byteorder == "little":
@@ -55,6 +55,6 @@ def _parse_address(text: str) -> tuple[str, int]:
 
 
 def _unmapped(address: ipaddress.IPv4Address | ipaddress.IPv6Address) -> str:
-    """An IPv4 address within IPv6 is the IPv4 address."""
+    """Format an address, converting an IPv4-mapped IPv6 address to IPv4."""
     mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
     return str(mapped or address)

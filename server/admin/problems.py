@@ -1,7 +1,7 @@
 """Polls the state of triggers, backups, regions and encryption for the console's header.
 
-Used by server.admin.snapshots in its thread, which never waits for the result. A cluster without jobs and without other
-regions is checked without asking any node.
+The snapshot thread never waits for the result. A cluster without jobs or other regions is checked without querying any
+node.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ Check = Callable[[], Awaitable[list[Problem]]]
 
 
 def utc_text(time_ms: int) -> str:
-    """A time with its zone: the browser may be in another one than the router."""
+    """Format a time in UTC, because the browser and the router may be in different time zones."""
     return f"{datetime.fromtimestamp(time_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
 def checks_of(cluster: Cluster, mappings: Mappings) -> dict[str, Check]:
-    """By the console's page that shows the details."""
+    """Return the problem checks, keyed by the console view that shows their details."""
 
     async def triggers() -> list[Problem]:
         return list(trigger_problems(await mappings.status())) if work_indicators(cluster.copy) else []
@@ -59,7 +59,7 @@ def checks_of(cluster: Cluster, mappings: Mappings) -> dict[str, Check]:
 
 
 class ProblemReader:
-    """Runs checks on the router's event loop and keeps their latest results. One thread uses it."""
+    """Runs checks on the router's event loop and keeps their latest results. Not thread-safe."""
 
     def __init__(self, checks: Mapping[str, Check], loop: asyncio.AbstractEventLoop) -> None:
         self._checks = checks
@@ -69,7 +69,7 @@ class ProblemReader:
         self._found: dict[str, list[Problem]] = {page: [] for page in checks}
 
     def read(self, now_s: float, interval_s: float) -> dict[str, list[Problem]]:
-        """The latest results. Starts the checks again if they were last started `interval_s` ago."""
+        """Return the latest results, and restart the checks if `interval_s` has passed since they last started."""
         for page in [page for page, running in self._running.items() if running.done()]:
             self._found[page] = self._running.pop(page).result()
         if self._started_s is None or now_s - self._started_s >= interval_s:
@@ -83,10 +83,10 @@ class ProblemReader:
             async with asyncio.timeout(limits.PROBLEM_CHECK_S_MAX):
                 return await self._checks[page]()
         except (DynamoError, TimeoutError):
-            # A problem is not over just because the cluster does not respond.
+            # Keep the previous result: an unresponsive cluster does not mean that a problem is resolved.
             return self._found[page]
 
     def close(self) -> None:
-        """Cancel the checks that are running."""
+        """Cancel the running checks."""
         for running in self._running.values():
             running.cancel()

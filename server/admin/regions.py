@@ -1,6 +1,6 @@
-"""Regions and their links for the console's page, `trizone region` and Prometheus.
+"""Regions and their links, for the console, `trizone region` and Prometheus.
 
-Invariant: a scrape asks no other region, and without a global table neither the event loop nor a node.
+Invariant: a scrape never contacts another region. Without global tables, it uses neither the event loop nor a node.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class RegionBridge(LoopBridge, Collector):
     """Serves the region endpoints and the replication lag metric."""
 
     def report(self) -> bytes:
-        """What `trizone region --json` prints. Raises Refusal."""
+        """Return the report that `trizone region --json` prints. Raises Refusal."""
         return orjson.dumps(self._run(read_all(self._cluster)))
 
     def link(self, body: bytes) -> bytes:
@@ -34,13 +34,13 @@ class RegionBridge(LoopBridge, Collector):
         return orjson.dumps(result)
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
-        """Called by prometheus_client for each scrape."""
+        """Yield the replication lag metric. prometheus_client calls this for each scrape."""
         if all(table.global_table is None for table in self._cluster.copy.tables.by_id.values()):
             return
         try:
             replicas = self._run(read_own(self._cluster), READ_TIMEOUT_S)["replicas"]
         except Refusal:
-            # The other metrics matter most when the loop is stuck.
+            # Do not fail the scrape: the other metrics matter most when the event loop is stuck.
             return
         lags = GaugeMetricFamily(
             "trizone_region_lag_seconds",

@@ -6,7 +6,7 @@ from http import HTTPStatus
 
 
 class Refusal(Exception):
-    """An error response; the text is for people."""
+    """An error response, with a message for the user."""
 
     def __init__(self, status: HTTPStatus, text: str) -> None:
         super().__init__(text)

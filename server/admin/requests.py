@@ -1,8 +1,8 @@
 """The endpoint of `trizone requests` and of the console's Requests view.
 
 Invariant: an entry is shown only to a caller who could scan each of its tables now. The policies of a deleted or
-unknown table cannot be checked, so its entries are for the root only. If a deleted table had a customer managed key,
-they are for nobody, because the router does not notice when that key is disabled.
+unknown table cannot be checked, so only the root user sees its entries. If a deleted table had a customer managed key,
+its entries are hidden from everyone, because the router would not notice that key being disabled.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class RequestsBridge(LoopBridge):
         self._process = secrets.token_hex(8)
 
     def read(self, caller: Caller, request: Json) -> bytes:
-        """A page of the log. Raises Refusal."""
+        """Return a page of the request log. Raises Refusal."""
         if self._log is None:
             text = "this router keeps no request log, because fault injection is off"
             raise Refusal(HTTPStatus.BAD_REQUEST, text)

@@ -61,7 +61,7 @@ class ResetBridge(LoopBridge):
         }
 
     def revisions(self) -> bytes:
-        """The `tables`, in the form in which a reset takes them as `kept`. Raises Refusal."""
+        """Return the `tables` in the form that a reset accepts as `kept`. Raises Refusal."""
         return orjson.dumps(self._run(self._revisions()))
 
     async def _revisions(self) -> Json:

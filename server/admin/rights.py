@@ -1,7 +1,7 @@
-"""Checks the needs of server.admin.routes against a caller's policies.
+"""Checks the permissions that server.admin.routes lists against a caller's policies.
 
-Used by the threads of the admin port. Invariant: the root may use every route. It could delete any resource policy that
-denies it a table, and `trizone status` must work in spite of one.
+Invariant: the root user may use every route. It could delete any resource policy that denies it access to a table, and
+`trizone status` must work despite such a policy.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Require = Callable[[Caller, Iterable[Need], str], None]
 
 
 class Rights:
-    """`require` is that of the router's authorizer, and `tables` returns the tables of the current catalog."""
+    """Authorizes routes. `require` comes from the router's authorizer, and `tables` returns the current tables."""
 
     def __init__(self, require: Require, tables: Callable[[], TablesByName], own_region: str) -> None:
         self.tables = tables
@@ -29,7 +29,7 @@ class Rights:
         self._own_region = own_region
 
     def require(self, caller: Caller, needs: Iterable[Need], region: str = "") -> None:
-        """Raises Refusal with the message of the first denial. `region` is for resources that name none."""
+        """Raise Refusal with the first denial, if any. `region` applies to resources that have no region."""
         if caller.principal.is_root:
             return
         try:
@@ -38,7 +38,7 @@ class Rights:
             raise Refusal(HTTPStatus.FORBIDDEN, error.message) from error
 
     def require_route(self, caller: Caller, name: str) -> None:
-        """Raises Refusal unless the caller may use the route."""
+        """Raise Refusal unless the caller may use the route."""
         self._require_route(caller, routes.ROUTES[name])
 
     def sees_table_metrics(self, caller: Caller) -> bool:
@@ -55,7 +55,7 @@ class Rights:
         self.require(caller, routes.table_needs(route, tables, self._own_region))
 
     def denial(self, caller: Caller, *names: str) -> str:
-        """Why the caller may not use all of these routes; empty if it may."""
+        """Return the first denial among these routes, or "" if the caller may use them all."""
         try:
             for name in names:
                 self.require_route(caller, name)
@@ -65,7 +65,7 @@ class Rights:
 
 
 class SnapshotFilter:
-    """Removes from the snapshots of one open page what its caller may not see."""
+    """Filters the snapshots of one open page, removing what its caller may not see."""
 
     def __init__(self, rights: Rights, now_s: Callable[[], float]) -> None:
         self._rights = rights
@@ -74,12 +74,12 @@ class SnapshotFilter:
         self._sees_tables = False
 
     def apply(self, caller: Caller, snapshot: bytes) -> bytes:
-        """Raises Refusal once the caller may no longer see the cluster's state."""
+        """Return the filtered snapshot. Raises Refusal once the caller may no longer see the cluster's state."""
         if caller.principal.is_root:
             return snapshot
         self._rights.require_route(caller, routes.STATE)
         tables, now_s, last = self._rights.tables(), self._now_s(), self._checked
-        # The check takes time for every table, so its result is kept until something changes.
+        # The check visits every table, so its result is cached until the caller or the tables change, or it expires.
         if last is None or last[0] is not caller or last[1] is not tables or now_s > last[2]:
             self._sees_tables = not self._rights.denial(caller, *routes.SUMMARIZED)
             self._checked = caller, tables, now_s + limits.RIGHTS_CACHE_S

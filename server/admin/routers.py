@@ -1,7 +1,7 @@
-"""What the routers of the cluster say: what the others have counted, and whether each of them takes writes.
+"""Polls the other routers for their request counters, and all routers for whether they accept writes.
 
-Used by server.admin.snapshots. Invariant: a router that is slow or gone delays nobody for longer than
-limits.SNAPSHOT_WAIT_S; its answer is read at a later snapshot, or never.
+Invariant: a slow or unreachable router delays a read by at most limits.SNAPSHOT_WAIT_S. A late response is read at a
+later snapshot.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ class RouterCredentials:
     headers: Callable[[], Mapping[str, str]]
 
     def tls(self) -> ssl.SSLContext | None:
-        """Raises OSError."""
+        """Return the client TLS context, or None without certificates. Raises OSError."""
         return self.certificates.client_context("http/1.1") if self.certificates else None
 
 
 def _fetch_counters(router: RouterSettings, credentials: RouterCredentials) -> Counters:
-    """Raises OSError or ValueError."""
+    """Fetch another router's request counters. Raises OSError or ValueError."""
     tls = credentials.tls()
     url = http_url(router.http_host, router.metrics_port, "https" if tls else "http")
     client = HttpClient(url, limits.RESPONSE_S_MAX, bytes_max=limits.COUNTERS_BYTES_MAX, tls=tls, role=ROUTER)
@@ -47,20 +47,20 @@ def _fetch_counters(router: RouterSettings, credentials: RouterCredentials) -> C
 
 
 class CounterReader:
-    """Asks at each snapshot whoever has answered the question before. One thread uses it."""
+    """Polls other routers for their request counters, with one request in flight to each. Not thread-safe."""
 
     def __init__(self, routers: Sequence[RouterSettings], credentials: RouterCredentials) -> None:
         self._credentials = credentials
         self._routers = list(routers)[: limits.ROUTERS_POLLED_MAX]
         self._in_flight: dict[str, Future[Counters]] = {}
         self._new: list[Future[Counters]] = []
-        # Those whose last question failed or timed out.
+        # The routers whose last request failed to connect or timed out.
         self.silent: frozenset[str] = frozenset()
-        # Threads begin with the first question: a cluster of one router has none.
+        # The pool starts its threads on demand, so a cluster with one router has none.
         self._pool = ThreadPoolExecutor(limits.ROUTERS_POLLED_MAX, "console-counters")
 
     def poll(self) -> None:
-        """Begin to ask whoever has answered the question before."""
+        """Send a request to each router that has none in flight."""
         new = {
             router.id: self._pool.submit(_fetch_counters, router, self._credentials)
             for router in self._routers
@@ -70,7 +70,7 @@ class CounterReader:
         self._new = list(new.values())
 
     def read(self) -> dict[str, Counters]:
-        """The counters that have arrived since the last snapshot, by router."""
+        """Return the counters that have arrived since the last snapshot, keyed by router."""
         wait(self._new, limits.SNAPSHOT_WAIT_S)
         found = {}
         for name in [name for name, future in self._in_flight.items() if future.done()]:
@@ -82,12 +82,14 @@ class CounterReader:
         return found
 
     def close(self) -> None:
-        """Ask nobody any more."""
         self._pool.shutdown(wait=False, cancel_futures=True)
 
 
 class HealthReader:
-    """Asks every router whether it takes writes, this one too: it says the same to everybody. One thread uses it."""
+    """Polls every router for whether it accepts writes. Not thread-safe.
+
+    This router is also polled over HTTP, so that every console shows the same result for it.
+    """
 
     def __init__(self, routers: Sequence[RouterSettings], cluster_id: str, credentials: RouterCredentials) -> None:
         self._credentials = credentials
@@ -99,7 +101,7 @@ class HealthReader:
         self._pool = ThreadPoolExecutor(min(len(self._routers), limits.ROUTERS_POLLED_MAX), "console-health")
 
     def poll(self) -> None:
-        """Begin to ask whoever has answered the question before."""
+        """Send a request to each router that has none in flight."""
         self._new = []
         for router in self._routers:
             if router.id not in self._in_flight:
@@ -115,8 +117,8 @@ class HealthReader:
         return fetch_health(router.id, self._cluster_id, router.http_host, router.http_port, limits.RESPONSE_S_MAX, tls)
 
     def read(self) -> Mapping[str, RouterHealth]:
-        """What each router said last; before its first answer, that it was not heard."""
-        # Who has not answered an earlier question is not waited for again.
+        """Return each router's latest health. A router counts as not serving until its first response."""
+        # Do not wait again for requests that were sent for an earlier snapshot.
         wait(self._new, limits.SNAPSHOT_WAIT_S)
         for name in [name for name, future in self._in_flight.items() if future.done()]:
             self._latest[name] = self._in_flight.pop(name).result()
@@ -124,5 +126,4 @@ class HealthReader:
         return {router.id: self._latest.get(router.id, no_response) for router in self._routers}
 
     def close(self) -> None:
-        """Ask nobody any more."""
         self._pool.shutdown(wait=False, cancel_futures=True)

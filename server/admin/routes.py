@@ -18,18 +18,18 @@ STATE: Final = "/api/state"
 COUNTERS: Final = "/api/counters"
 SIGN_IN: Final = "/api/sign-in"
 RESET: Final = "/api/reset"
-# Followed by the name of an operation.
+# This prefix is followed by the name of an operation.
 DYNAMODB: Final = "/api/dynamodb/"
 
 
 @dataclass(frozen=True, slots=True)
 class Route:
     method: str
-    # Needed on the resource `*`. Empty: any principal may use the route.
+    # The action that is required on the resource `*`. If it is empty, any principal may use the route.
     action: str
     # Further actions on `*`.
     lists: tuple[str, ...] = ()
-    # Actions that are needed on every table, each with what follows the table's ARN in its resource.
+    # Actions that are required on every table, each with the suffix that its resource adds to the table's ARN.
     reads: tuple[tuple[str, str], ...] = ()
 
 
@@ -40,7 +40,7 @@ ROUTES: Final[Mapping[str, Route]] = {
     STATE: Route("GET", "trizone:DescribeCluster"),
     "/api/access": Route("POST", "trizone:DescribeCluster"),
     "/api/console-link": Route("POST", "trizone:SignInToConsole"),
-    # Its credential is the code of a link.
+    # The credential for this route is the code of a sign-in link.
     SIGN_IN: Route("POST", ""),
     "/api/sign-out": Route("POST", ""),
     "/api/session": Route("GET", ""),
@@ -80,7 +80,7 @@ ROUTES: Final[Mapping[str, Route]] = {
     "/api/faults": Route("POST", "trizone:InjectFault"),
     "/api/hold-write": Route("POST", "trizone:InjectFault"),
     "/api/links": Route("POST", "trizone:UpdateRegionLink"),
-    # It overrides deletion protection, which UpdateTable could switch off.
+    # A reset overrides deletion protection, so it requires UpdateTable, which could disable that protection.
     RESET: Route(
         "POST",
         "trizone:ResetCluster",
@@ -94,7 +94,7 @@ ROUTES: Final[Mapping[str, Route]] = {
     "/api/throttle": Route("POST", "trizone:UpdateThrottling", reads=_DESCRIBE),
     "/api/throttling": Route("POST", "trizone:DescribeThrottling", reads=_DESCRIBE),
 }
-# The metrics that name tables. A caller that may only use METRICS gets the others.
+# The route for metrics that name tables. A caller that may only use METRICS gets the other metrics.
 TABLE_METRICS: Final = Route("GET", "trizone:GetMetrics", reads=_DESCRIBE)
 # A snapshot of the cluster summarizes these reports.
 SUMMARIZED: Final = ("/api/backups", "/api/encryption", "/api/regions", "/api/triggers")
@@ -103,17 +103,17 @@ _JOB_ACTIONS: Final = {"export": "dynamodb:DescribeExport", "import": "dynamodb:
 
 
 def route_name(path: str) -> str:
-    """The key of a request's path in ROUTES, if it has one."""
+    """Return the key under which `path` is looked up in ROUTES."""
     return DYNAMODB if path.startswith(DYNAMODB) else path
 
 
 def own_needs(route: Route) -> list[Need]:
-    """What a route needs regardless of the tables."""
+    """Return the permissions that a route requires on the resource `*`."""
     return [Need(action, "*") for action in (route.action, *route.lists) if action]
 
 
 def table_needs(route: Route, tables: Iterable[tuple[str, str]], own_region: str) -> Iterator[Need]:
-    """What a route needs on `tables`, given as region and name.
+    """Yield the permissions that a route requires on `tables`, which are pairs of region and name.
 
     ListTables comes first, because the message of a later denial names a table.
     """
@@ -129,7 +129,7 @@ def table_needs(route: Route, tables: Iterable[tuple[str, str]], own_region: str
 
 
 def backup_needs(report: Mapping[str, Any]) -> Iterator[Need]:
-    """What the rows of a report of /api/backups need. Backups and jobs outlive their tables."""
+    """Yield the permissions to see the rows of a backup report. Backups and jobs can outlive their tables."""
     yield from (Need("dynamodb:DescribeBackup", backup["arn"]) for backup in report["backups"])
     for job in report["jobs"]:
         if action := _JOB_ACTIONS.get(job["kind"]):
@@ -145,7 +145,7 @@ def schedule_needs(request: Mapping[str, Any], region: str) -> list[Need]:
 
 
 def without_tables(snapshot: dict[str, Any]) -> dict[str, Any]:
-    """A snapshot for a principal that may not read all SUMMARIZED reports: nothing in it names a table."""
+    """Remove all table names from a snapshot, for a principal that may not read all SUMMARIZED reports."""
     history = snapshot["history"]
     return snapshot | {
         "problems": [one for one in snapshot["problems"] if one["page"] in ("cluster", "dax")],

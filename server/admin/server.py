@@ -1,7 +1,7 @@
-"""The admin port: a bounded number of threads, each answering one connection.
+"""The HTTP server of the admin port, with one thread per connection and a bounded number of threads.
 
-Started and stopped by server.router_process. Invariant: the event loop that answers DynamoDB clients does nothing for
-it but what server.admin.calls hands over; a peer that is slow, silent or gone costs one thread for a bounded time.
+Invariant: the event loop that serves DynamoDB clients does no I/O for this port. A slow, silent or vanished peer
+occupies one thread for a bounded time.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from server.admin.app import CONNECTION_ENDS
 log = get_logger()
 
 _DISCARDED_BYTES = 256 * 1024
-# For the thread of a disconnected peer to end.
+# How long to wait for the thread of a disconnected peer to exit.
 _THREAD_EXIT_S_MAX = 0.5
 
 
 class _LoggedExchange(Exchange):
-    """One request; what fails is one log line, not a traceback on standard error."""
+    """Handles one request, and logs a failure as one line instead of printing a traceback to standard error."""
 
     server_software = "trizone"
 
@@ -39,7 +39,7 @@ class _LoggedExchange(Exchange):
 
 
 class _DeadlineReader(io.RawIOBase):
-    """Reads a request that must be complete by a deadline, however slowly its bytes arrive, and of limited size."""
+    """Reads a request while enforcing a size limit and an overall deadline, however slowly the bytes arrive."""
 
     def __init__(self, connection: socket.socket, deadline_s: float, peers: WaitingPeers) -> None:
         self._peers = peers
@@ -70,7 +70,7 @@ class _Connection(QuietHandler):
     exchange_type = _LoggedExchange
 
     def handle_one_request(self) -> None:
-        """As the parent's, with a deadline for the request."""
+        """Handle a request that must arrive before a deadline."""
         server: Any = self.server
         self.rfile.close()
         deadline_s = SystemClock.monotonic() + server.request_s_max
@@ -78,7 +78,7 @@ class _Connection(QuietHandler):
         super().handle_one_request()
 
     def finish(self) -> None:
-        """Read on until the peer closes: a close with a body unread resets the connection, and the answer is lost."""
+        """Drain the socket until the peer closes. Closing with unread bytes resets it and loses the response."""
         super().finish()
         deadline_s = SystemClock.monotonic() + LINGER_MS_MAX / 1000
         server: Any = self.server
@@ -90,18 +90,18 @@ class _Connection(QuietHandler):
                     return
 
     def get_environ(self) -> dict[str, Any]:
-        """As the parent's, with both ends of the connection."""
+        """Add the peer's socket address and the local one to the WSGI environment."""
         ends = self.client_address[:2], self.connection.getsockname()[:2]
         return {**super().get_environ(), CONNECTION_ENDS: ends}
 
 
 class AdminServer(ThreadedServer):
-    """Refuses connections beyond the limit, and logs what fails."""
+    """A threaded server that refuses connections beyond the limit and logs failures."""
 
     request_queue_size = limits.CONNECTIONS_MAX
 
     def __init__(self, host: str, port: int, application: Application, tls: Tls | None, request_s_max: float) -> None:
-        """Begins to listen. Raises OSError when the port is taken."""
+        """Bind the port. Raises OSError if it is in use."""
         self.request_s_max = request_s_max
         self.peers = WaitingPeers(limits.CONNECTIONS_MAX)
         self._next_log_s = 0.0
@@ -109,7 +109,7 @@ class AdminServer(ThreadedServer):
         super().__init__(host, port, application, _Connection, tls=tls)
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        """A thread for the connection, if there is one left."""
+        """Start a thread for the connection, or close the connection if the limit is reached."""
         if not self._free.acquire(blocking=False) and not self._evict_waiting_peer():
             if (now_s := SystemClock.monotonic()) >= self._next_log_s:
                 self._next_log_s = now_s + limits.REFUSAL_LOG_INTERVAL_S
@@ -119,24 +119,24 @@ class AdminServer(ThreadedServer):
         try:
             super().process_request(request, client_address)
         except RuntimeError:
-            # No thread could be started: nobody else would give the place back.
+            # The thread that would have released the slot could not be started.
             self._free.release()
             raise
 
     def _evict_waiting_peer(self) -> bool:
-        """On a secure cluster, take the place of a peer that has not sent its request, or does not close."""
+        """On a secure cluster, take the slot of a peer that has not sent its request or has not closed."""
         is_secure = math.isfinite(self.request_s_max)
         return is_secure and self.peers.disconnect_oldest() and self._free.acquire(timeout=_THREAD_EXIT_S_MAX)
 
     def process_request_thread(self, request: Any, client_address: Any) -> None:
-        """In the thread of the connection."""
+        """Serve the connection in its own thread, and then release its slot."""
         try:
             super().process_request_thread(request, client_address)
         finally:
             self._free.release()
 
     def handle_error(self, _request: Any, _client_address: Any) -> None:
-        """A peer that is gone or slow is no error of ours; anything else is."""
+        """Log the current exception, unless it was caused by a slow or disconnected peer."""
         error = sys.exc_info()[1]
         if not isinstance(error, OSError):
             log.error("console_connection_failed", exc_info=error)

@@ -1,7 +1,7 @@
-"""Who sends a request to the admin port: the holder of an access key, of a session cookie, or of a certificate.
+"""Authenticates requests to the admin port by access key, session cookie or certificate.
 
-Invariants: on a cluster with an access file or certificates, a request without any of these is refused. A visitor's
-caller is looked up for every request, so a session follows the access file and ends when its key does.
+Invariants: on a cluster with an access file or certificates, a request without any of these is refused. Permissions are
+looked up for every request, so a session follows changes to the access file and ends when its key is revoked.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ Environ = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Visitor:
-    """`login` is None for the cluster's own authority: an operator, a router, or anyone on an open cluster."""
+    """An authenticated sender. `login` is None for an operator, a router, or anyone on an open cluster."""
 
     login: Login | None
     source_ip: str
     # The cookie's value, if the request belongs to a browser session.
     session: str = ""
-    # When the certificate that vouches for this visitor expires, by SignIn's clock.
+    # When the certificate that authenticated this visitor expires, on SignIn's clock.
     until_s: float = math.inf
 
     def __repr__(self) -> str:
@@ -46,12 +46,12 @@ class Visitor:
 
 
 def router_proof(gate: Gate) -> str:
-    """The value of ROUTER_HEADER. It gives access to the request counters only."""
+    """Return the value of ROUTER_HEADER, which grants access to the request counters only."""
     return hmac.digest(gate.access.accounts.session_secret.encode(), b"trizone counters", "sha256").hex()
 
 
 class SignIn:
-    """Thread-safe. Its methods raise Refusal."""
+    """Authenticates requests, and manages links and sessions. Thread-safe. Its methods can raise Refusal."""
 
     def __init__(self, gate: Gate | None, cookie_name: str, now_s: Callable[[], float], *, is_tls: bool) -> None:
         """Browsers do not separate cookies by port, so `cookie_name` must be unique to this router."""
@@ -68,14 +68,14 @@ class SignIn:
         )
 
     def identify(self, environ: Environ, route: str, body: bytes) -> Visitor:
-        """A signature takes precedence over a session, and a session over a certificate."""
+        """Authenticate a request by its signature, session cookie or certificate, in that order of precedence."""
         source_ip, role = environ.get("REMOTE_ADDR", ""), environ.get(ROLE, "")
         if not self.is_required or (route == METRICS and role):
             return Visitor(None, source_ip)
         if self._gate is not None and "HTTP_AUTHORIZATION" in environ:
             return Visitor(_verify(self._gate, environ, body, source_ip), source_ip)
         if (cookie := self._cookie_in(environ)) and (holder := self._sessions.get(cookie)):
-            # Conditions apply to the browser, not to the command that asked for the link.
+            # Policy conditions apply to the browser, not to the command that requested the link.
             user_agent = environ.get("HTTP_USER_AGENT", "")[:USER_AGENT_CHARACTERS_MAX]
             login = holder.login and replace(holder.login, source_ip=source_ip, user_agent=user_agent)
             return Visitor(login, source_ip, cookie, holder.until_s)
@@ -87,7 +87,7 @@ class SignIn:
         raise Refusal(HTTPStatus.UNAUTHORIZED, NOT_SIGNED_IN)
 
     def caller_of(self, visitor: Visitor) -> Caller:
-        """The visitor's rights at this moment."""
+        """Return the visitor's current principal and request context. Raises Refusal if its credential has expired."""
         if self._now_s() >= visitor.until_s or (visitor.session and self._sessions.get(visitor.session) is None):
             raise Refusal(HTTPStatus.UNAUTHORIZED, NOT_SIGNED_IN)
         if self._gate is None:
@@ -102,21 +102,21 @@ class SignIn:
             raise Refusal(HTTPStatus.UNAUTHORIZED, f"the access key is no longer valid: {error.message}") from error
 
     def new_link(self, visitor: Visitor) -> str:
-        """The code of a link that signs a browser in as `visitor`."""
+        """Return the code of a new one-time link that signs a browser in as `visitor`."""
         if visitor.session:
             # Otherwise a session could renew itself forever.
             raise Refusal(HTTPStatus.FORBIDDEN, "a console session cannot create links; run `trizone console`")
         return self._add(self._links, visitor, "unused links")
 
     def start_session(self, code: str) -> tuple[str, str]:
-        """Use up a link. Returns the header that sets the session's cookie."""
+        """Redeem a link's code, and return the header that sets the session cookie."""
         if (holder := self._links.take(code)) is None:
             text = "this link has expired or has already been used; run `trizone console` for a new one"
             raise Refusal(HTTPStatus.UNAUTHORIZED, text)
         return self._set_cookie(self._add(self._sessions, holder, "sessions"), limits.SESSION_S)
 
     def end_session(self, visitor: Visitor) -> tuple[str, str]:
-        """Returns the header that removes the cookie."""
+        """Invalidate the session, and return the header that removes its cookie."""
         self._sessions.take(visitor.session)
         return self._set_cookie("", 0)
 

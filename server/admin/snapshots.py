@@ -1,7 +1,7 @@
-"""One snapshot of the cluster: nodes, partitions, routers and requests as the JSON that the console's page draws.
+"""Takes snapshots of the nodes, partitions, routers and request rates, as JSON for the console.
 
-Made by server.admin.console, called by server.admin.watcher in its thread. Invariant: what belongs to
-the event loop is only read, and only where it is replaced as a whole or is a plain number.
+This code runs in the thread of server.admin.watcher. Invariant: it never writes state that belongs to the event loop,
+and reads such state only if it is a plain number or is replaced as a whole.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ from wire.router_health import OWN_REASONS, RouterHealth
 
 
 class RouterContext:
-    """What the router knows of the cluster without asking anybody."""
+    """The router's settings and cached view of the cluster, which can be read without network calls."""
 
     def __init__(
         self, settings: ClusterSettings, router_id: str, core: RouterCore, folder: Path, credentials: RouterCredentials
@@ -57,15 +57,15 @@ class RouterContext:
         self.router_id = router_id
         self.core = core
         self._folder = folder
-        # The newest that a node has reported, or empty. The thread that takes snapshots replaces it as a whole.
+        # The newest catalog that a node has reported, or an empty one. The snapshot thread replaces it as a whole.
         self.layout = Catalog()
 
     def targets(self) -> FaultTargets:
-        """The routers of the settings, and the nodes of the newest catalog, or of the settings until there is one."""
+        """Return the routers and nodes. Nodes come from the newest catalog, or from the settings until there is one."""
         return fault_targets_of(self.settings, self.core.copy.partition_map, self.layout)
 
     def command(self, *words: str) -> str:
-        """The command line to show for these arguments of `trizone`."""
+        """Return the command line to show to the user for these arguments of `trizone`."""
         if not self._is_started_by_up():
             return shlex.join(["trizone", *words])
         command = Path(sys.executable).with_name("trizone")
@@ -75,7 +75,7 @@ class RouterContext:
         return (self._folder / "run" / f"{self.router_id}.pid").exists()
 
     def start_command(self, name: str) -> str:
-        """What a person types to start a process that has ended; empty when it was not `trizone up` that started it."""
+        """Return the command that restarts the process `name`, or "" if `trizone up` did not start it."""
         # A node that joined from elsewhere has no log in this folder.
         is_local = self._is_started_by_up() and (self._folder / "logs" / f"{name}.log").exists()
         return self.command("start", name) if is_local else ""
@@ -88,7 +88,7 @@ def _shortened(problem: Problem) -> Problem:
 
 
 class ClusterSnapshots:
-    """Takes snapshots, one after the other, in one thread."""
+    """Takes snapshots of the cluster and records its history. Not thread-safe."""
 
     def __init__(
         self, context: RouterContext, problems: ProblemReader, cluster_id: str, process_id: str, clock: Clock
@@ -102,14 +102,14 @@ class ClusterSnapshots:
         others = [router for router in settings.routers if router.id != own.id]
         self._states = StateReader(cluster_id, clock, context.credentials.certificates)
         self._counters = CounterReader(others, context.credentials)
-        # Itself where it is bound: its name may belong to a network that is cut off.
+        # Poll this router at its bind address, because its host name may belong to a network that is cut off.
         self._health = HealthReader(
             [own.model_copy(update={"http_host": own.bind_host}), *others], cluster_id, context.credentials
         )
         self._traffic = Traffic()
         self._lag_history = LagHistory()
         self._history = History(own.id)
-        # A layout's version and the number of its planned moves, which takes a while to compute.
+        # A cache of the layout's version and its number of planned moves, which is slow to compute.
         self._planned = (0, 0)
 
     @property
@@ -118,13 +118,13 @@ class ClusterSnapshots:
         return max(limits.RECORD_INTERVAL_S, limits.RECORD_INTERVAL_S_PER_PARTITION * count)
 
     def record(self) -> None:
-        """Only add to the history. Routers are not asked whether they take writes, which reads every partition."""
+        """Add to the history without building a snapshot. This skips the write check, which reads every partition."""
         self._observe(limits.RECORD_WAIT_S, limits.PROBLEM_INTERVAL_UNWATCHED_S)
 
     def _observe(
         self, wait_s: float, problem_interval_s: float
     ) -> tuple[Observation, list[pb.NodeStatus], dict[str, list[Problem]]]:
-        """The observation that was added to the history, the nodes' status, and problems by the page that has more."""
+        """Add an observation to the history. Returns it with the node statuses and the problems of each view."""
         core = self._context.core
         targets = self._context.targets()
         self._counters.poll()
@@ -157,7 +157,7 @@ class ClusterSnapshots:
         return seen, statuses, problems
 
     def take(self) -> bytes:
-        """Ask everybody and say how things are."""
+        """Poll all nodes and routers, and return a snapshot as JSON."""
         settings, copy = self._context.settings, self._context.core.copy
         self._health.poll()
         seen, statuses, problems = self._observe(limits.SNAPSHOT_WAIT_S, limits.PROBLEM_INTERVAL_S)
@@ -201,7 +201,7 @@ class ClusterSnapshots:
         )
 
     def _changes(self, layout: Catalog, statuses: list[pb.NodeStatus]) -> dict[str, Any]:
-        """The moves of replicas, and advice on nodes that are down or do not serve."""
+        """Return the replica moves, and advice about nodes that are down or not serving."""
         context = self._context
         if self._planned[0] != layout.version:
             self._planned = (layout.version, len(balance.planned_moves(layout)))
@@ -223,7 +223,7 @@ class ClusterSnapshots:
         layout = self._context.layout
         states, retired = node_progress.node_states(layout), node_progress.retired_nodes(layout)
         drawn = []
-        # By length first, so that n10 follows n9.
+        # Sort ids by length first, so that n10 follows n9.
         for node, az in sorted(targets.nodes.items(), key=lambda one: (one[1], len(one[0]), one[0])):
             if node in layout.former_nodes:
                 continue

@@ -33,7 +33,7 @@ class SplitBridge(LoopBridge):
         return orjson.dumps(self._run(self._split(request)))
 
     def key_hash(self, request: Json, region: str) -> bytes:
-        """The `hash` of the partition key `key` of `table`."""
+        """Return the `hash` of the partition key value `key` in `table`."""
         return orjson.dumps(self._run(self._key_hash(request, region)))
 
     async def _split(self, request: Json) -> Json:
@@ -57,7 +57,7 @@ class SplitBridge(LoopBridge):
 
 
 def plan_of(request: Json) -> pb.SplitPartition:
-    """The command for a request. Raises DynamoError."""
+    """Build the catalog command for a split request. Raises DynamoError."""
     partition, first_hash = request.get("partition"), request.get("first_hash")
     if type(partition) is not int or not 0 <= partition <= PARTITIONS_MAX:
         raise validation("partition must be the number of a partition")
@@ -67,7 +67,7 @@ def plan_of(request: Json) -> pb.SplitPartition:
 
 
 def hash_of(schema: KeySchema, text: str) -> bytes:
-    """The hash of a partition key that is written as in DynamoDB JSON. Raises DynamoError."""
+    """Return the hash of a partition key value that is written as in DynamoDB JSON. Raises DynamoError."""
     attribute = schema.partition
     try:
         key = {attribute.name: canonical_value({attribute.type: text})}
@@ -79,7 +79,7 @@ def hash_of(schema: KeySchema, text: str) -> bytes:
 
 
 def family_view(layout: pb.Catalog, nodes: list[NodeStatus]) -> list[dict[str, Any]]:
-    """The rows of the console's family tree."""
+    """Return the rows of the console's partition tree."""
     family = family_of(layout, nodes)
     lines = branches(family)
     return [

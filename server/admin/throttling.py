@@ -20,14 +20,14 @@ from wire import data_pb2 as pb
 from wire.channels import Channels, node_reply
 from wire.services import ADMIN_STATUS
 
-# How long a router that is connected gets to load the new catalog, and a node to say which routers have.
+# How long a connected router has to load the new catalog, and the timeout for a node to report which routers have.
 CONFIRM_S_MAX: Final = 3.0
 STATUS_S_MAX: Final = 1.0
 POLL_S: Final = 0.005
 
 
 def routers_behind(statuses: Iterable[pb.NodeStatus], version: int) -> list[str]:
-    """The connected routers and cache nodes that have not confirmed this catalog version to any node."""
+    """Return the connected routers and cache nodes that have not confirmed this catalog version to any node."""
     sessions = [router for status in statuses for router in status.routers]
     # A router's worker connects under the same id, and never confirms a version.
     confirmed = {one.router_id for one in sessions if one.catalog_version >= version}
@@ -40,13 +40,13 @@ class ThrottlingBridge(LoopBridge):
     def __init__(
         self, cluster: Cluster, wait_s: float, own_region: str, addresses: Callable[[], Mapping[str, str]]
     ) -> None:
-        """`addresses` returns those of the nodes, by id."""
+        """`addresses` returns the address of each node, keyed by id."""
         super().__init__(cluster, wait_s)
         self._own_region = own_region
         self._addresses = addresses
 
     def report(self) -> bytes:
-        """The switches."""
+        """Return the throttling switches of the cluster and its tables."""
         return orjson.dumps(self._run(describe_throttling(self._cluster)))
 
     def switch(self, request: Json) -> bytes:

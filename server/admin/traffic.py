@@ -1,7 +1,7 @@
-"""Request rates and latencies of the last seconds, from what every router counts since its start.
+"""Computes recent request rates and latencies from the cumulative counters of all routers. Pure.
 
-Fed by server.admin.watcher. Pure: time is an argument. Invariant: a router that started again, or was not heard for a
-while, makes no rate negative and none absurd: only what it counted between two snapshots is in.
+Invariant: only increases between two readings of the same router count. A router that restarted or was unreachable for
+a while therefore causes no negative rate.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from dynamo.throttling import THROTTLING_CODES
 from router.counts import LATENCY_BOUNDS_S, Counts
 from server.admin import limits
 
-# Operation -> answers by upper bound of their latency (the last: above all), then how many were errors.
+# For each operation: the number of responses in each latency bucket (the last is unbounded), then the error count.
 Counters = dict[str, list[int]]
 _BUCKETS = len(LATENCY_BOUNDS_S) + 1
-# Throttled requests are the errors of an entry of their own, because routers of older versions accept no other shape.
+# Throttled requests are sent as the error count of an extra entry, because older routers accept no other shape.
 _THROTTLED = " (throttled)"
 
 
 def read_counters(counts: Counts) -> Counters:
-    """What this router has counted. Called in a thread: it only reads integers."""
+    """Return this router's counters. It only reads integers, so it is safe to call from another thread."""
     errors: Counter[int] = Counter()
     throttled: Counter[int] = Counter()
     for (metric, code), number in list(counts.errors.items()):
@@ -37,7 +37,7 @@ def read_counters(counts: Counts) -> Counters:
 
 
 def checked_counters(value: Any) -> Counters:
-    """Counters as another router sent them. Raises ValueError when they are none."""
+    """Validate the counters that another router sent. Raises ValueError if they are malformed."""
     if not isinstance(value, dict) or not all(
         isinstance(numbers, list) and len(numbers) == _BUCKETS + 1 and all(type(number) is int for number in numbers)
         for numbers in value.values()
@@ -47,7 +47,7 @@ def checked_counters(value: Any) -> Counters:
 
 
 def _difference(now: Counters, before: Counters) -> Counters:
-    """What was counted in between; nothing for an operation whose numbers went back (the router started again)."""
+    """Subtract two readings. An operation whose counters decreased is left out, because the router has restarted."""
     found = {}
     for name, numbers in now.items():
         grown = [new - old for new, old in zip(numbers, before.get(name, [0] * len(numbers)), strict=True)]
@@ -57,7 +57,7 @@ def _difference(now: Counters, before: Counters) -> Counters:
 
 
 def quantile_ms(buckets: Sequence[int], share: float) -> float | None:
-    """The latency that `share` of all stayed below, linear within its bucket; None for none."""
+    """Return the latency at quantile `share`, interpolated linearly within its bucket, or None without samples."""
     total = sum(buckets)
     if not total:
         return None
@@ -72,25 +72,25 @@ def quantile_ms(buckets: Sequence[int], share: float) -> float | None:
 
 
 class Traffic:
-    """The counters of the last snapshots at every router."""
+    """A sliding window of the counters of all routers."""
 
     def __init__(self) -> None:
         self._snapshots: deque[tuple[float, dict[str, Counters]]] = deque()
 
     def add(self, now_s: float, routers: dict[str, Counters]) -> None:
-        """What each router that answered has counted by now."""
+        """Record the counters of each router that responded."""
         self._snapshots.append((now_s, routers))
         while len(self._snapshots) > 2 and self._snapshots[0][0] < now_s - limits.RATE_WINDOW_S:
             self._snapshots.popleft()
 
     def report(self) -> dict[str, Any]:
-        """Rates and quantiles of all routers together, and of each operation that was asked for."""
+        """Return the cluster's rates and latency quantiles, in total and for each operation that had requests."""
         first_s, _ = self._snapshots[0]
         last_s, _ = self._snapshots[-1]
         seconds = max(last_s - first_s, limits.SNAPSHOT_INTERVAL_S)
         summed: dict[str, list[int]] = {}
         for router in {router for _, routers in self._snapshots for router in routers}:
-            # A snapshot that timed out is left out: the next response has what was counted meanwhile.
+            # Skip snapshots in which the router timed out. Its next response includes the missed counts.
             readings = [routers[router] for _, routers in self._snapshots if router in routers]
             for before, now in pairwise(readings):
                 for name, grown in _difference(now, before).items():

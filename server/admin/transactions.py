@@ -1,7 +1,7 @@
-"""The transactions of the cluster for the console's page, asked of all nodes.
+"""Polls all nodes for their transactions, for the console.
 
-Made by server.admin.console, used by the threads of the admin port. Invariant: the nodes are asked once at a time and
-at most every REPORT_CACHE_S, however many pages are open; with none nobody is asked.
+Invariant: however many pages are open, the nodes are polled by one thread at a time and at most once per
+REPORT_CACHE_S. They are not polled while no page requests the report.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from wire.channels import Channels
 from wire.tls import Certificates
 from wire.transaction_reports import fetch_transactions
 
-# Half of how often a page asks.
+# Half of the interval at which a page polls.
 REPORT_CACHE_S = 0.5
 
 
 class TransactionReports:
-    """Asks the nodes, and keeps what they said for a moment."""
+    """Fetches the transaction report from the nodes and caches it briefly. Thread-safe."""
 
     def __init__(self, cluster_id: str, now_s: Callable[[], float], certificates: Certificates | None = None) -> None:
         self._cluster_id = cluster_id
@@ -33,7 +33,7 @@ class TransactionReports:
         self._fetched_s = 0.0
 
     def take(self, addresses: Mapping[str, str]) -> bytes:
-        """What the nodes at these addresses, by id, say: JSON as `trizone transactions --json` prints it."""
+        """Return the JSON that `trizone transactions --json` prints. `addresses` is keyed by node id."""
         with self._lock:
             if not self._report or self._now_s() - self._fetched_s >= REPORT_CACHE_S:
                 self._channels.set_addresses(addresses)

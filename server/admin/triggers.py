@@ -25,7 +25,7 @@ STREAMS_SHOWN_MAX = 100
 
 
 def trigger_status(mappings: Mappings, loop: asyncio.AbstractEventLoop, wait_s: float) -> bytes:
-    """What `trizone trigger --json` prints. Raises Refusal."""
+    """Return the report that `trizone trigger --json` prints. Raises Refusal."""
     try:
         return orjson.dumps(asyncio.run_coroutine_threadsafe(mappings.status(), loop).result(wait_s))
     except (DynamoError, TimeoutError) as error:
@@ -33,7 +33,7 @@ def trigger_status(mappings: Mappings, loop: asyncio.AbstractEventLoop, wait_s: 
 
 
 def stream_sizes(streams: Iterable[StreamInfo], nodes: Sequence[data_pb2.NodeStatus]) -> dict[str, Any]:
-    """The largest streams with the bytes of one copy and their unread shards, and what each node holds of all."""
+    """Report the size of one copy and the unread shards of the largest streams, and the stream bytes on each node."""
     by_partition: dict[int, Counter[str]] = {}
     held = {}
     for node in nodes:

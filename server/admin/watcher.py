@@ -1,7 +1,7 @@
-"""The thread that observes the cluster for the console, and hands its snapshots to every open page.
+"""The thread that polls the cluster for the console and publishes its snapshots to every open page.
 
-`Feed` is read by server.admin.app in the threads of the pages. While a page is open there are two snapshots a second.
-Otherwise the thread only records the history, less often and with fewer questions.
+While a page is open, the thread takes two snapshots a second. Otherwise it only records the history, less often and
+with fewer requests.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ log = get_logger()
 
 
 class Snapshots(Protocol):
-    """What the thread calls (server.admin.snapshots)."""
+    """The source of a Feed, implemented in server.admin.snapshots."""
 
     @property
     def record_interval_s(self) -> float:
@@ -30,7 +30,7 @@ class Snapshots(Protocol):
         ...
 
     def take(self) -> bytes:
-        """The same, and return the JSON for the page."""
+        """Add the cluster's current state to the history, and return it as JSON for the page."""
         ...
 
     def close(self) -> None:
@@ -39,11 +39,11 @@ class Snapshots(Protocol):
 
 
 class TooManyViewers(Exception):
-    """As many pages are open as may be."""
+    """VIEWERS_MAX pages are already open."""
 
 
 class Feed:
-    """The newest snapshot, for any number of readers up to VIEWERS_MAX."""
+    """Publishes the newest snapshot to at most VIEWERS_MAX readers."""
 
     def __init__(self, snapshots: Snapshots, clock: Clock) -> None:
         self._source = snapshots
@@ -57,13 +57,12 @@ class Feed:
         self._latest = b""
 
     def start(self) -> None:
-        """Start observing."""
         self._thread.start()
 
     def join(self) -> Generator[bytes]:
-        """The snapshots from now on; b"" when there was none for a while. Raises TooManyViewers before the first.
+        """Return a generator of new snapshots, with b"" as a keepalive. Raises TooManyViewers.
 
-        Ends when the feed is closed; close it to leave.
+        The generator ends when the feed is closed. Close the generator to unsubscribe.
         """
         with self._changed:
             if self._viewers >= limits.VIEWERS_MAX:
@@ -74,10 +73,10 @@ class Feed:
         with self._changed:
             self._viewers += 1
             if self._viewers == 1:
-                # What the last viewer saw may be old.
+                # The snapshot that was taken for the previous viewer may be stale.
                 self._latest = b""
                 self.hurry()
-            # The latest at once, if there is one of now.
+            # Deliver the latest snapshot immediately if it is current.
             seen = self._number - bool(self._latest)
         try:
             while True:
@@ -91,19 +90,19 @@ class Feed:
                 self._viewers -= 1
 
     def _next(self, seen: int) -> tuple[int, bytes]:
-        """The newest snapshot and its number, when it is another one than `seen` or after KEEPALIVE_S."""
+        """Wait up to KEEPALIVE_S for a snapshot newer than `seen`. Returns the latest number and snapshot."""
         with self._changed:
             self._changed.wait_for(lambda: self._is_closed or self._number != seen, limits.KEEPALIVE_S)
             return self._number, self._latest
 
     def hurry(self) -> None:
-        """Take the next snapshot at once: something was just changed."""
+        """Take the next snapshot immediately, for example after a fault was injected."""
         with self._changed:
             self._is_urgent = True
             self._changed.notify_all()
 
     def close(self) -> None:
-        """End every reader, and wait for the thread to end."""
+        """End all readers' generators, and wait for the thread to exit."""
         with self._changed:
             self._is_closed = True
             self._changed.notify_all()
@@ -127,10 +126,10 @@ class Feed:
             self._source.close()
 
     def _wait_until(self, due_s: float) -> bool:
-        """Return at that time, or earlier when hurried. False: the feed is closed."""
+        """Wait until `due_s`, or until a refresh is requested. Returns False if the feed is closed."""
         with self._changed:
             self._changed.wait_for(lambda: self._is_closed or self._is_urgent, max(0.0, due_s - self._now_s()))
-            # Before the snapshot: what is changed while it lasts needs another one.
+            # Clear the flag before the snapshot, so that a change during the snapshot triggers another one.
             self._is_urgent = False
             return not self._is_closed
 

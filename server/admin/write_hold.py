@@ -26,7 +26,7 @@ class WriteHoldBridge(LoopBridge):
         self._fault_token = fault_token
 
     def command(self, request: Json) -> bytes:
-        """Carry out the request's `command`, and return the `state` afterwards. Raises Refusal."""
+        """Run the request's `command`, and return the resulting `state`. Raises Refusal."""
         require_fault_token(request, self._fault_token)
         hold = self._hold
         commands = {"arm": hold.arm, "run": hold.run, "respond": hold.respond, "release": hold.release}

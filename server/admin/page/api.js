@@ -1,4 +1,4 @@
-// What the page asks the router: one stream of snapshots, and requests that carry this page's token.
+// The client of the router's API: one stream of snapshots, and requests that carry the console token.
 
 import { byId } from "./dom.js";
 
@@ -28,7 +28,7 @@ async function post(path, body, headers) {
   }
 }
 
-// One DynamoDB operation. An error has the service's own code and message.
+// Runs a DynamoDB operation. Throws an ApiError with DynamoDB's error code and message.
 export async function dynamodb(operation, request, region) {
   const began = performance.now();
   const { answer, text } = await post(`/api/dynamodb/${operation}`, request, regionHeader(region));
@@ -41,7 +41,7 @@ export async function dynamodb(operation, request, region) {
   return { value, tookMs: performance.now() - began, servedBy: answer.headers.get("X-Trizone-Served-By") };
 }
 
-// A function that runs operations in one region and resolves to their responses.
+// Returns a function that runs operations in one region and resolves to their responses.
 export const callsIn = (region) => async (operation, request) => (await dynamodb(operation, request, region)).value;
 
 export async function tableNames(region) {
@@ -55,7 +55,7 @@ export async function tableNames(region) {
   return names;
 }
 
-// What `trizone backup`, `region`, `transactions` and `trigger` print with --json.
+// These four return what `trizone backup`, `region`, `transactions` and `trigger` print with --json.
 export const backups = () => report("/api/backups");
 export const regions = () => report("/api/regions");
 export const transactions = () => report("/api/transactions");
@@ -81,7 +81,7 @@ export async function session() {
   return value;
 }
 
-// What a view says when its report could not be refreshed.
+// The message that a view shows when its report could not be refreshed.
 export const failureText = (error) => (error.status === 403 ? error.message : `Showing the last known state. ${error.message}`);
 
 async function report(path, request = {}, region = "") {
@@ -91,7 +91,7 @@ async function report(path, request = {}, region = "") {
   return value;
 }
 
-// A fault button. Gives by node why it did not take part, or "".
+// Injects a fault. Resolves to each node's error, or "" if the node accepted the request.
 export async function breakSomething(request, faultToken) {
   const { answer, text } = await post("/api/faults", request, faultToken ? { "X-Trizone-Fault-Token": faultToken } : {});
   const value = JSON.parse(text);
@@ -99,8 +99,8 @@ export async function breakSomething(request, faultToken) {
   return value.nodes;
 }
 
-// Calls `show` with each snapshot while the page is visible: a hidden one gives its connection back.
-// `checkSession` finds out whether a stream was refused because of who is signed in.
+// Calls `show` with each snapshot while the page is visible. A hidden page releases its connection. `checkSession`
+// determines whether a stream was refused because of the signed-in principal.
 export function watchCluster(show, checkSession) {
   let stream = null;
   let processId = null;
@@ -112,7 +112,7 @@ export function watchCluster(show, checkSession) {
     stream = new EventSource("/api/state");
     stream.onmessage = (event) => {
       const snapshot = JSON.parse(event.data);
-      // The router was started again: this page's token is of the process before.
+      // The router has restarted, so this page's token is no longer valid.
       if (processId && processId !== snapshot.process) location.reload();
       processId = snapshot.process;
       trouble.hidden = true;
@@ -122,7 +122,7 @@ export function watchCluster(show, checkSession) {
       trouble.textContent = "Lost the connection to the router. This page shows the last known state. Reconnecting…";
       trouble.hidden = false;
       byId("top").dataset.state = "bad";
-      // The browser gives up for good after an error status.
+      // The browser does not reconnect after an error status.
       if (stream?.readyState === EventSource.CLOSED) {
         close();
         checkSession().then((state) => {

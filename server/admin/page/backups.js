@@ -1,4 +1,4 @@
-// Time lines of tables with recovery, jobs, backups and schedules: asked for while they are looked at.
+// The Backups view: recovery timelines, jobs, backups and schedules. It polls while it is visible.
 
 import { backups, dynamodb } from "./api.js";
 import { h, setText } from "./dom.js";

@@ -10,7 +10,7 @@ export const consistencyChoice = () =>
 export const pageSizeChoice = () => h("select", {}, options(PAGE_SIZES, (value) => `${value} items`));
 
 export class Builder {
-  // `run()` is called when the person asks for items.
+  // `run()` is called when the user submits the form.
   constructor(table, run) {
     this.table = table;
     this.types = new Map(table.AttributeDefinitions.map((one) => [one.AttributeName, one.AttributeType]));
@@ -43,7 +43,7 @@ export class Builder {
     const sort = keyOf("RANGE");
     this.partition = { name: partition, type: this.types.get(partition), input: h("input", { placeholder: "empty to scan all items", autocomplete: "off" }) };
     this.sort = sort ? { name: sort, type: this.types.get(sort), ...valueFields(Object.keys(SORT_CONDITIONS), `${sort}, value`) } : null;
-    // Global indexes have no strong reads.
+    // Global indexes do not support strongly consistent reads.
     const isGlobal = source.kind === "global index";
     this.consistency.disabled = isGlobal;
     if (isGlobal) this.consistency.value = "eventual";
@@ -65,7 +65,7 @@ export class Builder {
     name.focus();
   }
 
-  // The request that the fields ask for.
+  // Builds the request from the form's fields.
   request() {
     const source = this.sources[this.source.value || 0];
     const texts = (fields) => [...fields.values.children].map((input) => input.value);
@@ -84,7 +84,7 @@ export class Builder {
   }
 }
 
-// A choice of conditions, and as many inputs as the chosen one takes.
+// Creates a drop-down list of conditions, with one input for each operand of the selected condition.
 function valueFields(conditions, label) {
   const values = h("span", { class: "joined" });
   const condition = h("select", { "aria-label": "Condition", onchange: () => show() }, options(conditions));

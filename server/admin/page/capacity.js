@@ -9,7 +9,7 @@ import { isTransient } from "./paging.js";
 import { regionSelect } from "./region_select.js";
 import { ThrottlingPanel } from "./throttling.js";
 
-// By length in seconds. A long window takes more work to read, so it is refreshed less often.
+// Time windows, keyed by their length in seconds. A long window is expensive to read, so it is refreshed less often.
 const WINDOWS = {
   60: { text: "1 minute", againMs: 2000 },
   300: { text: "5 minutes", againMs: 2000 },

@@ -38,7 +38,7 @@ export class Charts {
     const followers = snapshot.partitions.flatMap((one) => one.replicas).filter(isReplicaBehind);
     const last = followers.reduce((worst, one) => (worst && worst.behind_ms >= one.behind_ms ? worst : one), null);
     const { samples, chart_ms: spanMs, elections: terms } = snapshot.history;
-    // Whole minutes, as many as there are samples for: a young router's charts fill their width.
+    // Round the span of the samples up to whole minutes, so that the charts of a new router fill their width.
     const minutes = Math.max(1, Math.ceil(Math.min(spanMs, samples.at(-1)[0] - samples[0][0]) / MINUTE_MS));
     this.spanMs = minutes * MINUTE_MS;
     this.title = minutes === 1 ? "Last minute" : `Last ${minutes} minutes`;
@@ -60,7 +60,7 @@ export class Charts {
     const y = (value) => HEIGHT - 2 - ((HEIGHT - 6) * value) / (highest || 1);
     const marks = this.snapshots.flatMap((snapshot, index) =>
       snapshot.elections ? [svg("line", { class: "election", x1: x(index), x2: x(index), y1: 0, y2: HEIGHT })] : []);
-    // What is late or wrong has a colour only when there is something of it.
+    // Draw the warning and error lines only if they have a nonzero value.
     const drawn = chart.lines.filter(([kind, value]) => !["bad", "warn"].includes(kind) || this.snapshots.some(value));
     const lines = drawn.map(([kind, value]) => svg("path", { class: kind, d: path(this.snapshots.map(value), x, y) }));
     drawing.replaceChildren(...marks, ...lines);
@@ -68,7 +68,7 @@ export class Charts {
   }
 }
 
-// Why it is not known of all followers how far they are behind; empty when it is.
+// Returns the reason why the staleness of some follower is unknown, or "" if it is known for all.
 function unknownStaleness(snapshot) {
   const unheard = new Set(snapshot.partitions.flatMap((one) => one.replicas).filter((one) => one.role === "unknown").map((one) => one.node));
   if (unheard.size) return `${listed([...unheard].sort())} unreachable`;

@@ -23,7 +23,7 @@ const TABS = {
 
 const hashOf = (name, tab) => ["#data", name && encodeURIComponent(name), tab].filter(Boolean).join("/");
 
-// What the tabs are built from. They keep their state until it changes.
+// The properties of a table that the tabs depend on. The tabs keep their state until one of these changes.
 const shapeOf = (table) => JSON.stringify([table.TableArn, table.TableId, table.GlobalSecondaryIndexes?.map((one) => one.IndexName), table.StreamSpecification, table.LatestStreamArn]);
 
 export class DataView {

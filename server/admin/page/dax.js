@@ -9,7 +9,7 @@ const FIGURES = ["Hit rate", "Hits", "Misses", "Entries", "Size", "Limit", "Evic
 const TIME_UNITS = [[3_600_000, "h"], [60_000, "min"], [1000, "s"], [1, "ms"]];
 const ZERO_TTL = { item_cache: "no expiry", query_cache: "off" };
 
-// Exact, in the largest unit that allows it.
+// Formats a TTL in the largest unit that represents it exactly.
 function ttlText(cache, ttlMs) {
   if (!ttlMs) return ttlMs === null ? "–" : ZERO_TTL[cache];
   const [unit, name] = TIME_UNITS.find(([one]) => ttlMs % one === 0);
@@ -38,7 +38,7 @@ export class DaxView extends PolledView {
     super(root, dax);
     this.outcome = h("span", { role: "status" });
     this.button = h("button", { type: "button", onclick: () => this.flush() }, "Flush both caches");
-    // It stays hidden in a cluster without DAX, and for a principal that may not see the report.
+    // The content stays hidden in a cluster without DAX, and for a principal that may not see the report.
     this.content = h("div", { class: "dax", hidden: true }, h("div", { class: "tools" }, this.button, this.outcome));
     root.append(this.trouble, this.content);
     this.nodes = new Panel(this.content, "Cache nodes", ["Node", "AZ", "Role", "State", "Endpoint", "Connections"], ["Connections"]);
@@ -59,7 +59,7 @@ export class DaxView extends PolledView {
     this.queries.show(cacheRows(report, "query_cache"), "Serves Query and Scan. Writes do not update it.");
   }
 
-  // The button is not disabled meanwhile, because it would lose the focus.
+  // The button stays enabled during the flush, because a disabled button loses the focus.
   async flush() {
     if (this.isFlushing) return;
     this.isFlushing = true;

@@ -1,4 +1,4 @@
-// Makes and changes elements. Used by every view. Invariant: text from the cluster is always text, never markup.
+// Helpers that create and update elements. Invariant: text from the cluster is never interpreted as markup.
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -23,7 +23,7 @@ export function svg(tag, properties, ...children) {
 
 export const byId = (id) => document.getElementById(id);
 
-// Only when it differs: a screen reader and a selection notice every change.
+// Skips unchanged text, because any write disturbs screen readers and the user's selection.
 export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }

@@ -1,4 +1,4 @@
-// Dialogs that change data: one item as DynamoDB JSON, and a new table.
+// Dialogs that edit an item as DynamoDB JSON and create a table.
 
 import { dynamodb } from "./api.js";
 import { h } from "./dom.js";
@@ -38,7 +38,7 @@ export function openDialog(title, content, buttons) {
 
 export const keyOf = (table, item) => Object.fromEntries(table.KeySchema.map(({ AttributeName: name }) => [name, item[name]]));
 
-// `item` null: a new one. `changed()` is called after something was written.
+// Edits `item`, or creates a new item if it is null. `changed()` is called after each write.
 export function editItem(table, region, item, changed) {
   const empty = () => Object.fromEntries(table.KeySchema.map(({ AttributeName: name }) => {
     const { AttributeType: type } = table.AttributeDefinitions.find((one) => one.AttributeName === name);
@@ -57,7 +57,7 @@ export function editItem(table, region, item, changed) {
     const Item = parsed();
     const request = { TableName: table.TableName, Item };
     if (!item || JSON.stringify(keyOf(table, Item)) !== JSON.stringify(keyOf(table, item))) {
-      // Another key is another item: it must not replace one that nobody looked at.
+      // A changed key addresses a different item. Do not overwrite an item that the user has not seen.
       request.ConditionExpression = "attribute_not_exists(#key)";
       request.ExpressionAttributeNames = { "#key": table.KeySchema[0].AttributeName };
     }
@@ -79,7 +79,7 @@ export function editItem(table, region, item, changed) {
   const guard = openDialog(item ? "Item" : "New item", [hint, text], [remove, save].filter(Boolean));
 }
 
-// `made(name)` is called when the table exists.
+// `made(name)` is called once the table has been created.
 export function createTable(region, made) {
   const name = h("input", { required: true, autocomplete: "off" });
   const keys = ["Partition key", "Sort key (optional)"].map((label) => {

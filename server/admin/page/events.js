@@ -15,7 +15,7 @@ export class Events {
 
   update({ history }) {
     const fresh = history.events.filter((one) => one.number > (this.lastNumber ?? 0));
-    // What happened before the page was opened is listed, but not announced.
+    // Events from before the page was opened are listed but not announced.
     for (const one of fresh) this[this.lastNumber === null ? "list" : "add"](one, one.at_ms);
     this.lastNumber = fresh.at(-1)?.number ?? this.lastNumber;
   }
@@ -28,7 +28,7 @@ export class Events {
   add({ kind, text }, atMs = Date.now()) {
     this.list({ kind, text }, atMs);
     this.unsaid.push(text);
-    // Together, or one would cut the other off.
+    // Announce events in batches, because each announcement interrupts the previous one.
     this.timer ??= setTimeout(() => {
       byId("announcer").textContent = this.unsaid.join(". ");
       this.unsaid = [];

@@ -1,4 +1,4 @@
-// From the fields of the query builder to a request of DynamoDB, and from typed text to its values. Pure.
+// Builds DynamoDB requests and values from the fields of the query builder. Pure.
 
 export const SORT_CONDITIONS = {
   "=": (name, [value]) => `${name} = ${value}`,
@@ -22,19 +22,19 @@ export const valueCount = (condition) => ({ between: 2, exists: 0, "does not exi
 
 export const FILTER_TYPES = { S: "string", N: "number", BOOL: "boolean", B: "binary, base64" };
 
-// What was typed, as a DynamoDB value. The service judges it: a wrong number comes back as its own error.
+// Converts input text to a DynamoDB value. The router validates it, so an invalid number gets DynamoDB's own error.
 export function typed(type, text) {
   return { [type]: type === "BOOL" ? text.trim().toLowerCase() === "true" : text };
 }
 
-// Names and values that an expression refers to, each once.
+// Assigns placeholders to the attribute names and values of an expression.
 class Names {
   constructor() {
     this.names = {};
     this.values = {};
   }
 
-  // A path such as `address.lines[0]`: each name has its own placeholder.
+  // Replaces each name in a path such as `address.lines[0]` with its placeholder.
   name(path) {
     return path.split(".").map((step) => {
       const [, name, index] = step.match(/^(.*?)((?:\[\d+\])*)$/);
@@ -60,7 +60,7 @@ export function buildRequest(form) {
   if (form.index) request.IndexName = form.index;
   if (form.strong) request.ConsistentRead = true;
   const isQuery = form.partition.values[0] !== "";
-  // Key attributes have no paths: a dot in their name is part of it.
+  // A key attribute is not a path, so a dot is part of its name.
   const keyName = (name) => {
     const key = `#k${Object.keys(names.names).length}`;
     names.names[key] = name;
@@ -103,7 +103,7 @@ function byCodePoints(one, other) {
 
 export const keyNames = (table) => table.KeySchema.map((one) => one.AttributeName);
 
-// A value as a person reads it in a table cell.
+// Formats a value for display in a table cell.
 export function shown(value) {
   if (value === undefined) return "";
   const [[type, inner]] = Object.entries(value);

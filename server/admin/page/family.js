@@ -7,12 +7,12 @@ import { openDialog } from "./editor.js";
 import { bytes, count, plural, when } from "./format.js";
 
 const LINES = { "│": "through", "├": "fork", "└": "last" };
-// With the class of each column.
+// The column headings and their CSS classes.
 const HEADINGS = {
   "Partition": "", "Hash range": "range", "Hashes": "wide", "Share": "number", "Size": "number", "Ops/s": "number",
   "CPU": "number wide", "Origin": "origin",
 };
-// A bar for a very narrow range is still visible.
+// The minimum width, which keeps the bar of a very narrow range visible.
 const BAR_PERCENT_MIN = 0.5;
 
 const valueOf = (hash) => BigInt(`0x${hash}`);

@@ -1,4 +1,4 @@
-// Fault buttons: what they do, for how long, and how a killed node is started again.
+// The controls for injecting faults, and the instructions for restarting a killed node.
 
 import { ApiError, breakSomething } from "./api.js";
 import { h } from "./dom.js";
@@ -48,7 +48,7 @@ export class FaultControls {
       const nodes = await breakSomething(request, token);
       const refused = Object.entries(nodes).filter(([, why]) => why);
       const isDone = Object.keys(nodes).length > refused.length;
-      // Of links and healing nodes speak themselves; who is killed or stopped says nothing.
+      // Nodes report link faults and healing themselves. A killed or paused node cannot, so add the event here.
       if (!isDone || action === "kill" || action === "pause") this.events.add({ kind: "bad", text: said(request, isDone) });
       for (const [node, why] of refused) this.events.add({ kind: "bad", text: `fault request to ${node} failed: ${why}` });
     } catch (error) {
@@ -57,7 +57,7 @@ export class FaultControls {
     }
   }
 
-  // The router lends its token only to its own user on its own machine, and only on Linux.
+  // Prompts for the token, which the router supplies only for its own user on its own machine, and only on Linux.
   askToken({ action, target }, wrong) {
     const input = h("input", { type: "password", name: "token", required: true, autocomplete: "off" });
     const dialog = h("dialog", { "aria-labelledby": "token-title", onclose: () => dialog.remove() },
@@ -93,7 +93,7 @@ function select(values, chosen, text) {
   return h("select", {}, values.map((value) => h("option", { value, selected: value === chosen }, text(value))));
 }
 
-// How to start what has ended: below the map, for as long as it is down.
+// Shows below the map how to restart each node that is down.
 export class Restarts {
   constructor(root) {
     this.list = h("div", { class: "restarts", role: "status" });
@@ -115,7 +115,7 @@ export class Restarts {
 }
 
 function copyButton(node) {
-  // Browsers have a clipboard for safe origins only.
+  // Browsers provide the clipboard only in secure contexts.
   if (!navigator.clipboard) return null;
   const button = h("button", { type: "button", class: "quiet", "aria-label": `Copy the command that starts ${node.id}`, onclick: async () => {
     await navigator.clipboard.writeText(node.start_command);

@@ -6,11 +6,11 @@ import { attributeOf, columnsOf } from "./expressions.js";
 // A download is assembled in the browser's memory.
 export const DOWNLOAD_ITEMS_MAX = 100_000;
 export const DOWNLOAD_BYTES_MAX = 64 * 1024 * 1024;
-// As many columns as Excel opens. If attribute names are data, the number of cells is quadratic.
+// Excel opens at most this many columns. If attribute names are data, the number of cells is quadratic.
 const COLUMNS_MAX = 16_384;
 const CELLS_MAX = 20_000_000;
 const FORMULA_START = /^[=+\-@\t\r]/;
-// Without it, Excel does not read the file as UTF-8.
+// Excel reads a file as UTF-8 only if it starts with this mark.
 const BYTE_ORDER_MARK = "\ufeff";
 
 const jsonLine = (Item) => `${JSON.stringify({ Item })}\n`;
@@ -38,7 +38,7 @@ function csvField(value) {
 function csvLine(fields) {
   // A spreadsheet may also split at semicolons and tabs, and the text after one could be a formula.
   const line = fields.map((text) => (/[",;\t\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text)).join(",");
-  // Readers skip an empty line.
+  // CSV readers skip an empty line, so write an empty quoted field instead.
   return `${line || '""'}\r\n`;
 }
 

@@ -1,4 +1,4 @@
-// Numbers, times and lists for people. Pure.
+// Formats numbers, times and lists for display. Pure.
 
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const fine = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
@@ -24,7 +24,7 @@ export function duration(seconds) {
 
 export const clock = (atMs) => new Date(atMs).toLocaleTimeString("en-GB");
 
-// Local time as `trizone backup restore --at` takes it.
+// Formats a local time in the form that `trizone backup restore --at` accepts.
 export const moment = (atMs) => (atMs ? new Date(atMs).toLocaleString("sv-SE") : "–");
 
 // The time of day, with the date unless it is today.

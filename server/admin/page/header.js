@@ -16,9 +16,9 @@ export function showHeader(snapshot) {
   byId("dax-link").hidden = !snapshot.has_dax;
   document.title = `${needsAttention ? "(!) " : ""}${[region, cluster, "Trizone"].filter(Boolean).join(" · ")}`;
   byId("top").dataset.state = byId("summary").dataset.state = needsAttention ? "bad" : "up";
-  // As `trizone status` says it.
+  // The summary is the same text that `trizone status` prints.
   setText(byId("summary"), `${snapshot.summary}, ${count(snapshot.traffic.per_s)} requests/s`);
-  // Only when they change, so that a link keeps the focus.
+  // Redraw the problems only when they change, so that a link keeps the focus.
   if (shownProblems === JSON.stringify(problems)) return;
   shownProblems = JSON.stringify(problems);
   byId("problems").replaceChildren(...problems.map(problemRow));

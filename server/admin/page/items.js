@@ -22,14 +22,14 @@ export class ItemsTab {
     return this.results.show(read, position);
   }
 
-  // A row may be a part of its item (an index) or an old state of it (an eventual read), and saving replaces the whole
-  // item: so the whole one is edited, as it is now.
+  // Reads the full, current item before editing it. A row may be partial (from an index) or stale (from an eventually
+  // consistent read), and saving replaces the whole item.
   async openItem(row) {
     const { table, region, results: { element } } = this;
     element.querySelector(":scope > .error")?.remove();
     try {
       const { value } = await dynamodb("GetItem", { TableName: table.TableName, Key: keyOf(table, row), ConsistentRead: true }, region);
-      // Meanwhile another table was chosen, or a second click was faster.
+      // In the meantime, the user may have selected another table or opened a dialog with a second click.
       if (!element.isConnected || document.querySelector("dialog[open]")) return;
       if (value.Item) editItem(table, region, value.Item, () => this.show());
       else {

@@ -1,4 +1,4 @@
-// The page: which view is shown, the theme, and who is told of each snapshot.
+// The page's entry point. It switches views and themes, and passes each snapshot to the views.
 
 import { watchCluster } from "./api.js";
 import { BackupsView } from "./backups.js";
@@ -95,7 +95,7 @@ byId("theme").addEventListener("click", () => {
 const chosen = localStorage.getItem("theme");
 showTheme(chosen in THEMES ? chosen : "system");
 
-// Not by its hash, which names the view.
+// The skip link must not change the URL's hash, which selects the view.
 document.querySelector(".skip").addEventListener("click", (event) => {
   event.preventDefault();
   byId("main").focus();

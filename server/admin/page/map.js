@@ -1,4 +1,4 @@
-// Draws AZs, nodes, partitions and leaders as they are; a leader that moves is seen moving.
+// Draws the AZs, nodes, partitions and leaders, and animates changes of leader.
 // Invariant: elements are kept while the cluster has the same shape, so that focus and animations are preserved.
 
 import { h, setText, svg } from "./dom.js";
@@ -111,7 +111,7 @@ export class ClusterMap {
     this.bands.get(az).dataset.state = zone.card.dataset.state;
   }
 
-  // Where things are, from the width there is.
+  // Positions the rows and columns for the current width.
   layOut() {
     const { nodes, partitions } = this.snapshot;
     const width = this.grid.clientWidth;
@@ -153,7 +153,7 @@ export class ClusterMap {
     const x = at.get(partition.leader);
     row.leader.classList.toggle("absent", x === undefined);
     row.leader.dataset.node = partition.leader;
-    // Without a leader it stays where it was, unseen: the next one is seen coming from there.
+    // Without a leader, the hidden marker stays in place, so that it moves from there to the next leader.
     if (x !== undefined) row.leader.style.transform = `translate(${x}px, ${y}px)`;
     for (const replica of partition.replicas) {
       if (!at.has(replica.node)) continue;
@@ -174,7 +174,7 @@ export class ClusterMap {
     return cell;
   }
 
-  // `move`: the one that brings this replica here, if any.
+  // `move` is the replica move whose destination is this node, if there is one.
   drawReplica(cell, replica, move, x, y) {
     cell.group.setAttribute("transform", `translate(${x} ${y})`);
     // A node that is up may not have opened an arriving replica yet.
@@ -191,7 +191,7 @@ export class ClusterMap {
   }
 }
 
-// What every write leaves behind for a moment is no lag: only what was missing at an earlier snapshot, too.
+// Every write causes a brief lag, so a replica counts as behind only if it already was at an earlier snapshot.
 export const isReplicaBehind = (replica) => replica.lag > 0 && replica.behind_ms > 0;
 
 function describe(snapshot) {

@@ -15,7 +15,7 @@ export class Moves {
     if (planned) rows.push(h("li", { class: "more" }, `${plural(planned, "move")} still planned`));
     this.list.replaceChildren(...rows);
     this.list.hidden = !rows.length;
-    // Only when it changes, so that a selected command stays selected.
+    // Redraw the advice only when it changes, so that a selected command stays selected.
     if (this.shownAdvice === JSON.stringify(advice)) return;
     this.shownAdvice = JSON.stringify(advice);
     this.advice.replaceChildren(...advice.map((line) => h("p", {}, line)));

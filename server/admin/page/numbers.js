@@ -1,4 +1,4 @@
-// The same facts as the map and the charts, as tables: for reading exactly, and for screen readers.
+// Shows the data of the map and the charts as tables, for exact values and for screen readers.
 
 import { h, table } from "./dom.js";
 import { count, milliseconds } from "./format.js";

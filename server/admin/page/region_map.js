@@ -1,4 +1,4 @@
-// Regions on a ring, with an arrow for each direction in which writes travel. The tables beside it say the same in words.
+// Draws the regions on a ring, with an arrow for each direction of replication. The tables show the same data as text.
 
 import { svg } from "./dom.js";
 import { milliseconds } from "./format.js";
@@ -7,7 +7,7 @@ const LATE_MS = 1000;
 const BOX = { width: 148, height: 52 };
 const LABEL_HEIGHT = 20;
 const LETTER_WIDTH = 7.2;
-// Of an arrow from the line between the middles of its regions, and from their boxes.
+// An arrow's offset from the line between the centers of its regions, and its distance from their boxes.
 const ASIDE = 12;
 const GAP = 6;
 const NARROW_PX = 640;
@@ -23,14 +23,14 @@ function placeOf(number, total, isNarrow) {
   // Two regions do not fit side by side on a phone.
   if (isNarrow && total === 2) return { x: 0, y: 170 * number };
   const radius = total < 2 ? 0 : Math.max(150, 45 * total);
-  // A narrow ring is turned so that no two neighbours are side by side: their arrows would have no room.
+  // Rotate a narrow ring so that no two neighbors are side by side, which would leave no space for their arrows.
   const turn = isNarrow ? Math.PI / (total % 2 ? 2 : total) : 0;
   const angle = (2 * Math.PI * (number - 0.5)) / total + turn;
   const [wide, high] = isNarrow ? [0.8, 1.5] : [1.7, 1];
   return { x: wide * radius * Math.sin(angle), y: -high * radius * Math.cos(angle) };
 }
 
-// How far it is from a point inside a box, counted from the box's middle, to its edge.
+// Returns the distance in direction (dx, dy) from `point`, relative to a box's center, to the box's padded edge.
 function wayOut(point, dx, dy) {
   const along = (size, at, step) => (size / 2 + GAP - at * Math.sign(step)) / Math.abs(step);
   return Math.min(along(BOX.width, point.x, dx), along(BOX.height, point.y, dy));
@@ -44,9 +44,9 @@ function arrow(pair, from, to, pick) {
   const [begin, end] = [wayOut(aside, dx, dy), length - wayOut(aside, -dx, -dy)];
   const text = ["replicating", "unknown", "lost"].includes(pair.state) ? lagText(pair) : `${pair.state}, ${lagText(pair)}`;
   const width = text.length * LETTER_WIDTH + 14;
-  // Near the target: in the middle the two directions, and arrows that cross, would cover each other.
+  // Place the label near the target. In the middle, the labels of opposite or crossing arrows would overlap.
   const [onArrow, y] = at(begin + 0.7 * (end - begin));
-  // Away from the arrow of the other direction.
+  // Shift the label away from the opposite arrow.
   const x = onArrow + dy * (width / 2 - GAP);
   const shared = { class: "flow", "data-tone": toneOf(pair), "data-state": pair.state, onpointerup: () => pick([pair.source, pair.target]) };
   return {

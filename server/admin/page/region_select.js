@@ -1,4 +1,4 @@
-// The choice among the regions that have tables. It is hidden while there is only one.
+// The drop-down list of the regions that have tables. It is hidden while there is only one.
 
 import { OWN_REGION } from "./api.js";
 import { h } from "./dom.js";

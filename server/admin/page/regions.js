@@ -1,4 +1,4 @@
-// Regions, the lag between each two of them, and their global tables: asked for while they are looked at.
+// The Regions view: regions, the replication lag between them, and global tables. It polls while it is visible.
 
 import { regions, setLink } from "./api.js";
 import { h, setText } from "./dom.js";
@@ -20,7 +20,7 @@ function pairRow(table, pair) {
     h("td", { class: `said ${TEXT_CLASSES[toneOf(pair)]}` }, pair.state + more));
 }
 
-// Those that are disturbed, and those between the members of a table.
+// Returns the links that are delayed or paused, and the links between the regions of each global table.
 function linksOf(report) {
   const used = report.tables.flatMap(({ members }) => {
     const names = Object.keys(members);

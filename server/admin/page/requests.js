@@ -68,7 +68,7 @@ export class RequestsView {
     this.ask();
   }
 
-  // The cursor cannot outlive its router: a new process refuses this page's token, and the page reloads.
+  // The cursor never reaches a restarted router: the new process refuses this page's token, and the page reloads.
   async ask() {
     if (this.root.hidden || document.hidden || this.isPaused || this.isAsking) return;
     this.isAsking = true;
@@ -85,7 +85,7 @@ export class RequestsView {
   }
 
   add(found) {
-    // The list must have no gap, so it starts anew when the router has skipped to its newest entries.
+    // The list must have no gaps, so clear it when the router has skipped to its newest entries.
     if (found.cursor > this.cursor + found.requests.length + found.hidden + found.dropped) this.rows.replaceChildren();
     this.rows.prepend(...found.requests.map(requestRow).reverse());
     while (this.rows.children.length > ROWS_MAX) this.rows.lastChild.remove();

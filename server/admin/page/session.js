@@ -31,7 +31,7 @@ export async function checkSession(reason = "Your session has ended.") {
     showSignedIn(current);
     return current.state_denial ? "denied" : "signed in";
   } catch (error) {
-    // A router that cannot be reached says nothing about the session.
+    // A connection failure does not mean that the session has ended.
     if (error.status !== 401) return "signed in";
     showSignedOut(reason);
     return "signed out";
@@ -49,7 +49,7 @@ export async function startSession() {
     try {
       await signIn(code);
     } catch (error) {
-      // Do not carry on in an earlier session, which may belong to someone else.
+      // Do not fall back to an earlier session, which may belong to another user.
       showSignedOut(`Cannot sign in: ${error.message}.`);
       return "signed out";
     }

@@ -1,4 +1,4 @@
-// Triggers with their lag and errors, and streams with their sizes: drawn at each snapshot while they are looked at.
+// The Streams view: triggers with their lag and errors, and streams with their sizes. It updates while it is visible.
 
 import { triggers } from "./api.js";
 import { h } from "./dom.js";

@@ -65,7 +65,7 @@ export class ThrottlingPanel {
     this.set({ ...this.target, state: this.isOn === this.report.on ? word(!this.isOn) : "default" });
   }
 
-  // Changes are sent in order. The buttons are not disabled meanwhile, because they would lose the focus.
+  // Changes are sent in order. The buttons stay enabled, because a disabled button loses the focus.
   set(request) {
     this.sending = this.sending.then(() => this.send(request));
   }

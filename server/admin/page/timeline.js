@@ -1,5 +1,5 @@
-// The time line of one table with recovery: its changes, backups and missing times, and the second that is picked.
-// Invariant: a picked second stays what it is while the window moves on.
+// The recovery timeline of one table: its changes, backups and gaps, and the selected second.
+// Invariant: the selected second does not change as the recovery window advances.
 
 import { h, setText, svg } from "./dom.js";
 import { bytes, clock, moment, plural, tableName } from "./format.js";
@@ -11,7 +11,7 @@ const STEPS_S = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageD
 const within = (value, low, high) => Math.max(low, Math.min(high, value));
 const percent = (share) => `${100 * share}%`;
 
-// Changes in each of BARS equal parts of a time. Those of one stretch are taken as spread evenly over it.
+// Counts the changes in each of BARS equal intervals. The changes of an activity entry are spread evenly over its span.
 function bars(activity, fromMs, toMs) {
   const heights = Array(BARS).fill(0);
   const place = (atMs) => (BARS * (atMs - fromMs)) / (toMs - fromMs);
@@ -24,7 +24,7 @@ function bars(activity, fromMs, toMs) {
   return heights;
 }
 
-// Labels of whole seconds, each at its own place.
+// Creates the axis labels. Each is placed at the exact position of a whole second.
 function ticks(fromS, spanS, widthPx) {
   const label = spanS >= SPANS_S["1 day"] ? moment : clock;
   const parts = within(Math.floor(widthPx / LABEL_PX), 1, spanS);
@@ -37,10 +37,10 @@ function ticks(fromS, spanS, widthPx) {
 const key = (name, text) => h("li", {}, svg("svg", { "aria-hidden": "true" }, svg("rect", { class: name, x: 2, y: 2, width: 12, height: 12 })), text);
 
 export class Timeline {
-  // `restore` is called with the second.
+  // `restore(second)` is called with the selected time, in seconds since the epoch.
   constructor(arn, restore) {
     const name = tableName(arn);
-    // Nothing picked: the latest second, as it moves on.
+    // While this is null, the selection follows the latest restorable second.
     this.pickedS = null;
     this.facts = h("p", { class: "more" });
     this.span = h("select", { onchange: () => this.zoom() }, Object.keys(SPANS_S).map((text) => h("option", {}, text)));
@@ -92,7 +92,7 @@ export class Timeline {
     this.pick(Math.round(this.fromS + within((event.clientX - left) / width, 0, 1) * (this.toS - this.fromS)));
   }
 
-  // NaN while a typed time is not whole.
+  // `second` is NaN while the typed time is incomplete.
   pick(second) {
     this.pickedS = second;
     this.draw();
@@ -114,7 +114,7 @@ export class Timeline {
   draw() {
     const atS = within(this.chosenS || this.lastS, this.firstS, this.lastS);
     const spanS = within(this.lastS - this.firstS, 1, SPANS_S[this.span.value]);
-    // What is shown moves only when the second leaves it: else it would run away under the mouse.
+    // Scroll only when the selection leaves the visible range. Otherwise the timeline would move under the pointer.
     const isShown = this.fromS <= atS && atS <= this.fromS + spanS;
     this.fromS = within(isShown ? this.fromS : atS - Math.floor(spanS / 2), this.firstS, this.lastS - spanS);
     this.toS = this.fromS + spanS;

@@ -1,4 +1,4 @@
-// Transactions that hold items now, those that ended lately, and items in conflict: asked again while they are looked at.
+// The Transactions view: open and recently ended transactions, and items in conflict. It polls while it is visible.
 
 import { transactions } from "./api.js";
 import { h, setText, stackingTable } from "./dom.js";
@@ -54,7 +54,7 @@ export class TransactionsView {
     document.addEventListener("visibilitychange", () => this.ask());
   }
 
-  // Called whenever the view is shown or left.
+  // Called whenever the view is shown or hidden.
   ask() {
     clearTimeout(this.timer);
     if (!this.root.hidden && !document.hidden) this.load();
