@@ -26,12 +26,12 @@ class RunArena:
         self.target = target
         # Replaced for every injection: chaos.executor.
         self.rng = random.Random(0)
-        self.hit: dict[str, list[str]] = {}
+        self.victims_by_label: dict[str, list[str]] = {}
         self.events: list[Event] = []
         # Exit statuses that are right, by process.
-        self.expected_ends: dict[str, int] = {}
+        self.expected_exits: dict[str, int] = {}
         # Processes that may end so without the scenario's saying so.
-        self.explained: set[str] = set()
+        self.uncounted_exits: set[str] = set()
         self.injection = injection
         self._zero_s = time.monotonic()
         self.on_event: Callable[[Event], None] = lambda _event: None
@@ -49,14 +49,14 @@ class RunArena:
         leaders = {partition.id: partition.leader for partition in self.target.status().partitions}
         roster = self.target.roster
         replicas = {partition.id: partition.replicas for partition in roster.layout.partitions}
-        return ClusterView(roster.members, leaders, self.hit, former=roster.former, replicas=replicas)
+        return ClusterView(roster.members, leaders, self.victims_by_label, former=roster.former, replicas=replicas)
 
     def pick(self, text: str) -> list[str]:
         """The victims named by `text`, now."""
         down = frozenset(member.name for member in self.target.members if not self.target.is_running(member.name))
         return victims.choose(text, replace(self.view(), down=down), self.rng)
 
-    def say(self, kind: str, text: str) -> None:
+    def emit(self, kind: str, text: str) -> None:
         """A line for the report and the progress display."""
         event = Event(at_s=round(self.now_s(), 3), kind=kind, text=text)
         self.events.append(event)
@@ -64,13 +64,13 @@ class RunArena:
 
     def note(self, text: str) -> None:
         """A remark of a fault."""
-        self.say("note", text)
+        self.emit("note", text)
 
-    def expect_end(self, name: str, *, status: int, is_counted: bool = True) -> None:
+    def expect_exit(self, name: str, *, status: int, is_counted: bool = True) -> None:
         """This process will end by itself with this status."""
-        self.expected_ends[name] = status
+        self.expected_exits[name] = status
         if not is_counted:
-            self.explained.add(name)
+            self.uncounted_exits.add(name)
 
     def set_rules(self, node: str, rules: Sequence[Any]) -> None:
         """Add fault rules on a node."""
@@ -83,17 +83,17 @@ class RunArena:
         if self.injection is not None and self.target.is_running(node):
             self.injection.clear_rules(node, ids)
 
-    def bring_back(self, names: Sequence[str]) -> None:
+    def ensure_running(self, names: Sequence[str]) -> None:
         """Start those of `names` that do not run, except for nodes that were removed or lost in the meantime."""
         members = {member.name for member in self.target.members}
         missing = [name for name in names if name in members and not self.target.is_running(name)]
         if missing:
             self.target.start_processes(missing)
 
-    def wait(self, fact: Callable[[], bool], what: str, timeout_s: float) -> Steps:
-        """Steps until `fact`."""
+    def wait(self, condition: Callable[[], bool], what: str, timeout_s: float) -> Steps:
+        """Steps until `condition`."""
         deadline_s = time.monotonic() + timeout_s
-        while not fact():
+        while not condition():
             if time.monotonic() > deadline_s:
                 raise TargetError(f"timed out after {timeout_s:g} s waiting until {what}")
             yield

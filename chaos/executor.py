@@ -40,9 +40,9 @@ class InjectedFault:
     ended_s: float | None = None
 
     @property
-    def word(self) -> str:
+    def type_name(self) -> str:
         """kill, pause, ..."""
-        return self.state.word or type_name_of(type(self.planned.fault))
+        return self.state.type_name or type_name_of(type(self.planned.fault))
 
 
 class Executor:
@@ -58,13 +58,13 @@ class Executor:
         """`on_idle` is called between steps, may raise to end the run; `is_settled`: is the cluster whole and calm?"""
         self._is_settled = is_settled
         self._arena = arena
-        self._left = list(planned)
+        self._pending = list(planned)
         self._on_idle = on_idle
         self._running: list[InjectedFault] = []
         self.done: list[InjectedFault] = []
         # Over, but not mended yet.
         self.unhealed: list[InjectedFault] = []
-        self.troubles: list[str] = []
+        self.problems: list[str] = []
         self._waited_since_s: float | None = None
         self._leaderless_since_s: float | None = None
         # How much later than planned the last fault came. Those behind it come as much later: where a process takes
@@ -73,19 +73,19 @@ class Executor:
 
     def run(self, seconds: float) -> None:
         """Until every fault has been injected and healed, and `seconds` are over."""
-        while self._left or self._running or self._arena.now_s() < seconds:
+        while self._pending or self._running or self._arena.now_s() < seconds:
             self._on_idle()
             now_s = self._arena.now_s()
-            if self._left and self._left[0].at_s + self._late_s <= now_s and self._may_come(self._left[0]):
-                planned = self._left.pop(0)
+            if self._pending and self._pending[0].at_s + self._late_s <= now_s and self._is_ready(self._pending[0]):
+                planned = self._pending.pop(0)
                 if self._inject(planned):
                     continue
-                self._left.insert(0, planned)
+                self._pending.insert(0, planned)
             for running in list(self._running):
                 self._advance(running)
             time.sleep(self._pause_s())
 
-    def _may_come(self, planned: PlannedFault) -> bool:
+    def _is_ready(self, planned: PlannedFault) -> bool:
         """A fault that waits for a calm cluster waits for SETTLE_TIMEOUT_S at most, and is then told as a trouble."""
         if not planned.fault.when_settled or (not self._running and self._is_settled()):
             self._waited_since_s = None
@@ -94,7 +94,7 @@ class Executor:
         if self._waited_since_s is None:
             self._waited_since_s = now_s
         if now_s - self._waited_since_s > SETTLE_TIMEOUT_S:
-            self._trouble(
+            self._report_problem(
                 f"the cluster did not settle within {SETTLE_TIMEOUT_S:g} s before {type_name_of(type(planned.fault))}"
             )
             self._waited_since_s = None
@@ -102,7 +102,7 @@ class Executor:
         return False
 
     def _pause_s(self) -> float:
-        due_s = [planned.at_s + self._late_s for planned in self._left[:1]]
+        due_s = [planned.at_s + self._late_s for planned in self._pending[:1]]
         due_s += [running.began_s + (running.planned.for_s or 0.0) for running in self._running if not running.steps]
         next_s = min((moment - self._arena.now_s() for moment in due_s), default=STEP_INTERVAL_S)
         # A fault that waits for a calm cluster is due already: that must not become a tight circle.
@@ -126,15 +126,15 @@ class Executor:
                 self._running.remove(running)
                 return False
             self._leaderless_since_s = None
-            self._trouble(f"{running.word} could not be injected: {error}")
+            self._report_problem(f"{running.type_name} could not be injected: {error}")
             self._finish(running)
             return True
         self._leaderless_since_s = None
         self._late_s = max(0.0, running.began_s - planned.at_s)
         if fault.name:
-            arena.hit[fault.name] = list(running.state.victims)
+            arena.victims_by_label[fault.name] = list(running.state.victims)
         detail = f": {running.state.detail}" if running.state.detail else ""
-        arena.say("fault", f"{running.word} {running.state.words}{detail}")
+        arena.emit("fault", f"{running.type_name} {running.state.subject}{detail}")
         return True
 
     def _may_wait_for_leader(self) -> bool:
@@ -151,7 +151,7 @@ class Executor:
                 running.steps = None
             except FAULT_ERRORS as error:
                 running.steps = None
-                self._trouble(f"{running.word}: {error}")
+                self._report_problem(f"{running.type_name}: {error}")
             if running.steps is not None:
                 return
             if running.planned.for_s is None:
@@ -174,35 +174,37 @@ class Executor:
             # Whatever it is: others must be healed too, and this one is tried again.
             if running not in self.unhealed:
                 self.unhealed.append(running)
-            self._trouble(f"{running.word} {running.state.words} could not be healed: {error or type(error).__name__}")
+            self._report_problem(
+                f"{running.type_name} {running.state.subject} could not be healed: {error or type(error).__name__}"
+            )
             return
         if running in self.unhealed:
             self.unhealed.remove(running)
         running.ended_s = self._arena.now_s()
         outcome = "ended" if running.planned.fault.is_permanent else "healed"
-        self._arena.say("heal", f"{running.word} {running.state.words} {outcome}")
+        self._arena.emit("heal", f"{running.type_name} {running.state.subject} {outcome}")
 
     def heal_all(self) -> None:
         """Heal whatever is active or could not be healed before, the last first."""
-        self._left.clear()
+        self._pending.clear()
         unhealed = list(self.unhealed)
         for running in reversed(list(self._running)):
             self._finish(running)
         for running in reversed(unhealed):
             self._heal(running)
 
-    def _trouble(self, text: str) -> None:
-        if text not in self.troubles:
-            self.troubles.append(text)
-        self._arena.say("error", text)
+    def _report_problem(self, text: str) -> None:
+        if text not in self.problems:
+            self.problems.append(text)
+        self._arena.emit("error", text)
 
     def spans(self) -> list[FaultSpan]:
         """Every injection for the report, in order of time."""
         known = sorted([*self.done, *self._running], key=lambda running: running.began_s)
         return [
             FaultSpan(
-                name=running.word,
-                victim=running.state.words,
+                name=running.type_name,
+                victim=running.state.subject,
                 began_s=round(running.began_s, 3),
                 ended_s=round(running.ended_s if running.ended_s is not None else self._arena.now_s(), 3),
                 detail=running.state.detail,

@@ -32,13 +32,13 @@ class Measurements:
     # Processes that ended by themselves: (name, exit status), each.
     exits: Sequence[tuple[str, int | None]] = ()
     # Victims by the name of the fault.
-    hit: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    victims_by_label: Mapping[str, Sequence[str]] = field(default_factory=dict)
     # Nodes that rebuilt a replica, by what their logs say.
     rebuilt: Sequence[str] = ()
     # Troubles with injecting and healing, and what was left behind.
-    troubles: Sequence[str] = ()
+    problems: Sequence[str] = ()
     # None: no hot partition has split.
-    relief: HotThrottling | None = None
+    hot_writes: HotThrottling | None = None
 
 
 def evaluate(expect: Expectations, seen: Measurements) -> list[Expectation]:
@@ -57,9 +57,9 @@ def evaluate(expect: Expectations, seen: Measurements) -> list[Expectation]:
         wanted = f"at most {expect.failed_requests}"
         found.append(_expectation("failed_requests", wanted, str(failed), failed <= expect.failed_requests))
     if expect.throttled_percent_after_split is not None:
-        found += _throttling(expect.throttled_percent_after_split, seen.relief)
+        found += _throttling(expect.throttled_percent_after_split, seen.hot_writes)
     for name in expect.rebuilt:
-        victims = list(seen.hit.get(name, ()))
+        victims = list(seen.victims_by_label.get(name, ()))
         held = bool(victims) and all(victim in seen.rebuilt for victim in victims)
         measured = f"rebuilt: {', '.join(seen.rebuilt) or 'none'}"
         found.append(_expectation("rebuilt", f"{', '.join(victims) or 'no victims'} ({name})", measured, held))
@@ -91,18 +91,21 @@ def _locks(expect: Expectations, locks: Locks | None) -> list[Expectation]:
     return found
 
 
-def _throttling(percent_max: float, relief: HotThrottling | None) -> list[Expectation]:
+def _throttling(percent_max: float, hot_writes: HotThrottling | None) -> list[Expectation]:
     """The hot partition was throttled until it split, and hardly at all afterwards."""
     wanted = "at least one hot write before its partition splits"
-    if relief is None:
+    if hot_writes is None:
         return [_expectation("throttled", wanted, "the partition did not split", False)]
     before, after = (
         f"{throttled} of {counted(count, 'hot write')} ({throttled / max(1, count):.1%})"
-        for throttled, count in ((relief.throttled_before, relief.before), (relief.throttled_after, relief.after))
+        for throttled, count in (
+            (hot_writes.throttled_before, hot_writes.before),
+            (hot_writes.throttled_after, hot_writes.after),
+        )
     )
-    has_ended = relief.after > 0 and 100 * relief.throttled_after <= percent_max * relief.after
+    has_ended = hot_writes.after > 0 and 100 * hot_writes.throttled_after <= percent_max * hot_writes.after
     return [
-        _expectation("throttled", wanted, before, relief.throttled_before > 0),
+        _expectation("throttled", wanted, before, hot_writes.throttled_before > 0),
         _expectation("throttled_percent_after_split", f"at most {percent_max:g}%", after, has_ended),
     ]
 
@@ -165,8 +168,8 @@ def _gaps(name: str, bounds: Bounds, gaps: Sequence[Gap]) -> list[Expectation]:
 
 
 def _problems(seen: Measurements) -> Expectation:
-    measured = "; ".join(seen.troubles) or "no problems"
-    return _expectation("faults", "all injected, healed and cleaned up", measured, not seen.troubles)
+    measured = "; ".join(seen.problems) or "no problems"
+    return _expectation("faults", "all injected, healed and cleaned up", measured, not seen.problems)
 
 
 def _converged(expect: Expectations, seen: Measurements) -> Expectation:
@@ -178,9 +181,13 @@ def _converged(expect: Expectations, seen: Measurements) -> Expectation:
 
 def _exits(expect: Expectations, seen: Measurements) -> Expectation:
     """Exactly the processes that had to end by themselves did, with the right status."""
-    due = sorted((victim, status) for label, status in expect.node_exits.items() for victim in seen.hit.get(label, ()))
+    due = sorted(
+        (victim, status)
+        for label, status in expect.node_exits.items()
+        for victim in seen.victims_by_label.get(label, ())
+    )
     wanted = ", ".join(f"{name} with status {status}" for name, status in due) or "no process exits on its own"
     came = sorted((name, -1 if status is None else status) for name, status in seen.exits)
     measured = ", ".join(f"{name} with status {status}" for name, status in came) or "no exits"
-    labels_hit = all(seen.hit.get(label) for label in expect.node_exits)
+    labels_hit = all(seen.victims_by_label.get(label) for label in expect.node_exits)
     return _expectation("ends", wanted, measured, labels_hit and came == due)

@@ -227,14 +227,14 @@ def make_table(target: Target, region: str = DEFAULT_REGION) -> None:
     with _first_router(target) as http:
         for _ in range(TABLE_ATTEMPTS):
             try:
-                answer = http.call("CreateTable", request, region=region)
-                if answer.status != 200 and answer.error[0] != "ResourceInUseException":
-                    last = f"CreateTable: {answer.status} {answer.body[:200]!r}"
+                response = http.call("CreateTable", request, region=region)
+                if response.status != 200 and response.error[0] != "ResourceInUseException":
+                    last = f"CreateTable: {response.status} {response.body[:200]!r}"
                 else:
-                    answer = http.call("DescribeTable", {"TableName": TABLE}, region=region)
-                    if answer.status == 200 and answer.json["Table"]["TableStatus"] == "ACTIVE":
+                    response = http.call("DescribeTable", {"TableName": TABLE}, region=region)
+                    if response.status == 200 and response.json["Table"]["TableStatus"] == "ACTIVE":
                         return
-                    last = f"DescribeTable: {answer.status} {answer.body[:200]!r}"
+                    last = f"DescribeTable: {response.status} {response.body[:200]!r}"
             except ConnectionLost as lost:
                 last = str(lost)
             # The server tells nobody when a table turns active: it has to be asked again.

@@ -69,19 +69,19 @@ class LockWatch:
         self._ending.set()
         if self._thread.is_alive():
             self._thread.join(END_TIMEOUT_S)
-            self._look()
+            self._poll()
             # Clients are told of a cancelled transaction while its items are being freed.
             until_s = time.monotonic() + RELEASE_TIMEOUT_S
             while self._open and time.monotonic() < until_s:
                 time.sleep(POLL_INTERVAL_S)
-                self._look()
+                self._poll()
         self._channels.close()
 
     def _run(self) -> None:
         while not self._ending.wait(POLL_INTERVAL_S):
-            self._look()
+            self._poll()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         nodes = [member.name for member in self._target.members if not member.is_router]
         self._channels.set_addresses({node: join_address(*self._target.grpc_address(node)) for node in nodes})
         answers = fetch_transactions(self._channels, self._cluster_id, RESPONSE_TIMEOUT_S)

@@ -65,11 +65,11 @@ def _statistics(operations: Iterable[Operation]) -> _Statistics:
     failed = unknown = not_sent = 0
     times = []
     for operation in operations:
-        if operation.told is CallOutcome.OK:
+        if operation.outcome is CallOutcome.OK:
             times.append((operation.ended_s - operation.began_s) * 1000)
         elif not operation.was_sent:
             not_sent += 1
-        elif operation.told is CallOutcome.FAILED:
+        elif operation.outcome is CallOutcome.FAILED:
             failed += 1
         else:
             unknown += 1
@@ -99,7 +99,7 @@ def gaps(
     for operation in operations:
         if operation.is_probe:
             moments = successes[operation.kind, operation.partition].setdefault(operation.key, [])
-            if operation.told is CallOutcome.OK:
+            if operation.outcome is CallOutcome.OK:
                 moments.append(operation.ended_s)
     for by_key in successes.values():
         for moments in by_key.values():
@@ -132,7 +132,7 @@ def slowest_writes(
         led = led_by_victims.get(number, frozenset())
         for one in operations:
             is_inside = fault.began_s <= one.began_s and one.ended_s <= fault.ended_s
-            if is_inside and one.kind == "write" and one.told is CallOutcome.OK and one.partition in led:
+            if is_inside and one.kind == "write" and one.outcome is CallOutcome.OK and one.partition in led:
                 times[one.partition].append((one.ended_s - one.began_s) * 1000)
         if times:
             found[number] = max(percentile(sorted(own), 0.99) for own in times.values())

@@ -28,8 +28,8 @@ END_TIMEOUT_S = 10.0
 class Monitor:
     """Leaders and moves over time."""
 
-    def __init__(self, target: Target, say: Callable[[str, str], None]) -> None:
-        """`say` is called on the monitor's thread, with the kind and the text of an event."""
+    def __init__(self, target: Target, emit: Callable[[str, str], None]) -> None:
+        """`emit` is called on the monitor's thread, with the kind and the text of an event."""
         self._target = target
         self._ending = threading.Event()
         # The zero of time moves while the other thread looks.
@@ -40,12 +40,12 @@ class Monitor:
         self._terms: dict[int, int] = {}
         self.leaders: dict[int, str] = {}
         self.changes: list[LeaderChange] = []
-        self.move_log = MoveLog(partial(say, "move"))
-        self.split_log = SplitLog(partial(say, "split"))
+        self.move_log = MoveLog(partial(emit, "move"))
+        self.split_log = SplitLog(partial(emit, "split"))
 
     def start(self) -> None:
         """Look once now, then again and again."""
-        self._look()
+        self._poll()
         self._thread.start()
 
     def begin(self, zero_s: float) -> None:
@@ -61,7 +61,7 @@ class Monitor:
         self._ending.set()
         if self._thread.is_alive():
             self._thread.join(END_TIMEOUT_S)
-        self._look()
+        self._poll()
 
     @property
     def elections(self) -> int:
@@ -85,9 +85,9 @@ class Monitor:
 
     def _run(self) -> None:
         while not self._ending.wait(POLL_INTERVAL_S):
-            self._look()
+            self._poll()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         status = self._target.status(RESPONSE_TIMEOUT_S)
         with self._lock:
             self._note(status)

@@ -16,9 +16,9 @@ from wire import catalog_pb2 as pb
 class MoveLog:
     """The moves of one run."""
 
-    def __init__(self, say: Callable[[str], None]) -> None:
-        """`say` receives a line when a move starts and when it ends."""
-        self._say = say
+    def __init__(self, emit: Callable[[str], None]) -> None:
+        """`emit` receives a line when a move starts and when it ends."""
+        self._emit = emit
         self._replicas: dict[int, set[str]] = {}
         self._running: dict[int, Move] = {}
         self._ended: list[Move] = []
@@ -49,11 +49,11 @@ class MoveLog:
                 self._end(replace(missed, outcome="completed"))
             if planned:
                 self._running[number] = planned
-                self._say(f"{_described(planned)} started")
+                self._emit(f"{_described(planned)} started")
 
     def _end(self, move: Move) -> None:
         self._ended.append(move)
-        self._say(f"{_described(move)} {move.outcome}")
+        self._emit(f"{_described(move)} {move.outcome}")
 
 
 def _difference(partition: int, before: Set[str], after: Set[str], at_s: float) -> Move | None:

@@ -68,9 +68,9 @@ def check_outages(outages: Sequence[Outage], beats: Mapping[str, Sequence[Beat]]
                 wrong.append(f"{source} accepted no writes while {lost} was down")
                 continue
             for target in left:
-                looks = [one for one in pairs.get((source, target), ()) if one.is_answered and one.at_s <= ended_s]
+                samples = [one for one in pairs.get((source, target), ()) if one.is_answered and one.at_s <= ended_s]
                 # By more than rounding: one that lacks the first beat is complete until just then.
-                if target != source and not any(_complete_until_s(one) > done_s[0] + 0.01 for one in looks):
+                if target != source and not any(_complete_until_s(one) > done_s[0] + 0.01 for one in samples):
                     wrong.append(f"{target} received no writes from {source} while {lost} was down")
     detail = f"longest time without a write: {max(gaps_s) * 1000:.0f} ms" if gaps_s else "all regions were down"
     return verdict("other regions went on", wrong, detail)

@@ -81,7 +81,7 @@ class Run:
         self._scenario = scenario
         self._seed = seed
         self._target = target
-        self._saved = RunFolder(folder)
+        self._folder = RunFolder(folder)
         self._command = command
         self._rules = rules
         self._log = ClientLog()
@@ -91,7 +91,7 @@ class Run:
         self._locks: LockWatch | None = None
         self._load: WorkloadRunner | None = None
         self._machine: MachineWatch | None = None
-        self._executor = Executor(self._arena, plan(scenario, seed), self._look_for_ends, self._is_settled)
+        self._executor = Executor(self._arena, plan(scenario, seed), self._collect_exits, self._is_settled)
         self._exits: list[tuple[str, int | None]] = []
         self._verdicts: list[Verdict] = []
         self._converged_s: float | None = None
@@ -104,17 +104,17 @@ class Run:
     def run(self) -> RunResult:
         """The whole run. KeyboardInterrupt is raised on when everything has been cleaned up and saved."""
         began_at = datetime.now(UTC).isoformat(timespec="seconds")
-        self._saved.drop_old_logs()
+        self._folder.drop_old_logs()
         interrupted: KeyboardInterrupt | None = None
         try:
-            self._play()
+            self._run_phases()
         except (TargetError, CommandError) as error:
             self._broke = str(error)
-            self._arena.say("error", self._broke)
+            self._arena.emit("error", self._broke)
         except Exception as error:
             # A defect of this program: the history up to here is worth keeping, and the text says where it was.
             self._broke = f"{type(error).__name__}: {error}\n{traceback.format_exc()}"
-            self._arena.say("error", f"{type(error).__name__}: {error}")
+            self._arena.emit("error", f"{type(error).__name__}: {error}")
         except KeyboardInterrupt as error:
             self._broke = "interrupted"
             interrupted = error
@@ -122,16 +122,16 @@ class Run:
             self._clean_up()
         result = self._result(began_at)
         if not result.passed:
-            self._saved.keep_logs(self._target)
-        self._saved.write(result, self._log.calls, self._log.totals)
-        self._saved.write_stream(self._log.stream_records)
+            self._folder.keep_logs(self._target)
+        self._folder.write(result, self._log.calls, self._log.totals)
+        self._folder.write_stream(self._log.stream_records)
         if interrupted is not None:
             raise interrupted
         return result
 
     # --- the play ---------------------------------------------------------------------------------------------------
 
-    def _play(self) -> None:
+    def _run_phases(self) -> None:
         target = self._target
         target.start()
         self.live.phase = "waiting for the cluster to become healthy"
@@ -143,7 +143,7 @@ class Run:
         self._load.setup()
         for fault in self._scenario.faults:
             fault.prepare(self._arena)
-        self._monitor = self.live.monitor = Monitor(target, self._arena.say)
+        self._monitor = self.live.monitor = Monitor(target, self._arena.emit)
         self._monitor.start()
         if self._scenario.workload.transfers is not None:
             self._locks = LockWatch(target, target.roster.access.certificates)
@@ -166,7 +166,7 @@ class Run:
             self._locks.stop()
         self.live.phase = "checking the client history"
         target.wait_whole(HEALTHY_TIMEOUT_S)
-        self._look_for_ends()
+        self._collect_exits()
         self._verdicts += self._load.check()
         self._verdicts += [
             *verdicts.of_history(self._log.calls, self._log.totals),
@@ -203,33 +203,33 @@ class Run:
         began_s = time.monotonic()
         deadline_s = began_s + self._scenario.expect.converged_s
         healed_s = self._arena.now_s()
-        while (missing := self._lacking(healed_s)) and time.monotonic() < deadline_s:
-            self._look_for_ends()
+        while (missing := self._unconverged_reason(healed_s)) and time.monotonic() < deadline_s:
+            self._collect_exits()
             time.sleep(POLL_INTERVAL_S)
         if missing:
-            self._arena.say("error", f"replicas did not catch up in time: {missing}")
+            self._arena.emit("error", f"replicas did not catch up in time: {missing}")
             return
         self._converged_s = time.monotonic() - began_s
-        self._arena.say("note", f"all replicas caught up {self._converged_s:.1f} s after the last fault")
+        self._arena.emit("note", f"all replicas caught up {self._converged_s:.1f} s after the last fault")
 
-    def _lacking(self, healed_s: float) -> str:
+    def _unconverged_reason(self, healed_s: float) -> str:
         return unhealthy_reason(self._target) or still_behind(self._log.region_lags, healed_s)
 
     def _pause(self, seconds: float) -> None:
         deadline_s = time.monotonic() + seconds
         while time.monotonic() < deadline_s:
-            self._look_for_ends()
+            self._collect_exits()
             time.sleep(0.05)
 
-    def _look_for_ends(self) -> None:
+    def _collect_exits(self) -> None:
         """Processes that ended by themselves are part of the result, whether a fault explains them or not."""
         for ended in self._target.ended():
-            due = self._arena.expected_ends.pop(ended.name, None)
+            due = self._arena.expected_exits.pop(ended.name, None)
             is_due = due is not None and due == ended.status
-            if not (is_due and ended.name in self._arena.explained):
+            if not (is_due and ended.name in self._arena.uncounted_exits):
                 self._exits.append((ended.name, ended.status))
             kind = "process" if is_due else "error"
-            self._arena.say(kind, f"{ended.name} exited on its own with status {ended.status}")
+            self._arena.emit(kind, f"{ended.name} exited on its own with status {ended.status}")
 
     def _clean_up(self) -> None:
         """End everything that was begun; each step also when the one before failed."""
@@ -237,12 +237,12 @@ class Run:
         stops = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
         previous = {number: signal.signal(number, signal.SIG_IGN) for number in stops}
         try:
-            self._end_parts()
+            self._stop_components()
         finally:
             for number, handler in previous.items():
                 signal.signal(number, handler)
 
-    def _end_parts(self) -> None:
+    def _stop_components(self) -> None:
         steps: list[tuple[str, Callable[[], None]]] = [("faults", self._executor.heal_all)]
         if self._load is not None:
             steps += [("clients", self._load.stop), ("clients", self._load.close)]
@@ -251,21 +251,21 @@ class Run:
         if self._locks is not None:
             steps.append(("locks", self._locks.stop))
         if self._cluster is not None:
-            steps.append(("fault rules", self._look_for_rules))
+            steps.append(("fault rules", self._check_no_rules_left))
             steps.append(("logs", self._read_logs))
         if self._rules is not None:
             steps.append(("fault services", self._rules.close))
-        steps.append(("logs", lambda: self._saved.remember_logs(self._target)))
+        steps.append(("logs", lambda: self._folder.read_logs(self._target)))
         steps.append(("cluster", self._target.close))
         for what, step in steps:
             try:
                 step()
             except Exception as error:
                 # Whatever it is: the steps after it must come, for the last one removes the cluster.
-                self._executor.troubles.append(f"{what}: {error}")
-                self._arena.say("error", f"cleanup failed ({what}): {error}")
+                self._executor.problems.append(f"{what}: {error}")
+                self._arena.emit("error", f"cleanup failed ({what}): {error}")
 
-    def _look_for_rules(self) -> None:
+    def _check_no_rules_left(self) -> None:
         left = self._rules.left() if self._rules is not None else []
         if left:
             raise TargetError(f"fault rules are still active: {', '.join(left)}")
@@ -294,14 +294,16 @@ class Run:
             elections=self._monitor.elections if self._monitor is not None else None,
             converged_s=self._converged_s,
             exits=self._exits,
-            hit=self._arena.hit,
+            victims_by_label=self._arena.victims_by_label,
             rebuilt=self._rebuilt,
-            troubles=self._executor.troubles,
-            relief=hot_throttling(splits, operations),
+            problems=self._executor.problems,
+            hot_writes=hot_throttling(splits, operations),
         )
         moves = self._monitor.move_log.moves if self._monitor is not None else []
-        judged = expect.evaluate(self._scenario.expect, seen)
-        held = all(line.held for line in judged) and all(one.held for one in self._verdicts) and bool(self._verdicts)
+        expectations = expect.evaluate(self._scenario.expect, seen)
+        held = (
+            all(line.held for line in expectations) and all(one.held for one in self._verdicts) and bool(self._verdicts)
+        )
         return RunResult(
             format=FORMAT,
             scenario=self._scenario.name,
@@ -314,7 +316,7 @@ class Run:
             cluster=self._cluster or _empty_cluster(self._target.kind),
             passed=held and not self._broke,
             verdicts=tuple(self._verdicts),
-            expectations=tuple(judged),
+            expectations=tuple(expectations),
             totals=tuple(totals),
             errors=dict(self._log.errors),
             faults=tuple(spans),
@@ -324,7 +326,7 @@ class Run:
             staleness=tuple(by_zone(self._log.calls)),
             events=tuple(self._arena.events),
             history_file=RunFolder.HISTORY,
-            logs=tuple(self._saved.log_names),
+            logs=tuple(self._folder.log_names),
             broke=self._broke,
             locks=locks,
             region_lags=tuple(self._log.region_lags),

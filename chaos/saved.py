@@ -46,7 +46,7 @@ class RunFolder:
             # By their last part only: a result file may name anything.
             (self.folder / "logs" / Path(name).name).unlink(missing_ok=True)
 
-    def remember_logs(self, target: Target) -> None:
+    def read_logs(self, target: Target) -> None:
         """Read the logs while the cluster is there."""
         try:
             self._logs = {name: text[-LOG_BYTES_MAX:] for name, text in logs_of(target).items()}

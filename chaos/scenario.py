@@ -293,18 +293,18 @@ def _faults(document: Document, given: Any) -> tuple[list[ChaosFault], list[Prob
     for number, values in enumerate(given):
         path: KeyPath = ("faults", number)
         line = document.line_of(path)
-        word = values.get("fault") if isinstance(values, dict) else None
-        if isinstance(word, str) and word.casefold() in FAULTS:
-            word = word.casefold()
-            values = {**values, "fault": word}
-        if not isinstance(word, str) or word not in FAULTS:
-            close = difflib.get_close_matches(str(word), FAULTS, n=1)
+        type_name = values.get("fault") if isinstance(values, dict) else None
+        if isinstance(type_name, str) and type_name.casefold() in FAULTS:
+            type_name = type_name.casefold()
+            values = {**values, "fault": type_name}
+        if not isinstance(type_name, str) or type_name not in FAULTS:
+            close = difflib.get_close_matches(str(type_name), FAULTS, n=1)
             known = f"did you mean {close[0]}?" if close else f"expected one of: {', '.join(FAULTS)}"
-            reason = f"unknown fault {word!r}; {known}" if word else f"`fault:` is required; {known}"
+            reason = f"unknown fault {type_name!r}; {known}" if type_name else f"`fault:` is required; {known}"
             problems.append(Problem(line, path, reason))
             continue
         try:
-            fault = FAULTS[word].model_validate(values)
+            fault = FAULTS[type_name].model_validate(values)
         except ValidationError as error:
             problems += [_problem(document, details, path) for details in error.errors(include_url=False)]
             continue
@@ -312,7 +312,7 @@ def _faults(document: Document, given: Any) -> tuple[list[ChaosFault], list[Prob
         if fault.needs_length and fault.for_ is None:
             problems.append(Problem(line, path, "`for:` is required; set it to the fault's duration in seconds"))
         if fault.is_permanent and fault.for_ is not None:
-            reason = f"{word} is never undone and ends by itself; remove `for:`"
+            reason = f"{type_name} is never undone and ends by itself; remove `for:`"
             problems.append(Problem(document.line_of((*path, "for")), (*path, "for"), reason))
         if fault.times > 1 and fault.every is None:
             problems.append(Problem(line, path, "`times:` requires `every:`, the interval in seconds"))

@@ -25,8 +25,8 @@ SPLIT_GRACE_S = 1.0
 class SplitLog:
     """The splits of one run."""
 
-    def __init__(self, say: Callable[[str], None]) -> None:
-        self._say = say
+    def __init__(self, emit: Callable[[str], None]) -> None:
+        self._emit = emit
         self.by_child: dict[int, Split] = {}
 
     def note(self, layout: pb.Catalog, at_s: float) -> None:
@@ -34,7 +34,7 @@ class SplitLog:
             if one.parent and one.id not in self.by_child:
                 reason = REASONS.get(one.reason, "unknown")
                 self.by_child[one.id] = Split(parent=one.parent, child=one.id, reason=reason, at_s=at_s)
-                self._say(f"partition {one.parent} split, and its upper half is partition {one.id} ({reason})")
+                self._emit(f"partition {one.parent} split, and its upper half is partition {one.id} ({reason})")
 
     def founder_of(self, partition: int) -> int:
         """The partition whose range had that of this one when the run began."""

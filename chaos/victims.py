@@ -47,7 +47,7 @@ class ClusterView:
     # Leader by partition, "" for nobody; 0 is the catalog.
     leaders: Mapping[int, str]
     # Whom earlier faults hit, by the fault's name.
-    hit: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    victims_by_label: Mapping[str, Sequence[str]] = field(default_factory=dict)
     # Processes that do not run: no choice falls on them while there is another.
     down: frozenset[str] = frozenset()
     # Nodes that were removed or lost.
@@ -129,9 +129,9 @@ def _node_in(view: ClusterView, match: re.Match[str], rng: random.Random) -> lis
 
 
 def _victims_of(view: ClusterView, label: str) -> Sequence[str]:
-    if label not in view.hit:
+    if label not in view.victims_by_label:
         raise NoVictim(f"no fault named {label!r} has been injected yet")
-    return view.hit[label]
+    return view.victims_by_label[label]
 
 
 def _same(view: ClusterView, match: re.Match[str], rng: random.Random) -> list[str]:

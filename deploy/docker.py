@@ -51,8 +51,8 @@ def run(
     except subprocess.TimeoutExpired:
         raise EngineError(f"`{' '.join(command)}` did not finish within {timeout_s:g} s") from None
     if done.returncode != 0:
-        said = (done.stdout if merged else done.stderr or done.stdout).strip().splitlines()[-LINES_SHOWN:]
-        raise EngineError(f"`{' '.join(command)}` failed with status {done.returncode}: " + "\n".join(said))
+        output = (done.stdout if merged else done.stderr or done.stdout).strip().splitlines()[-LINES_SHOWN:]
+        raise EngineError(f"`{' '.join(command)}` failed with status {done.returncode}: " + "\n".join(output))
     return done.stdout
 
 

@@ -188,16 +188,16 @@ def _make_debian(name: str, packages: Sequence[str], say: Say, archive: Path, pr
             merged=True,
         )
         prepare(root)
-        beside = Path(folder) / "image.tar"
+        staged = Path(folder) / "image.tar"
         left_out = [f"--exclude=./{pattern}" for pattern in EXCLUDED_PATHS]
-        run(["tar", "--create", "--file", str(beside), *left_out, "--directory", str(root), "."], timeout_s=300)
-        beside.rename(archive)
+        run(["tar", "--create", "--file", str(staged), *left_out, "--directory", str(root), "."], timeout_s=300)
+        staged.rename(archive)
 
 
 def _python_of(base: str) -> tuple[int, ...]:
     code = "import sys; print(*sys.version_info[:2])"
-    said = docker("run", "--rm", "--network", "none", base, "python3", "-c", code, timeout_s=PULL_TIMEOUT_S)
-    return tuple(int(part) for part in said.split())
+    output = docker("run", "--rm", "--network", "none", base, "python3", "-c", code, timeout_s=PULL_TIMEOUT_S)
+    return tuple(int(part) for part in output.split())
 
 
 def _wheelhouse(say: Say, cache: Path) -> Path:
@@ -212,10 +212,10 @@ def _wheelhouse(say: Say, cache: Path) -> Path:
     say("fetching wheels")
     cache.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="wheels-", dir=cache) as work:
-        beside = Path(work) / "wheels"
+        staged = Path(work) / "wheels"
         # PEP 517: a package of the old kind is built with a `wheel` of its own, which a new venv lacks.
         pip = [sys.executable, "-m", "pip", "wheel", "--quiet", "--disable-pip-version-check", "--use-pep517"]
-        lock_options = ["--constraint", str(ROOT / "requirements.lock"), "--wheel-dir", str(beside)]
+        lock_options = ["--constraint", str(ROOT / "requirements.lock"), "--wheel-dir", str(staged)]
         run([*pip, *lock_options, *needed], timeout_s=BUILD_TIMEOUT_S, merged=True)
-        beside.rename(folder)
+        staged.rename(folder)
     return folder

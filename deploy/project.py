@@ -39,10 +39,10 @@ class Ports:
     nodes: Mapping[str, int]
     routers: Mapping[str, int]
     # Of the services beside Trizone, the balancer's for HTTP; `grpc` is its other one, `r1_console` that of r1.
-    beside: Mapping[str, int] = field(default_factory=dict)
+    support: Mapping[str, int] = field(default_factory=dict)
 
     def environment(self) -> dict[str, str]:
-        ports = {**self.nodes, **self.routers, **self.beside}
+        ports = {**self.nodes, **self.routers, **self.support}
         return {f"TRIZONE_{name.upper()}_PORT": str(port) for name, port in ports.items()}
 
 
@@ -88,18 +88,18 @@ class Project:
         settings: Path,
         ports: Ports,
         fault_token: str = "",
-        beside: Mapping[str, str] | None = None,
+        support: Mapping[str, str] | None = None,
     ) -> None:
-        """Nothing exists yet. `settings`: the cluster.yaml to run with; `beside`: image by further service."""
+        """Nothing exists yet. `settings`: the cluster.yaml to run with; `support`: image by further service."""
         self.name = name
-        beside = beside or {}
-        self._services = [*ports.nodes, *ports.routers, *beside]
+        support = support or {}
+        self._services = [*ports.nodes, *ports.routers, *support]
         self._environment = {
             "TRIZONE_IMAGE": image,
             "TRIZONE_SETTINGS": str(settings.resolve()),
             "TRIZONE_FAULT_TOKEN": fault_token,
             **ports.environment(),
-            **{f"TRIZONE_{service.upper()}_IMAGE": name for service, name in beside.items()},
+            **{f"TRIZONE_{service.upper()}_IMAGE": name for service, name in support.items()},
         }
         # Every attachment that compose made, to be made again after a cut.
         self._attachments: list[Attachment] = []
@@ -137,10 +137,10 @@ class Project:
         for _ in range(REMOVE_ROUNDS):
             containers = self._listed("container", "ls", "--all")
             if containers:
-                self._quietly("rm", "--force", "--volumes", *containers)
+                self._try_docker("rm", "--force", "--volumes", *containers)
             for kind in ("network", "volume"):
                 if names := self._listed(kind, "ls"):
-                    self._quietly(kind, "rm", *names)
+                    self._try_docker(kind, "rm", *names)
             left = self.left()
             if not left:
                 return
@@ -155,7 +155,7 @@ class Project:
         ]
 
     @staticmethod
-    def _quietly(*arguments: str) -> None:
+    def _try_docker(*arguments: str) -> None:
         # What could not be removed is seen by looking, not by the complaint.
         try:
             docker(*arguments)
@@ -236,15 +236,15 @@ class Project:
 
     def cut(self, services: Sequence[str]) -> None:
         """Disconnect these from every way into an AZ: only what is in their own AZ still reaches them."""
-        self._each(
-            [one for one in self._ways(services) if one.network in self._networks_of(one.service)],
+        self._run_in_parallel(
+            [one for one in self._inbound_attachments(services) if one.network in self._networks_of(one.service)],
             lambda one, container: ["network", "disconnect", one.network, container],
         )
 
     def join(self, services: Sequence[str]) -> None:
         """Connect them again, under their names."""
-        self._each(
-            [one for one in self._ways(services) if one.network not in self._networks_of(one.service)],
+        self._run_in_parallel(
+            [one for one in self._inbound_attachments(services) if one.network not in self._networks_of(one.service)],
             lambda one, container: [
                 "network",
                 "connect",
@@ -254,14 +254,14 @@ class Project:
             ],
         )
 
-    def _ways(self, services: Sequence[str]) -> list[Attachment]:
+    def _inbound_attachments(self, services: Sequence[str]) -> list[Attachment]:
         prefix = f"{self.name}_{INBOUND_PREFIX}"
         return [one for one in self._attachments if one.service in services and one.network.startswith(prefix)]
 
     def _networks_of(self, service: str) -> frozenset[str]:
         return frozenset(json.loads(self.inspect(service, "{{json .NetworkSettings.Networks}}")))
 
-    def _each(self, attachments: Sequence[Attachment], command: _Command) -> None:
+    def _run_in_parallel(self, attachments: Sequence[Attachment], command: _Command) -> None:
         """All at once: a cut that takes half a second for each container is no cut."""
         containers = self.containers()
         with ThreadPoolExecutor(CALLS_MAX) as pool:

@@ -119,9 +119,9 @@ def _row(section: str, name: str, field: FieldInfo) -> str:
         entries[0][name] = wrong
     else:
         document = _file(**({section: {name: wrong}} if section else {name: wrong}))
-    said = _errors(document)[0].partition(": ")[2].replace("|", "\\|")
+    reason = _errors(document)[0].partition(": ")[2].replace("|", "\\|")
     remark = REMARKS[f"{section}.{name}".lstrip(".")]
-    return f"| `{name}` | {_kind(name, field)} | {_default(field)} | {remark} | {said} |"
+    return f"| `{name}` | {_kind(name, field)} | {_default(field)} | {remark} | {reason} |"
 
 
 def _sections() -> Iterator[tuple[str, Mapping[str, FieldInfo]]]:

@@ -43,15 +43,15 @@ def main(arguments: list[str]) -> int:
     command = [sys.executable, "-m", "pip", "install", *options, *arguments]
     is_terminal = sys.stdout.isatty()
     width = shutil.get_terminal_size().columns - 1
-    said: set[str] = set()
+    printed: set[str] = set()
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, errors="replace") as pip:
         assert pip.stdout is not None
         for step in steps(pip.stdout):
             if is_terminal:
                 sys.stdout.write(_CLEAR + f"  {step}"[:width])
-            elif (stage := step.partition(":")[0]) not in said:
+            elif (stage := step.partition(":")[0]) not in printed:
                 # In a file, a line for each stage: pip goes to and fro between them.
-                said.add(stage)
+                printed.add(stage)
                 sys.stdout.write(f"  {stage}\n")
             sys.stdout.flush()
     if is_terminal:

@@ -33,7 +33,7 @@ class Operation:
     # Of an open loop: when it was due, not when it could be sent.
     began_s: float
     ended_s: float
-    told: CallOutcome
+    outcome: CallOutcome
     router: str
     is_probe: bool
     # False: no router took a connection, or the client was too far behind to send it.
@@ -70,5 +70,5 @@ class ClientLog:
     def add(self, operation: Operation) -> None:
         self.operations.append(operation)
         self.live.ended += 1
-        if operation.told is not CallOutcome.OK:
+        if operation.outcome is not CallOutcome.OK:
             self.live.errors += 1

@@ -14,10 +14,10 @@ def find_partition(http: HttpConnection, region: str, table: str, partitions: in
     request = {"TableName": table, "TotalSegments": partitions, "ExclusiveStartKey": {"pk": {"S": key}}, "Limit": 1}
     for segment in range(partitions):
         try:
-            answer = http.call("Scan", request | {"Segment": segment}, region=region)
+            response = http.call("Scan", request | {"Segment": segment}, region=region)
         except ConnectionLost as lost:
             raise TargetError(f"cannot find the partition of {key}: {lost}") from lost
         # A start key in the wrong segment is rejected before any node is asked, so an outage also means a match.
-        if answer.status != 400:
+        if response.status != 400:
             return segment + 1
-    raise TargetError(f"cannot find the partition of {key}: {answer.body[:200]!r}")
+    raise TargetError(f"cannot find the partition of {key}: {response.body[:200]!r}")

@@ -167,8 +167,8 @@ class RegisterLoad:
     def check_final(self, http: HttpConnection) -> None:
         """After `running`: every key holds its last acknowledged number, or one tried after it."""
         for register in self.registers:
-            answer = http.call("GetItem", self._read_request(register))
-            self._judge(register, self._value(answer), register.acknowledged, "at the end")
+            response = http.call("GetItem", self._read_request(register))
+            self._check_read(register, self._value(response), register.acknowledged, "at the end")
 
     # --- a writer ---------------------------------------------------------------------------------------------------
 
@@ -185,23 +185,23 @@ class RegisterLoad:
             name, request = "UpdateItem", self._update_request(register, number)
         else:
             name, request = "PutItem", self._put_request(register, number)
-        answer = self._call(http, name, request)
-        if answer is None:
+        response = self._call(http, name, request)
+        if response is None:
             return
-        if answer.status == 200:
+        if response.status == 200:
             register.acknowledged = number
             register.acknowledged_at.append(time.monotonic())
-        elif answer.error[0] == "ConditionalCheckFailedException" and retried:
+        elif response.error[0] == "ConditionalCheckFailedException" and retried:
             # An earlier attempt with unknown outcome may have happened: look. Anything else is a lost or foreign write.
             self._resolve(http, register, number)
         else:
-            self._violated(f"{name} of {register.key} {number}: {answer.status} {answer.body[:300]!r}")
+            self._violated(f"{name} of {register.key} {number}: {response.status} {response.body[:300]!r}")
 
     def _resolve(self, http: HttpConnection, register: Register, number: int) -> None:
-        answer = self._call(http, "GetItem", self._read_request(register))
-        if answer is None:
+        response = self._call(http, "GetItem", self._read_request(register))
+        if response is None:
             return
-        value = self._value(answer)
+        value = self._value(response)
         if value == number:
             register.acknowledged = number
         else:
@@ -218,14 +218,14 @@ class RegisterLoad:
                 register = self.registers[position]
                 # The order matters: whatever was acknowledged before the read began must be seen by it.
                 expected = max(register.acknowledged, seen[position])
-                answer = self._call(http, "GetItem", self._read_request(register))
-                if answer is not None:
-                    value = self._value(answer)
-                    self._judge(register, value, expected, "by a strong reader")
+                response = self._call(http, "GetItem", self._read_request(register))
+                if response is not None:
+                    value = self._value(response)
+                    self._check_read(register, value, expected, "by a strong reader")
                     seen[position] = max(seen[position], value)
                     register.read_at.append(time.monotonic())
 
-    def _judge(self, register: Register, value: int, expected: int, when: str) -> None:
+    def _check_read(self, register: Register, value: int, expected: int, when: str) -> None:
         if value < expected:
             self._violated(f"{register.key} went back {when}: {value} read, {expected} was acknowledged or read before")
         elif value > register.attempted:
@@ -236,20 +236,20 @@ class RegisterLoad:
     def _call(self, http: HttpConnection, name: str, request: object) -> Answer | None:
         """The answer; None when the cluster could not serve, which is counted."""
         try:
-            answer = http.call(name, request)
+            response = http.call(name, request)
         except ConnectionLost as lost:
             self._failed(name, "lost", str(lost))
             # A router that is dead or stopping: do not spin on refused connections.
             self._ending.wait(RECONNECT_PAUSE_S)
             return None
-        if answer.status < 500:
-            if answer.status == 200 or name != "GetItem":
-                return answer
-            self._violated(f"GetItem: {answer.status} {answer.body[:300]!r}")
+        if response.status < 500:
+            if response.status == 200 or name != "GetItem":
+                return response
+            self._violated(f"GetItem: {response.status} {response.body[:300]!r}")
             return None
-        failure = (answer.status, answer.error[0])
+        failure = (response.status, response.error[0])
         if failure not in FAILURES_ALLOWED:
-            self._violated(f"{name}: {answer.status} {answer.body[:300]!r}")
+            self._violated(f"{name}: {response.status} {response.body[:300]!r}")
         self._failed(name, *failure)
         return None
 
@@ -280,6 +280,6 @@ class RegisterLoad:
         }
 
     @staticmethod
-    def _value(answer: Answer) -> int:
-        item = json.loads(answer.body).get("Item")
+    def _value(response: Answer) -> int:
+        item = json.loads(response.body).get("Item")
         return int(item["v"]["N"]) if item else 0

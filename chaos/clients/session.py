@@ -51,7 +51,7 @@ REFUSED = frozenset({(503, "ServiceUnavailable"), *((400, code) for code in THRO
 class CallResult:
     """What one call came to."""
 
-    told: CallOutcome
+    outcome: CallOutcome
     # The answer's JSON document when there was one.
     document: Mapping[str, Any]
     condition_failed: bool
@@ -63,7 +63,7 @@ class CallResult:
     @property
     def ok(self) -> bool:
         """Done as asked."""
-        return self.told is CallOutcome.OK and not self.condition_failed
+        return self.outcome is CallOutcome.OK and not self.condition_failed
 
     @property
     def item(self) -> Mapping[str, Any] | None:
@@ -149,17 +149,17 @@ class Session:
             operation, json.dumps(body).encode(), region=self.region, headers=headers, credentials=self._credentials
         )
         began_s = self.now_s() if due_s is None else due_s
-        told, label, condition_failed = CallOutcome.FAILED, "", False
+        outcome, label, condition_failed = CallOutcome.FAILED, "", False
         document: dict[str, Any] = {}
         pool, served_by, was_sent = self.pools[client % len(self.pools)], "", True
         try:
             pool, reply = await self._routers.call(client, data, RESPONSE_TIMEOUT_S)
             served_by = reply.served_by
-            told, label, document, condition_failed = classify_reply(reply, kind)
+            outcome, label, document, condition_failed = classify_reply(reply, kind)
         except Unsent as error:
             label, was_sent = f"not sent: {short_reason(error)}", False
         except Lost as error:
-            told = CallOutcome.UNKNOWN
+            outcome = CallOutcome.UNKNOWN
             label = f"no answer: {short_reason(error)}"
         ended_s = self.now_s()
         if label:
@@ -168,11 +168,11 @@ class Session:
                 self.log.unexpected.append(f"{began_s:.3f} s {operation} {key}: {label} {document}")
         partition, is_throttled = self.partition(key), _code_of(document) in THROTTLING_CODES
         self.log.add(
-            Operation(kind, partition, began_s, ended_s, told, pool.name, is_probe, was_sent, key, is_throttled)
+            Operation(kind, partition, began_s, ended_s, outcome, pool.name, is_probe, was_sent, key, is_throttled)
         )
-        return CallResult(told, document, condition_failed, began_s, ended_s, pool.az, served_by)
+        return CallResult(outcome, document, condition_failed, began_s, ended_s, pool.az, served_by)
 
-    async def ask(self, operation: str, request: Mapping[str, Any], *, client: int) -> stream_writer.Reply:
+    async def send(self, operation: str, request: Mapping[str, Any], *, client: int) -> stream_writer.Reply:
         """One request as it is, of any number of items or of a stream. It is not logged: the caller judges errors."""
         target = f"DynamoDBStreams_20120810.{operation}" if operation in STREAM_OPERATIONS else operation
         data = request_bytes(target, json.dumps(request).encode(), region=self.region, credentials=self._credentials)
@@ -182,12 +182,12 @@ class Session:
             return stream_writer.Reply(Outcome.FAILED, {})
         except Lost:
             return stream_writer.Reply(Outcome.UNKNOWN, {})
-        told, label, document, condition_failed = classify_reply(reply, "write")
+        outcome, label, document, condition_failed = classify_reply(reply, "write")
         code = _code_of(document)
         if condition_failed or code == CONFLICT:
             return stream_writer.Reply(Outcome.FAILED, document)
         error = f"{code or label}: {document}" if label.startswith("unexpected") else ""
-        return stream_writer.Reply(Outcome(told.value), document, error)
+        return stream_writer.Reply(Outcome(outcome.value), document, error)
 
     def skipped(self, kind: str, key: str, due_s: float) -> None:
         """A request of an open loop was due, but too many before it have no answer yet."""

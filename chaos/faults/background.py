@@ -33,7 +33,7 @@ class KillWorkers(_LocalFault):
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         """As soon as there is one."""
-        state.shown = "every worker"
+        state.display_name = "every worker"
         yield from arena.wait(lambda: bool(_workers(arena.target)), "a worker is running", WORKER_TIMEOUT_S)
         for worker in _workers(arena.target):
             with suppress(psutil.NoSuchProcess):
@@ -50,7 +50,7 @@ class ArchiveAway(_LocalFault):
 
     def inject(self, arena: Arena, state: FaultState) -> None:
         """A file takes its place: permissions would not stop root."""
-        state.shown = "the archive"
+        state.display_name = "the archive"
         if not isinstance(arena.target, LocalTarget):
             raise NotSupported("cannot access the archive of a cluster that runs in containers")
         folder = arena.target.archive_folder()

@@ -55,7 +55,7 @@ class Arena(Protocol):
     def note(self, text: str) -> None:
         """A line for the report."""
 
-    def expect_end(self, name: str, *, status: int, is_counted: bool = True) -> None:
+    def expect_exit(self, name: str, *, status: int, is_counted: bool = True) -> None:
         """This process will end by itself with this status, and that is right; `is_counted`: the scenario says so."""
 
     def set_rules(self, node: str, rules: Sequence[Any]) -> None:
@@ -64,11 +64,11 @@ class Arena(Protocol):
     def clear_rules(self, node: str, ids: Sequence[str]) -> None:
         """Heal these rules. A node that is down has none."""
 
-    def bring_back(self, names: Sequence[str]) -> None:
+    def ensure_running(self, names: Sequence[str]) -> None:
         """Start those of `names` that do not run, and wait until they answer."""
 
-    def wait(self, fact: Callable[[], bool], what: str, timeout_s: float) -> Steps:
-        """Steps until `fact`. Raises TargetError when the time is over."""
+    def wait(self, condition: Callable[[], bool], what: str, timeout_s: float) -> Steps:
+        """Steps until `condition`. Raises TargetError when the time is over."""
 
 
 def _validate_victim(text: str) -> str:
@@ -141,11 +141,11 @@ class FaultState:
         self.id = ""
         self.for_s = 0.0
         # Chosen by a mix: no scenario can say beforehand that a process will end.
-        self.is_chosen = False
+        self.is_from_mix = False
         # What the report calls the fault, where that is not its own word.
-        self.word = ""
+        self.type_name = ""
         # In words for the report; empty: the victims' names.
-        self.shown = ""
+        self.display_name = ""
         self.detail = ""
         # Rule ids by node.
         self.rules: dict[str, list[str]] = {}
@@ -153,9 +153,9 @@ class FaultState:
         self.kept: dict[str, Any] = {}
 
     @property
-    def words(self) -> str:
+    def subject(self) -> str:
         """Who was hit."""
-        return self.shown or ", ".join(self.victims)
+        return self.display_name or ", ".join(self.victims)
 
 
 def on_each(names: Iterable[str], act: Callable[[str], object]) -> None:

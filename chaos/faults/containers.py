@@ -25,7 +25,7 @@ class Disconnect(ChaosFault):
         view = arena.view()
         zones = list(dict.fromkeys(view.az_of(name) for name in arena.pick(self.victim)))
         state.victims = [name for az in zones for name in view.in_az(az)]
-        state.shown = f"networks of {', '.join(zones)}"
+        state.display_name = f"networks of {', '.join(zones)}"
         state.kept["zones"] = zones
         for az in zones:
             arena.target.cut_az(az)

@@ -57,15 +57,15 @@ class Damage(ChaosFault):
         else:
             if self.file == "sst" and not list(arena.target.data_folder(node).rglob("*.sst")):
                 # Opening writes what was only in the log into tables.
-                arena.bring_back([node])
+                arena.ensure_running([node])
                 yield
                 arena.target.kill([node])
             path = largest(arena.target.data_folder(node), "*.sst" if self.file == "sst" else "*.log")
             count = invert(path, arena.rng, everywhere=self.file == "sst")
             state.detail = f"{path.name} ({path.stat().st_size} bytes) corrupted in {counted(count, 'place')}"
             arena.note(f"damaged {node}: {state.detail}")
-            arena.expect_end(node, status=DAMAGE_EXIT, is_counted=False)
-            arena.bring_back([node])
+            arena.expect_exit(node, status=DAMAGE_EXIT, is_counted=False)
+            arena.ensure_running([node])
             # When it starts, or when it reads what is damaged: then it ends first.
             yield from arena.wait(
                 lambda: _has_detected_damage(arena, state, node), f"{node} detects the damage", DETECTION_TIMEOUT_S
@@ -83,7 +83,7 @@ class Damage(ChaosFault):
             if self.file == "disk":
                 arena.target.rebuild(node)
             else:
-                arena.bring_back([node])
+                arena.ensure_running([node])
 
 
 def _restart_if_exited(arena: Arena, node: str) -> Steps:
@@ -91,7 +91,7 @@ def _restart_if_exited(arena: Arena, node: str) -> Steps:
     for _ in range(EXIT_WAIT_STEPS):
         yield
         if not arena.target.is_running(node):
-            arena.bring_back([node])
+            arena.ensure_running([node])
             return
 
 

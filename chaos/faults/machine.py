@@ -95,14 +95,14 @@ class _FatalDiskFault(_MachineFault):
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         """Break the disk, then wait for the end."""
         super().inject(arena, state)
-        yield from self._await_end(arena, state)
+        yield from self._await_exit(arena, state)
 
-    def _await_end(self, arena: Arena, state: FaultState) -> Steps:
+    def _await_exit(self, arena: Arena, state: FaultState) -> Steps:
         for node in state.victims:
-            arena.expect_end(node, status=DISK_EXIT, is_counted=not state.is_chosen)
+            arena.expect_exit(node, status=DISK_EXIT, is_counted=not state.is_from_mix)
         yield from arena.wait(
             lambda: not any(arena.target.is_running(node) for node in state.victims),
-            f"{state.words} exits because of the disk failure",
+            f"{state.subject} exits because of the disk failure",
             EXIT_TIMEOUT_S,
         )
 
@@ -111,7 +111,7 @@ class _FatalDiskFault(_MachineFault):
         try:
             super().heal(arena, state)
         finally:
-            arena.bring_back(state.victims)
+            arena.ensure_running(state.victims)
 
 
 class SyncFailure(_FatalDiskFault):
@@ -155,7 +155,7 @@ class DiskFull(_FatalDiskFault):
             rule = machine_rule(for_s=EXIT_TIMEOUT_S + TTL_MARGIN_S, id=state.id, file_bytes_max=limit)
             state.rules[node] = [rule.id]
             arena.set_rules(node, [rule])
-        yield from self._await_end(arena, state)
+        yield from self._await_exit(arena, state)
 
 
 def newest_log_bytes(folder: Path) -> int:

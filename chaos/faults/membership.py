@@ -41,10 +41,10 @@ class AddNode(MembershipStep):
         zones = {member.az for member in (*view.members, *view.former)}
         smallest = min(sorted(zones), key=lambda zone: counts[zone])
         az = self.az or smallest
-        state.shown = f"in {az}"
+        state.display_name = f"in {az}"
         node = arena.target.add_node(az)
         state.victims = [node]
-        state.shown = f"{node} in {az}"
+        state.display_name = f"{node} in {az}"
         yield
 
         def has_joined() -> bool:
@@ -65,7 +65,7 @@ class RemoveNode(MembershipStep):
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         node = _one_node(arena, self.victim, state)
         arena.target.remove_node(node)
-        arena.expect_end(node, status=0, is_counted=False)
+        arena.expect_exit(node, status=0, is_counted=False)
         yield
         yield from _await_removal(arena, node)
         yield from arena.wait(lambda: not arena.target.is_running(node), f"{node} has exited", EXIT_TIMEOUT_S)

@@ -36,12 +36,12 @@ class Mix(ChaosFault):
     @classmethod
     def make(cls, values: dict[str, Any]) -> ChaosFault:
         """The fault that `values` describe. Raises ValueError."""
-        word = values.get("fault")
-        if word not in cls.known:
-            raise ValueError(f"unknown fault {word!r}; expected one of: {', '.join(cls.known)}")
-        if cls.known[word].is_permanent:
-            raise ValueError(f"{word} changes the cluster permanently, so it cannot be part of a mix")
-        return cls.known[word].model_validate({**values, "at": 0, "for": 0})
+        type_name = values.get("fault")
+        if type_name not in cls.known:
+            raise ValueError(f"unknown fault {type_name!r}; expected one of: {', '.join(cls.known)}")
+        if cls.known[type_name].is_permanent:
+            raise ValueError(f"{type_name} changes the cluster permanently, so it cannot be part of a mix")
+        return cls.known[type_name].model_validate({**values, "at": 0, "for": 0})
 
     @property
     def uses_injection(self) -> bool:
@@ -57,8 +57,8 @@ class Mix(ChaosFault):
         """Choose, and inject that."""
         chosen = self.make(arena.rng.choice(self.of))
         state.kept["chosen"] = chosen
-        state.is_chosen = True
-        state.word = str(getattr(chosen, "fault", ""))
+        state.is_from_mix = True
+        state.type_name = str(getattr(chosen, "fault", ""))
         return chosen.inject(arena, state)
 
     def heal(self, arena: Arena, state: FaultState) -> None:

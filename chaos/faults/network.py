@@ -45,7 +45,7 @@ class _LinkFault(ChaosFault):
             raise TargetError(f"there is no other process to separate {', '.join(own)} from")
         state.victims = own
         arrow = {"both": "|", "out": "-x->", "in": "<-x-"}[self.direction]
-        state.shown = f"{', '.join(own)} {arrow} {', '.join(others)}"
+        state.display_name = f"{', '.join(own)} {arrow} {', '.join(others)}"
         effects = self.effects(arena)
         state.detail = ", ".join(f"{name} {value:g}" for name, value in effects.items() if name != "cut")
         routers = set(arena.view().routers)
@@ -66,7 +66,7 @@ class _LinkFault(ChaosFault):
                     state.rules[node] = [rule.id for rule in rules]
                     arena.set_rules(node, rules)
         if not state.rules:
-            raise TargetError(f"no rule was set because no node is running at either end of {state.shown}")
+            raise TargetError(f"no rule was set because no node is running at either end of {state.display_name}")
 
     def _others(self, arena: Arena, own: list[str]) -> list[str]:
         if self.to is not None:

@@ -26,7 +26,7 @@ class Kill(ChaosFault):
         arena.target.kill(state.victims)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        arena.bring_back(state.victims)
+        arena.ensure_running(state.victims)
 
 
 class Pause(ChaosFault):
@@ -66,7 +66,7 @@ class Stop(ChaosFault):
             arena.target.terminate(name)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        arena.bring_back(state.victims)
+        arena.ensure_running(state.victims)
 
 
 class RollingRestart(ChaosFault):
@@ -80,7 +80,7 @@ class RollingRestart(ChaosFault):
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         """A deployment, step by step: other faults may come in between."""
         members = [member for member in arena.target.members if self.of == "all" or not member.is_router]
-        state.shown = f"all {len(members)} {'nodes' if self.of == 'nodes' else 'processes'}, one at a time"
+        state.display_name = f"all {len(members)} {'nodes' if self.of == 'nodes' else 'processes'}, one at a time"
         for member in members:
             if not arena.target.is_running(member.name):
                 arena.note(f"rolling restart: {member.name} is already down")
@@ -89,7 +89,7 @@ class RollingRestart(ChaosFault):
             state.kept["away"] = [member.name]
             arena.target.terminate(member.name)
             yield
-            arena.bring_back([member.name])
+            arena.ensure_running([member.name])
             yield from arena.wait(
                 lambda name=member.name: _caught_up(arena, name),  # type: ignore[misc]
                 f"{member.name} has caught up after its restart",
@@ -98,7 +98,7 @@ class RollingRestart(ChaosFault):
 
     def heal(self, arena: Arena, state: FaultState) -> None:
         """The one that may be down now; those before it may be down by another fault, which brings them back."""
-        arena.bring_back(state.kept.get("away", []))
+        arena.ensure_running(state.kept.get("away", []))
 
 
 class RestartAll(ChaosFault):
@@ -111,14 +111,14 @@ class RestartAll(ChaosFault):
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         """Kill all; the next step starts all."""
         state.victims = [member.name for member in arena.target.members]
-        state.shown = "every process"
+        state.display_name = "every process"
         arena.target.kill(state.victims)
         yield
-        arena.bring_back(state.victims)
+        arena.ensure_running(state.victims)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
         """Start what is down."""
-        arena.bring_back(state.victims)
+        arena.ensure_running(state.victims)
 
 
 def _caught_up(arena: Arena, name: str) -> bool:

@@ -19,7 +19,7 @@ class KillRegion(ChaosFault):
 
     def inject(self, arena: Arena, state: FaultState) -> None:
         """All at the same moment."""
-        state.shown = self.region
+        state.display_name = self.region
         regions_of(arena.target).kill_region(self.region)
 
     def heal(self, arena: Arena, state: FaultState) -> None:

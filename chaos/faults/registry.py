@@ -41,9 +41,9 @@ CLASSES: tuple[type[ChaosFault], ...] = (
 
 def type_name_of(kind: type[ChaosFault]) -> str:
     """What `fault:` says for it."""
-    word: str = get_args(kind.model_fields["fault"].annotation)[0]
-    return word
+    type_name: str = get_args(kind.model_fields["fault"].annotation)[0]
+    return type_name
 
 
 FAULTS: dict[str, type[ChaosFault]] = {type_name_of(kind): kind for kind in CLASSES}
-mix.Mix.known = {word: kind for word, kind in FAULTS.items() if kind is not mix.Mix}
+mix.Mix.known = {type_name: kind for type_name, kind in FAULTS.items() if kind is not mix.Mix}

@@ -29,7 +29,7 @@ class SplitPartition(ChaosFault):
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
         roster = arena.target.roster
-        state.shown = f"partition {self.partition}"
+        state.display_name = f"partition {self.partition}"
         if find(roster.layout, self.partition) is None:
             raise TargetError(f"there is no partition {self.partition}")
         with Operator(roster.nodes, certificates=roster.access.certificates) as operator:

@@ -69,9 +69,9 @@ def timeline(result: RunResult) -> Figure:
     # The page applies this on a narrow screen.
     layout["meta"] = {"narrow": {"annotations": layout["annotations"] + narrow_labels}}
     layout["annotations"] += labels
-    room_px = _LABEL_LINE_PX * (max(lines, narrow_lines) - 1)
-    layout["height"] += room_px
-    layout["margin"]["t"] += room_px
+    extra_px = _LABEL_LINE_PX * (max(lines, narrow_lines) - 1)
+    layout["height"] += extra_px
+    layout["margin"]["t"] += extra_px
     return {"data": traces, "layout": layout}
 
 

@@ -57,12 +57,12 @@ class ComposeTarget:
         *,
         settings: Mapping[str, object] | None = None,
         image: str = "",
-        beside: SupportImages | None = None,
+        support: SupportImages | None = None,
         say: Say = _ignore,
     ) -> None:
         """Nothing runs yet. `settings` are further sections of cluster.yaml; `image`: one that the engine has.
 
-        `beside`: what else of compose.yaml is started, the balancer say. It is no member and nobody hurts it.
+        `support`: what else of compose.yaml is started, the balancer say. It is no member and nobody hurts it.
         """
         folder.mkdir(parents=True, exist_ok=True)
         self._folder = folder
@@ -78,8 +78,8 @@ class ComposeTarget:
         self._token = secrets.token_hex(32)
         write_atomically(self.fault_token_path(), f"{self._token}\n")
         self.fault_token_path().chmod(0o600)
-        self._beside = beside or SupportImages({}, {})
-        others = [*self._beside.images, "grpc", *(f"{router.id}_console" for router in self.settings.routers)]
+        self._support = support or SupportImages({}, {})
+        others = [*self._support.images, "grpc", *(f"{router.id}_console" for router in self.settings.routers)]
         first = free_http_port(folder, len(self.settings.routers) + len(self.settings.nodes) + len(others))
         routers = {router.id: first + number for number, router in enumerate(self.settings.routers)}
         nodes = {node.id: first + len(routers) + number for number, node in enumerate(self.settings.nodes)}
@@ -87,7 +87,7 @@ class ComposeTarget:
         self._ports = Ports(nodes, routers, {name: last + number for number, name in enumerate(others)})
         self.name = f"trizone-{secrets.token_hex(4)}"
         self._project: Project | None = None
-        self._deaths: ExitWatcher | None = None
+        self._exit_watcher: ExitWatcher | None = None
         self._cluster_id = ""
         # As the containers are reached from here.
         self._outside = self.settings.model_copy(
@@ -124,23 +124,23 @@ class ComposeTarget:
                 settings=self._config,
                 ports=self._ports,
                 fault_token=self._token,
-                beside=self._beside.images,
+                support=self._support.images,
             )
             self._project.up()
-            self._deaths = ExitWatcher(self.name)
-            self._await("the cluster is ready", lambda: self._is_whole(lags=True), START_TIMEOUT_S)
+            self._exit_watcher = ExitWatcher(self.name)
+            self._await("the cluster is ready", lambda: self._is_healthy(allow_lag=True), START_TIMEOUT_S)
 
     def wait_whole(self, timeout_s: float) -> None:
         """Until every process serves, every partition has a leader and no replica lags."""
-        self._await("all processes are ready and all replicas have caught up", self._is_whole, timeout_s)
+        self._await("all processes are ready and all replicas have caught up", self._is_healthy, timeout_s)
 
-    def _await(self, what: str, look: Callable[[], bool], timeout_s: float) -> None:
+    def _await(self, what: str, is_done: Callable[[], bool], timeout_s: float) -> None:
         try:
-            wait_until(look, timeout_s=timeout_s, what=what)
+            wait_until(is_done, timeout_s=timeout_s, what=what)
         except NeverHappened as never:
-            raise TargetError(f"{never}\n{self._complaints()}") from never
+            raise TargetError(f"{never}\n{self._exit_logs()}") from never
 
-    def _complaints(self) -> str:
+    def _exit_logs(self) -> str:
         """The last lines of whoever has ended: why a cluster did not start."""
         lines = []
         for member in self.members:
@@ -148,8 +148,8 @@ class ComposeTarget:
                 lines += [f"{member.name}: {line}" for line in self.log_text(member.name).splitlines()[-3:]]
         return "\n".join(lines)
 
-    def _is_whole(self, *, lags: bool = False) -> bool:
-        """Everybody serves and is connected; unless `lags`, no replica is behind."""
+    def _is_healthy(self, *, allow_lag: bool = False) -> bool:
+        """Everybody serves and is connected; unless `allow_lag`, no replica is behind."""
         try:
             if not self._cluster_id:
                 stored = self._running.read_file("n1", f"{SHARED_FOLDER}/cluster-id").strip()
@@ -163,15 +163,15 @@ class ComposeTarget:
             and all(node.up and len(node.peers) == len(status.nodes) - 1 for node in status.nodes)
             and all(node.routers == len(self.settings.routers) for node in status.nodes)
             and all(answer.ready for answer in ask_routers(self._outside.routers))
-            and (lags or all(replica.lag == 0 for replica in replicas))
+            and (allow_lag or all(replica.lag == 0 for replica in replicas))
         )
 
     def close(self) -> None:
         """Remove every container, network and volume; the settings stay."""
         self.roster.close()
         project, self._project = self._project, None
-        if self._deaths is not None:
-            self._deaths.close()
+        if self._exit_watcher is not None:
+            self._exit_watcher.close()
         if project is not None:
             with _translated():
                 project.remove()
@@ -198,9 +198,9 @@ class ComposeTarget:
         """Where clients reach a router."""
         return HOST, self._ports.routers[router]
 
-    def beside_address(self, service: str) -> tuple[str, int]:
+    def support_address(self, service: str) -> tuple[str, int]:
         """Where a service beside Trizone is reached; also `grpc` and `r1_console`, see deploy.project.Ports."""
-        return HOST, self._ports.beside[service]
+        return HOST, self._ports.support[service]
 
     def grpc_address(self, node: str) -> tuple[str, int]:
         """Where a node's gRPC services are reached."""
@@ -230,13 +230,13 @@ class ComposeTarget:
 
     def ended(self) -> Sequence[ProcessExit]:
         """Containers that ended by themselves."""
-        return [ProcessExit(self._node_in.get(name, name), status) for name, status in self._told.unasked()]
+        return [ProcessExit(self._node_in.get(name, name), status) for name, status in self._exits.take_unexpected()]
 
     @property
-    def _told(self) -> ExitWatcher:
-        if self._deaths is None:
+    def _exits(self) -> ExitWatcher:
+        if self._exit_watcher is None:
             raise TargetError("the cluster was never started")
-        return self._deaths
+        return self._exit_watcher
 
     # --- one process ------------------------------------------------------------------------------------------------
 
@@ -254,7 +254,7 @@ class ComposeTarget:
     def _end(self, names: Sequence[str], *command: str) -> None:
         if not names:
             return
-        with _translated(), self._told.asked(Counter(map(self._service, names))):
+        with _translated(), self._exits.expecting(Counter(map(self._service, names))):
             containers = self._running.containers()
             docker(*command, *(containers[self._service(name)] for name in names))
 
@@ -267,14 +267,14 @@ class ComposeTarget:
         with _translated():
             containers = self._running.containers()
             docker("start", *(containers[self._service(name)] for name in names))
-            self._follow_ports()
+            self._refresh_ports()
         self._await(
             f"the restarted processes respond ({', '.join(names)})",
-            lambda: all(map(self._answers, names)),
+            lambda: all(map(self._responds, names)),
             START_TIMEOUT_S,
         )
 
-    def _answers(self, name: str) -> bool:
+    def _responds(self, name: str) -> bool:
         routers = [router for router in self._outside.routers if router.id == name]
         if routers:
             return ask_routers(routers)[0].ready
@@ -300,7 +300,7 @@ class ComposeTarget:
         with _translated():
             self._running.scale({az: 1 + sum(self.roster.zones[node] == az for node in self._extras)})
             # Compose also starts the containers of this service that another fault has killed.
-            self._follow_ports()
+            self._refresh_ports()
             new = next((one for one in self._running.extra_nodes() if one.name not in self._extras.values()), None)
         if new is None:
             raise TargetError(f"the new container of {EXTRA_SERVICES[az]} exited right after it started")
@@ -313,10 +313,10 @@ class ComposeTarget:
         node = joined_as()
         self._extras[node], self._node_in[new.name] = new.name, node
         self.roster.add(self._outside.nodes[0].model_copy(update={"id": node, "az": az, "port": new.port}))
-        self._await(f"{node} responds", lambda: self._answers(node), START_TIMEOUT_S)
+        self._await(f"{node} responds", lambda: self._responds(node), START_TIMEOUT_S)
         return node
 
-    def _follow_ports(self) -> None:
+    def _refresh_ports(self) -> None:
         """The engine publishes an added node on a new port each time its container starts."""
         ports = {one.name: one.port for one in self._running.extra_nodes()} if self._extras else {}
         for node, service in self._extras.items():

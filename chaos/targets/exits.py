@@ -1,7 +1,7 @@
 """Who ended by itself, learned from the engine's events.
 
-Owned by chaos.targets.compose. Invariant: every death is told once: to whoever asked for it, or by `unasked`. The
-engine tells of a death some time after it; whoever asked for one waits for the telling, so that no one takes it for
+Owned by chaos.targets.compose. Invariant: every death is told once: to whoever asked for it, or by `take_unexpected`.
+The engine tells of a death some time after it; whoever asked for one waits for the telling, so that no one takes it for
 another.
 """
 
@@ -41,7 +41,7 @@ class ExitWatcher:
 
     def __init__(self, project: str) -> None:
         self._changed = threading.Condition()
-        self._untold: list[tuple[str, int]] = []
+        self._unexpected: list[tuple[str, int]] = []
         self._expected: Counter[str] = Counter()
         label = f"label={PROJECT_LABEL}={project}"
         command = ["docker", "events", "--filter", "event=die", "--filter", label, "--format", "{{json .}}"]
@@ -54,19 +54,19 @@ class ExitWatcher:
         for line in self._process.stdout:
             death = parse(line)
             if death is not None:
-                self.tell(*death)
+                self.record(*death)
 
-    def tell(self, service: str, status: int) -> None:
+    def record(self, service: str, status: int) -> None:
         """A container has ended."""
         with self._changed:
             if self._expected[service] > 0:
                 self._expected[service] -= 1
             else:
-                self._untold.append((service, status))
+                self._unexpected.append((service, status))
             self._changed.notify_all()
 
     @contextmanager
-    def asked(self, services: Counter[str]) -> Iterator[None]:
+    def expecting(self, services: Counter[str]) -> Iterator[None]:
         """These are ended inside; on return their deaths have been told, or the time for it is over."""
         with self._changed:
             self._expected += services
@@ -79,11 +79,11 @@ class ExitWatcher:
                 for one in services:
                     self._expected[one] = 0
 
-    def unasked(self) -> list[tuple[str, int]]:
+    def take_unexpected(self) -> list[tuple[str, int]]:
         """(service, exit status) of those that ended by themselves since the last call."""
         with self._changed:
-            told, self._untold = self._untold, []
-        return told
+            exits, self._unexpected = self._unexpected, []
+        return exits
 
     def close(self) -> None:
         """Listen no more."""

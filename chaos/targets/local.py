@@ -46,7 +46,7 @@ class LocalTarget:
         if isinstance(place, Path):
             place = LocalCluster(place, routers=routers, overrides=settings, secure=secure)
         self._cluster = place
-        self._names_archive = bool(ArchiveSettings.model_validate((settings or {}).get("archive") or {}).url)
+        self._has_archive_url = bool(ArchiveSettings.model_validate((settings or {}).get("archive") or {}).url)
         self._records: dict[str, ProcessRecord] = {}
         self._ended: list[ProcessExit] = []
         self._roster: Roster | None = None
@@ -59,12 +59,12 @@ class LocalTarget:
             self._cluster.start()
         except CommandError as error:
             raise TargetError(str(error)) from error
-        self._remember_all([member.name for member in self.members])
+        self._track([member.name for member in self.members])
 
     def wait_whole(self, timeout_s: float) -> None:
         """Until every process serves, every partition has a leader and no replica lags."""
         # This updates the cluster's record of its nodes, which may still list removed ones.
-        self._asked(self._cluster.layout)
+        self._call(self._cluster.layout)
         try:
             self._cluster.wait_whole(timeout_s)
         except NeverHappened as never:
@@ -122,8 +122,8 @@ class LocalTarget:
     def ended(self) -> Sequence[ProcessExit]:
         """Processes that ended by themselves."""
         self._collect_ended()
-        told, self._ended = self._ended, []
-        return told
+        exits, self._ended = self._ended, []
+        return exits
 
     def _collect_ended(self) -> None:
         gone = [record for record in list(self._records.values()) if not record.is_alive]
@@ -138,13 +138,13 @@ class LocalTarget:
         self._collect_ended()
         for name in names:
             self._records.pop(name, None)
-        self._asked(lambda: self._cluster.supervisor.kill_some(names))
+        self._call(lambda: self._cluster.supervisor.kill_some(names))
 
     def terminate(self, name: str) -> None:
         """SIGTERM, and wait until it has ended."""
         self._collect_ended()
         self._records.pop(name, None)
-        self._asked(lambda: self._cluster.supervisor.stop_one(name))
+        self._call(lambda: self._cluster.supervisor.stop_one(name))
 
     def start_process(self, name: str) -> None:
         """Start it again and wait until it answers."""
@@ -154,39 +154,39 @@ class LocalTarget:
         """Start several at once."""
         # Before their successors take the place of those that ended.
         self._collect_ended()
-        self._asked(lambda: self._cluster.supervisor.start_some(names))
-        self._remember_all(names)
+        self._call(lambda: self._cluster.supervisor.start_some(names))
+        self._track(names)
 
     def rebuild(self, node: str) -> None:
         """Set what is left of its data aside and start it with --rebuild."""
         self._collect_ended()
-        self._asked(lambda: self._cluster.rebuild(node))
-        self._remember_all([node])
+        self._call(lambda: self._cluster.rebuild(node))
+        self._track([node])
 
     def pause(self, name: str) -> None:
         """SIGSTOP."""
-        self._asked(lambda: self._cluster.pause(name))
+        self._call(lambda: self._cluster.pause(name))
 
     def resume(self, name: str) -> None:
         """SIGCONT."""
-        self._asked(lambda: self._cluster.resume(name))
+        self._call(lambda: self._cluster.resume(name))
 
-    def _asked(self, act: Callable[[], Result]) -> Result:
+    def _call(self, act: Callable[[], Result]) -> Result:
         try:
             return act()
         except (CommandError, RuntimeError, ProcessLookupError) as error:
             raise TargetError(str(error)) from error
 
-    def _remember_all(self, names: Sequence[str]) -> None:
+    def _track(self, names: Sequence[str]) -> None:
         """Raises TargetError when one has ended again already; the others are remembered."""
 
-        def remember(name: str) -> None:
+        def track(name: str) -> None:
             self._records[name] = self._cluster.record(name)
 
         failures = []
         for name in names:
             try:
-                self._asked(lambda name=name: remember(name))  # type: ignore[misc]
+                self._call(lambda name=name: track(name))  # type: ignore[misc]
             except TargetError as error:
                 failures.append(str(error))
         if failures:
@@ -196,14 +196,14 @@ class LocalTarget:
 
     def add_node(self, az: str) -> str:
         """Start a new node, as `trizone node add` does."""
-        node = self._asked(lambda: self._cluster.add_node(az))
+        node = self._call(lambda: self._cluster.add_node(az))
         self.roster.add(self._cluster.settings.node(node))
-        self._remember_all([node])
+        self._track([node])
         return node
 
     def remove_node(self, node: str) -> None:
         """Ask the cluster to drain and remove a node."""
-        self._asked(lambda: self._cluster.remove_node(node))
+        self._call(lambda: self._cluster.remove_node(node))
 
     def discard_node(self, node: str) -> None:
         """Kill a node if it is running, and never start it again."""
@@ -258,7 +258,7 @@ class LocalTarget:
 
     def archive_folder(self) -> Path:
         """Where backups lie. Raises NotSupported when that is not a folder of this run."""
-        if self._names_archive:
+        if self._has_archive_url:
             raise NotSupported("faults can only affect an archive in the data directory; remove archive.url")
         return self._cluster.data / "archive"
 

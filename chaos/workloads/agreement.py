@@ -26,11 +26,11 @@ async def replicas_agree(session: Session, nodes: Mapping[str, str]) -> Verdict:
     for key in keys:
         expected = await final_item(session, key)
         for number, pool in enumerate(session.pools):
-            answer = await _nearest(session, key, number)
-            seen.add(answer.served_by)
-            if answer.item != expected:
-                where = f"{answer.served_by or '?'} (through {pool.name})"
-                wrong.append(f"{key}: {where} has {answer.item}, but a strong read returned {expected}")
+            result = await _nearest(session, key, number)
+            seen.add(result.served_by)
+            if result.item != expected:
+                where = f"{result.served_by or '?'} (through {pool.name})"
+                wrong.append(f"{key}: {where} has {result.item}, but a strong read returned {expected}")
     return agreement(wrong, len(keys), seen, nodes, {pool.az for pool in session.pools})
 
 
@@ -53,8 +53,8 @@ def agreement(
 
 async def _nearest(session: Session, key: str, number: int) -> CallResult:
     for _ in range(FINAL_READ_ATTEMPTS):
-        answer = await read(session, key, client=number, strong=False)
-        if answer.told is CallOutcome.OK:
-            return answer
+        result = await read(session, key, client=number, strong=False)
+        if result.outcome is CallOutcome.OK:
+            return result
         await asyncio.sleep(FINAL_READ_PAUSE_S)
     raise WorkloadError(f"cannot read {key} through {session.pools[number].name}")

@@ -58,7 +58,7 @@ class Backups:
         wanted = {"PointInTimeRecoveryEnabled": True}
         try:
             async with asyncio.timeout(SETUP_S_MAX):
-                await self._ask("UpdateContinuousBackups", TableName=TABLE, PointInTimeRecoverySpecification=wanted)
+                await self._send("UpdateContinuousBackups", TableName=TABLE, PointInTimeRecoverySpecification=wanted)
                 await self._until_restorable(time.time())
         except (_UnexpectedError, TimeoutError) as error:
             raise WorkloadError(f"cannot enable point-in-time recovery during setup: {error!r}") from error
@@ -83,19 +83,19 @@ class Backups:
     async def _run(self) -> None:
         for kind in itertools.cycle(("backup", "instant")):
             if len(self._waits_for) < IN_FLIGHT_MAX:
-                self._tasks.append(asyncio.create_task(self._prove(kind, f"{kind}-{len(self._tasks)}")))
+                self._tasks.append(asyncio.create_task(self._restore_and_check(kind, f"{kind}-{len(self._tasks)}")))
             await self._session.pause(self._every_s / 2)
             if self._session.stopping.is_set():
                 return
 
-    async def _prove(self, kind: str, name: str) -> None:
+    async def _restore_and_check(self, kind: str, name: str) -> None:
         title = f"{name}, started at {self._session.now_s():.1f} s"
         least = self.transfers.acknowledged()
         try:
             time_s, most = await (self._from_backup(name) if kind == "backup" else self._from_instant(name))
             self._waits_for[name] = "its table to become ACTIVE"
             while True:
-                if (await self._ask("DescribeTable", TableName=name))["Table"]["TableStatus"] == "ACTIVE":
+                if (await self._send("DescribeTable", TableName=name))["Table"]["TableStatus"] == "ACTIVE":
                     break
                 await asyncio.sleep(POLL_S)
             items = await self._items(name)
@@ -105,7 +105,7 @@ class Backups:
             for bank in self.transfers.banks:
                 self._problems += [f"{title}: {one}" for one in bank_problems(bank, accounts, least, most)]
             self._counts[kind] += 1
-            await self._ask("DeleteTable", ("ResourceNotFound", "ResourceInUse"), TableName=name)
+            await self._send("DeleteTable", ("ResourceNotFound", "ResourceInUse"), TableName=name)
         except _UnexpectedError as error:
             self._problems.append(f"{title}: {error}")
         del self._waits_for[name]
@@ -113,11 +113,11 @@ class Backups:
     async def _from_backup(self, name: str) -> tuple[float | None, Mapping[str, int]]:
         """Begin the restore. Returns its point in time if known, and the most transfers that each account may have."""
         self._waits_for[name] = "its backup to become AVAILABLE"
-        details = (await self._ask("CreateBackup", TableName=TABLE, BackupName=name))["BackupDetails"]
+        details = (await self._send("CreateBackup", TableName=TABLE, BackupName=name))["BackupDetails"]
         arn = details["BackupArn"]
         while details["BackupStatus"] != "AVAILABLE":
             await asyncio.sleep(POLL_S)
-            details = (await self._ask("DescribeBackup", BackupArn=arn))["BackupDescription"]["BackupDetails"]
+            details = (await self._send("DescribeBackup", BackupArn=arn))["BackupDescription"]["BackupDetails"]
         most = self.transfers.possible()
         await self._restore("RestoreTableFromBackup", name, BackupArn=arn)
         return None, most
@@ -135,29 +135,29 @@ class Backups:
 
     async def _restore(self, operation: str, name: str, **source: object) -> None:
         self._waits_for[name] = f"a response to {operation}"
-        await self._ask(operation, ("TableAlreadyExists", "TableInUse"), TargetTableName=name, **source)
+        await self._send(operation, ("TableAlreadyExists", "TableInUse"), TargetTableName=name, **source)
 
     async def _until_restorable(self, time_s: float) -> None:
         while True:
-            found = (await self._ask("DescribeContinuousBackups", TableName=TABLE))["ContinuousBackupsDescription"]
+            found = (await self._send("DescribeContinuousBackups", TableName=TABLE))["ContinuousBackupsDescription"]
             if found["PointInTimeRecoveryDescription"].get("LatestRestorableDateTime", 0) >= time_s:
                 return
             await asyncio.sleep(POLL_S)
 
     async def _items(self, table: str) -> list[dict[str, Any]]:
-        pages = Pages(partial(self._ask, "Scan", TableName=table, ConsistentRead=True))
+        pages = Pages(partial(self._send, "Scan", TableName=table, ConsistentRead=True))
         return [item async for page in pages for item in page["Items"]]
 
-    async def _ask(self, operation: str, if_done: tuple[str, ...] = (), /, **request: object) -> Json:
+    async def _send(self, operation: str, if_done: tuple[str, ...] = (), /, **request: object) -> Json:
         """Through the routers in turn until one answers. `if_done`: errors of a repeat whose first attempt worked."""
-        is_repeat = False
+        is_retry = False
         while True:
-            reply = await self._session.ask(operation, request, client=next(self._turns))
-            if reply.outcome is Outcome.OK or (is_repeat and reply.error.startswith(if_done)):
+            reply = await self._session.send(operation, request, client=next(self._turns))
+            if reply.outcome is Outcome.OK or (is_retry and reply.error.startswith(if_done)):
                 return reply.body
             if reply.error:
                 raise _UnexpectedError(f"{operation}: {reply.error}")
-            is_repeat = True
+            is_retry = True
             await asyncio.sleep(POLL_S)
 
 

@@ -47,35 +47,37 @@ class Bank:
             key = rng.choice(self._keys)
             if rng.random() < READ_SHARE:
                 strong = rng.random() < 0.5
-                answer = await read(session, key, client=number, strong=strong)
-                if answer.told is CallOutcome.OK:
-                    self._record(key, answer, strong=strong, client=f"bank-{number}")
+                result = await read(session, key, client=number, strong=strong)
+                if result.outcome is CallOutcome.OK:
+                    self._record(key, result, strong=strong, client=f"bank-{number}")
             else:
-                answer = await session.call("UpdateItem", key, self._transfer(rng, key), kind="write", client=number)
-            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is CallOutcome.OK else BACKOFF_S)
+                result = await session.call("UpdateItem", key, self._transfer(rng, key), kind="write", client=number)
+            await session.pause(
+                rng.uniform(0.5, 1.5) * self._think_s if result.outcome is CallOutcome.OK else BACKOFF_S
+            )
 
-    def _record(self, key: str, answer: CallResult, *, strong: bool, client: str) -> None:
+    def _record(self, key: str, result: CallResult, *, strong: bool, client: str) -> None:
         self._session.log.calls.append(
             Call(
                 key=key,
                 action=Action.READ,
-                invoked_at=answer.began_s,
-                returned_at=answer.ended_s,
-                observed=observed(answer.item),
+                invoked_at=result.began_s,
+                returned_at=result.ended_s,
+                observed=observed(result.item),
                 is_strong=strong,
                 client=client,
-                router_az=answer.router_az,
-                served_by=answer.served_by,
+                router_az=result.router_az,
+                served_by=result.served_by,
             )
         )
 
     @staticmethod
     def _transfer(rng: random.Random, key: str) -> Mapping[str, Any]:
-        giver, taker = rng.sample(range(ACCOUNTS), 2)
+        source, destination = rng.sample(range(ACCOUNTS), 2)
         return {
             "Key": key_of(key),
-            "UpdateExpression": f"SET a{giver} = a{giver} - :x, a{taker} = a{taker} + :x",
-            "ConditionExpression": f"a{giver} >= :x",
+            "UpdateExpression": f"SET a{source} = a{source} - :x, a{destination} = a{destination} + :x",
+            "ConditionExpression": f"a{source} >= :x",
             "ExpressionAttributeValues": {":x": {"N": str(rng.randint(1, AMOUNT_MAX))}},
         }
 

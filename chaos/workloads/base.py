@@ -69,9 +69,9 @@ async def put_with_retries(session: Session, key: str, attributes: Mapping[str, 
 async def final_item(session: Session, key: str) -> Mapping[str, Any] | None:
     """What a strong read says after everything. Raises Unreadable."""
     for attempt in range(FINAL_READ_ATTEMPTS):
-        answer = await read(session, key, client=attempt)
-        if answer.told is CallOutcome.OK:
-            return answer.item
+        result = await read(session, key, client=attempt)
+        if result.outcome is CallOutcome.OK:
+            return result.item
         await asyncio.sleep(FINAL_READ_PAUSE_S)
     raise WorkloadError(f"cannot read {key} after all faults were healed")
 

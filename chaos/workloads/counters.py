@@ -42,15 +42,17 @@ class Counters:
                 "ExpressionAttributeValues": {":one": {"N": "1"}},
                 "ReturnValues": "UPDATED_NEW",
             }
-            answer = await session.call("UpdateItem", key, request, kind="write", client=number)
-            if answer.told is not CallOutcome.FAILED:
-                call = Call(key=key, action=Action.ADD, invoked_at=answer.began_s, client=f"counter-{number}")
-                if answer.told is CallOutcome.OK:
-                    call.returned_at = answer.ended_s
-                    call.observed = str(answer.document["Attributes"]["n"]["N"])
-                    call.router_az, call.served_by = answer.router_az, answer.served_by
+            result = await session.call("UpdateItem", key, request, kind="write", client=number)
+            if result.outcome is not CallOutcome.FAILED:
+                call = Call(key=key, action=Action.ADD, invoked_at=result.began_s, client=f"counter-{number}")
+                if result.outcome is CallOutcome.OK:
+                    call.returned_at = result.ended_s
+                    call.observed = str(result.document["Attributes"]["n"]["N"])
+                    call.router_az, call.served_by = result.router_az, result.served_by
                 session.log.calls.append(call)
-            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is CallOutcome.OK else BACKOFF_S)
+            await session.pause(
+                rng.uniform(0.5, 1.5) * self._think_s if result.outcome is CallOutcome.OK else BACKOFF_S
+            )
 
     async def check(self) -> list[Verdict]:
         """The last read of every counter joins the history, which is judged as a whole."""

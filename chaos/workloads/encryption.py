@@ -78,12 +78,12 @@ class Encryption:
 
     async def _change_key(self) -> None:
         self._waits_for = "a new KMS key"
-        arn = (await self._ask("TrentService.CreateKey", {}))["KeyMetadata"]["Arn"]
+        arn = (await self._send("TrentService.CreateKey", {}))["KeyMetadata"]["Arn"]
         self._waits_for = f"the table to be encrypted with {arn}"
         wanted = {"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": arn}
-        await self._ask("UpdateTable", {"TableName": TABLE, "SSESpecification": wanted}, "already encrypted with")
+        await self._send("UpdateTable", {"TableName": TABLE, "SSESpecification": wanted}, "already encrypted with")
         while True:
-            shown = (await self._ask("DescribeTable", {"TableName": TABLE}))["Table"].get("SSEDescription", {})
+            shown = (await self._send("DescribeTable", {"TableName": TABLE}))["Table"].get("SSEDescription", {})
             if (shown.get("Status"), shown.get("KMSMasterKeyArn")) == ("ENABLED", arn):
                 return
             await asyncio.sleep(POLL_S)
@@ -100,10 +100,10 @@ class Encryption:
             self._waits_for = f"{', '.join(lagging)} to use version {version} of the root key"
             await asyncio.sleep(POLL_S)
 
-    async def _ask(self, operation: str, request: Mapping[str, Any], if_done: str = "") -> Mapping[str, Any]:
+    async def _send(self, operation: str, request: Mapping[str, Any], if_done: str = "") -> Mapping[str, Any]:
         """Try the routers in turn until one succeeds. `if_done` is the error of a retry after a lost response."""
         while True:
-            reply = await self._session.ask(operation, request, client=next(self._turns))
+            reply = await self._session.send(operation, request, client=next(self._turns))
             if reply.outcome is Outcome.OK or (if_done and if_done in reply.error):
                 return reply.body
             if reply.error and "ResourceInUse" not in reply.error:

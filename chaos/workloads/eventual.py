@@ -44,21 +44,23 @@ class EventualReaders:
         session = self._session
         while not session.stopping.is_set():
             key = rng.choice(self._keys)
-            answer = await read(session, key, client=number, strong=False)
-            if answer.told is CallOutcome.OK:
-                item = answer.item
+            result = await read(session, key, client=number, strong=False)
+            if result.outcome is CallOutcome.OK:
+                item = result.item
                 session.log.calls.append(
                     Call(
                         key=key,
                         action=Action.READ,
-                        invoked_at=answer.began_s,
-                        returned_at=answer.ended_s,
+                        invoked_at=result.began_s,
+                        returned_at=result.ended_s,
                         observed=str(item["v"]["S"]) if item else None,
                         client=f"eventual-{number}",
                         is_strong=False,
-                        router_az=answer.router_az,
-                        served_by=answer.served_by,
-                        served_az=self._zones.get(answer.served_by, ""),
+                        router_az=result.router_az,
+                        served_by=result.served_by,
+                        served_az=self._zones.get(result.served_by, ""),
                     )
                 )
-            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is CallOutcome.OK else BACKOFF_S)
+            await session.pause(
+                rng.uniform(0.5, 1.5) * self._think_s if result.outcome is CallOutcome.OK else BACKOFF_S
+            )

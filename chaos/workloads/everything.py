@@ -52,7 +52,7 @@ class Everything:
         self._turns = itertools.count()
         self._table = SharedTable(
             name=TABLE,
-            regions={session.region: partial(self._ask, session) for session in sessions},
+            regions={session.region: partial(self._send, session) for session in sessions},
             key_of=lambda name: dict(key_of(name)),
             balance="balance",
             function=PythonFunction(data, self._session.region),
@@ -68,8 +68,8 @@ class Everything:
         backups.on_restored = self._table.restored.append
         self._features = AllFeatures(self._table)
 
-    async def _ask(self, session: Session, operation: str, request: Json) -> Reply:
-        return await session.ask(operation, request, client=next(self._turns))
+    async def _send(self, session: Session, operation: str, request: Json) -> Reply:
+        return await session.send(operation, request, client=next(self._turns))
 
     async def setup(self) -> None:
         """Enable the features. The replicas are there by now."""

@@ -45,7 +45,7 @@ class Probes:
                 self._session,
                 kind,
                 itertools.repeat(key),
-                partial(self._one, kind),
+                partial(self._send_probe, kind),
                 interval_s=1 / rate,
                 number=number,
                 delay_s=number / rate / len(self.keys),
@@ -59,7 +59,7 @@ class Probes:
         """Probes measure; registers and the others judge."""
         return []
 
-    async def _one(self, kind: str, key: str, number: int, due_s: float) -> None:
+    async def _send_probe(self, kind: str, key: str, number: int, due_s: float) -> None:
         # Each request takes the next router: what one of them cannot do must not look like the partition's state.
         if kind == "write":
             await put(self._session, key, {"v": {"N": str(number)}}, client=number, due_s=due_s, is_probe=True)
@@ -78,7 +78,7 @@ async def open_loop(
     delay_s: float = 0,
 ) -> None:
     """Start one request in each interval until the load ends. Their numbers count up from `number`."""
-    under_way: set[asyncio.Task[None]] = set()
+    in_flight: set[asyncio.Task[None]] = set()
     due_s = session.now_s() + delay_s
     while not session.stopping.is_set():
         wait_s = due_s - session.now_s()
@@ -86,12 +86,12 @@ async def open_loop(
             await session.pause(wait_s)
             continue
         number += 1
-        if len(under_way) < max(IN_FLIGHT_MIN, IN_FLIGHT_S / interval_s):
+        if len(in_flight) < max(IN_FLIGHT_MIN, IN_FLIGHT_S / interval_s):
             task = asyncio.create_task(send(next(keys), number, due_s))
-            under_way.add(task)
-            task.add_done_callback(under_way.discard)
+            in_flight.add(task)
+            task.add_done_callback(in_flight.discard)
         else:
             session.skipped(kind, next(keys), due_s)
         due_s += interval_s
-    if under_way:
-        await asyncio.wait(under_way)
+    if in_flight:
+        await asyncio.wait(in_flight)

@@ -54,10 +54,10 @@ class Regions:
             await asyncio.to_thread(self._target.delay_links, self._spec.delay_ms)
 
     async def _join(self, session: Session) -> bool:
-        table = (await session.ask("DescribeTable", {"TableName": TABLE}, client=0)).body.get("Table")
+        table = (await session.send("DescribeTable", {"TableName": TABLE}, client=0)).body.get("Table")
         if table is None:
             request = {"TableName": TABLE, "ReplicaUpdates": [{"Create": {"RegionName": session.region}}]}
-            await self._sessions[0].ask("UpdateTable", request, client=0)
+            await self._sessions[0].send("UpdateTable", request, client=0)
         return table is not None and table["TableStatus"] == "ACTIVE"
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
@@ -78,37 +78,37 @@ class Regions:
             if rng.random() >= DELETE_SHARE:
                 call.action, call.value = Action.PUT, f"{name}.{next(numbers)}"
                 operation, request = "PutItem", {"Item": {**key_of(key), "v": {"S": call.value}}}
-            answer = await session.call(operation, key, {**request, "ReturnValues": "ALL_OLD"}, kind="write", client=0)
-            if answer.ok:
-                old = answer.document.get("Attributes")
-                call.returned_at, call.observed = answer.ended_s, old["v"]["S"] if old else None
-            if answer.told is not CallOutcome.FAILED:
+            result = await session.call(operation, key, {**request, "ReturnValues": "ALL_OLD"}, kind="write", client=0)
+            if result.ok:
+                old = result.document.get("Attributes")
+                call.returned_at, call.observed = result.ended_s, old["v"]["S"] if old else None
+            if result.outcome is not CallOutcome.FAILED:
                 self._calls[session.region].append(call)
-            await session.pause(rng.uniform(0.5, 1.5) * self._spec.think_ms / 1000 if answer.ok else BEAT_S)
+            await session.pause(rng.uniform(0.5, 1.5) * self._spec.think_ms / 1000 if result.ok else BEAT_S)
 
     async def _beat(self, session: Session) -> None:
         number = 0
         while not session.stopping.is_set():
             number += 1
-            answer = await put(session, f"beat-{session.region}", {"v": {"N": str(number)}}, client=0)
-            if answer.ok:
-                self._beats[session.region].append(Beat(number, answer.began_s, answer.ended_s))
+            result = await put(session, f"beat-{session.region}", {"v": {"N": str(number)}}, client=0)
+            if result.ok:
+                self._beats[session.region].append(Beat(number, result.began_s, result.ended_s))
             await session.pause(BEAT_S)
 
     async def _watch(self, session: Session, source: str) -> None:
         seen = 0
         while not session.stopping.is_set():
-            answer = await read(session, f"beat-{source}", client=0)
-            if answer.item:
-                seen = max(seen, int(answer.item["v"]["N"]))
-            look = RegionLag(
-                at_s=round(answer.began_s, 3),
+            result = await read(session, f"beat-{source}", client=0)
+            if result.item:
+                seen = max(seen, int(result.item["v"]["N"]))
+            sample = RegionLag(
+                at_s=round(result.began_s, 3),
                 source=source,
                 target=session.region,
-                behind_ms=behind_ms(self._beats[source], seen, answer.began_s),
-                is_answered=answer.ok,
+                behind_ms=behind_ms(self._beats[source], seen, result.began_s),
+                is_answered=result.ok,
             )
-            session.log.region_lags.append(look)
+            session.log.region_lags.append(sample)
             await session.pause(POLL_S)
 
     async def check(self) -> list[Verdict]:
@@ -156,7 +156,7 @@ def differences(tables: dict[str, dict[str, Json]]) -> list[str]:
 async def _scan(session: Session) -> dict[str, Json] | None:
     items: dict[str, Json] = {}
     request = {"TableName": TABLE, "ConsistentRead": True}
-    while (reply := await session.ask("Scan", request, client=0)).outcome is Outcome.OK:
+    while (reply := await session.send("Scan", request, client=0)).outcome is Outcome.OK:
         items |= {item["pk"]["S"]: item for item in reply.body["Items"]}
         if "LastEvaluatedKey" not in reply.body:
             return items

@@ -55,11 +55,11 @@ class Registers:
             count += 1
             call = self._choose(rng, key, f"{number}.{count}")
             call.client = f"register-{number}"
-            answer = await self._perform(call, number)
-            call.invoked_at = answer.began_s
-            self._settle(call, answer)
+            result = await self._perform(call, number)
+            call.invoked_at = result.began_s
+            self._settle(call, result)
             await self._session.pause(
-                rng.uniform(0.5, 1.5) * self._think_s if answer.told is CallOutcome.OK else BACKOFF_S
+                rng.uniform(0.5, 1.5) * self._think_s if result.outcome is CallOutcome.OK else BACKOFF_S
             )
 
     def _choose(self, rng: random.Random, key: str, value: str) -> Call:
@@ -92,18 +92,18 @@ class Registers:
         }
         return await session.call("UpdateItem", key, request, kind="write", client=client)
 
-    def _settle(self, call: Call, answer: CallResult) -> None:
+    def _settle(self, call: Call, result: CallResult) -> None:
         """Put what the client was told into the history."""
-        if answer.told is CallOutcome.FAILED:
+        if result.outcome is CallOutcome.FAILED:
             return
-        if answer.told is CallOutcome.OK:
-            call.returned_at = answer.ended_s
-            call.failed = answer.condition_failed
-            call.router_az, call.served_by = answer.router_az, answer.served_by
+        if result.outcome is CallOutcome.OK:
+            call.returned_at = result.ended_s
+            call.failed = result.condition_failed
+            call.router_az, call.served_by = result.router_az, result.served_by
             if call.action is Action.READ or call.failed:
-                call.observed = self._known[call.key] = _value(answer.item)
+                call.observed = self._known[call.key] = _value(result.item)
             else:
-                call.observed = _value(answer.document.get("Attributes")) if call.sees_old else None
+                call.observed = _value(result.document.get("Attributes")) if call.sees_old else None
                 self._known[call.key] = call.value
         elif call.action is Action.READ:
             return

@@ -50,16 +50,18 @@ class Sets:
                 "UpdateExpression": "ADD elements :e",
                 "ExpressionAttributeValues": {":e": {"SS": [element]}},
             }
-            answer = await session.call("UpdateItem", key, request, kind="write", client=number)
-            if answer.told is not CallOutcome.FAILED:
+            result = await session.call("UpdateItem", key, request, kind="write", client=number)
+            if result.outcome is not CallOutcome.FAILED:
                 call = Call(
-                    key=key, action=Action.INSERT, invoked_at=answer.began_s, value=element, client=f"set-{number}"
+                    key=key, action=Action.INSERT, invoked_at=result.began_s, value=element, client=f"set-{number}"
                 )
-                if answer.told is CallOutcome.OK:
-                    call.returned_at = answer.ended_s
+                if result.outcome is CallOutcome.OK:
+                    call.returned_at = result.ended_s
                 self._used.add(key)
                 session.log.calls.append(call)
-            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.told is CallOutcome.OK else BACKOFF_S)
+            await session.pause(
+                rng.uniform(0.5, 1.5) * self._think_s if result.outcome is CallOutcome.OK else BACKOFF_S
+            )
 
     async def check(self) -> list[Verdict]:
         """The last read of every set joins the history, which is judged as a whole."""

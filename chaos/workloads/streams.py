@@ -41,11 +41,11 @@ class Streams:
         self._think_s = think_ms / 1000
         self._turns = itertools.count()
         # Of the stream, once it has a name.
-        self._consumer = StreamConsumer("", self._ask, asyncio.gather, self._draw)
+        self._consumer = StreamConsumer("", self._send, asyncio.gather, self._draw)
 
-    async def _ask(self, operation: str, request: Json) -> Reply:
+    async def _send(self, operation: str, request: Json) -> Reply:
         # Routers take turns, and with them the replicas that a shard is read from.
-        return await self._session.ask(operation, request, client=next(self._turns))
+        return await self._session.send(operation, request, client=next(self._turns))
 
     async def setup(self) -> None:
         """Enable the stream."""
@@ -53,10 +53,10 @@ class Streams:
         self._session.log.stream_records = self._consumer.records
 
     async def _enable(self) -> bool:
-        table = (await self._ask("DescribeTable", {"TableName": TABLE})).body.get("Table", {})
+        table = (await self._send("DescribeTable", {"TableName": TABLE})).body.get("Table", {})
         if "LatestStreamArn" not in table:
             wanted = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
-            await self._ask("UpdateTable", {"TableName": TABLE, "StreamSpecification": wanted})
+            await self._send("UpdateTable", {"TableName": TABLE, "StreamSpecification": wanted})
             return False
         self._consumer.arn = table["LatestStreamArn"]
         await self._consumer.describe()
@@ -68,7 +68,7 @@ class Streams:
 
     async def _write(self, rng: random.Random) -> None:
         while not self._session.stopping.is_set():
-            await self._writer.step(self._ask, rng)
+            await self._writer.step(self._send, rng)
             await self._session.pause(rng.uniform(0.5, 1.5) * self._think_s)
 
     async def _consume(self) -> None:
@@ -81,7 +81,7 @@ class Streams:
         live, writes = self._consumer, self._writer.writes
         under_load = len(live.records)
         await until(self._disable, "cannot disable the stream after all faults were healed")
-        late = StreamConsumer(live.arn, self._ask, asyncio.gather, self._draw)
+        late = StreamConsumer(live.arn, self._send, asyncio.gather, self._draw)
         for consumer in (live, late):
             await until(consumer.poll, "cannot read the stream to its end after all faults were healed")
         items = {}
@@ -106,5 +106,5 @@ class Streams:
     async def _disable(self) -> bool:
         await self._consumer.describe()
         if self._consumer.status == "ENABLED":
-            await self._ask("UpdateTable", {"TableName": TABLE, "StreamSpecification": {"StreamEnabled": False}})
+            await self._send("UpdateTable", {"TableName": TABLE, "StreamSpecification": {"StreamEnabled": False}})
         return self._consumer.status == "DISABLED"

@@ -45,26 +45,26 @@ class Ledger:
     balance: int = OPENING_BALANCE
     # Transfers of which nobody could say whether they had happened.
     unknown: int = 0
-    under_way: int = 0
+    in_flight: int = 0
 
 
 @dataclass(slots=True)
 class Transfer:
     """One, from its first request to the last."""
 
-    giver: str
-    taker: str
+    source: str
+    destination: str
     amount: int
     token: str
-    is_doubtful: bool = False
+    is_in_doubt: bool = False
     request: Mapping[str, Any] = field(init=False)
 
     def __post_init__(self) -> None:
         self.request = {
             "ClientRequestToken": self.token,
             "TransactItems": [
-                _update(self.giver, "-", self.amount, "balance >= :x"),
-                _update(self.taker, "+", self.amount, "attribute_exists(balance)"),
+                _update(self.source, "-", self.amount, "balance >= :x"),
+                _update(self.destination, "+", self.amount, "attribute_exists(balance)"),
             ],
         }
 
@@ -103,72 +103,72 @@ class Transfers:
 
     def possible(self) -> dict[str, int]:
         """And how many at most."""
-        return {key: known.transfers + known.unknown + known.under_way for key, known in self._ledgers.items()}
+        return {key: known.transfers + known.unknown + known.in_flight for key, known in self._ledgers.items()}
 
     async def _run(self, number: int, rng: random.Random) -> None:
         session, count = self._session, 0
         while not session.stopping.is_set():
             bank = rng.randrange(len(self.banks))
             if rng.random() < READ_SHARE:
-                answer = await self._look(bank, number)
+                result = await self._read_bank(bank, number)
             else:
                 count += 1
-                giver, taker = rng.sample(self.banks[bank], 2)
+                source, destination = rng.sample(self.banks[bank], 2)
                 token = f"{self._seed}-{number}-{count}"
-                for key in (giver, taker):
-                    self._ledgers[key].under_way += 1
-                answer = await self._perform(Transfer(giver, taker, rng.randint(1, AMOUNT_MAX), token), number)
-                for key in (giver, taker):
-                    self._ledgers[key].under_way -= 1
-            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if answer.ok else BACKOFF_S)
+                for key in (source, destination):
+                    self._ledgers[key].in_flight += 1
+                result = await self._perform(Transfer(source, destination, rng.randint(1, AMOUNT_MAX), token), number)
+                for key in (source, destination):
+                    self._ledgers[key].in_flight -= 1
+            await session.pause(rng.uniform(0.5, 1.5) * self._think_s if result.ok else BACKOFF_S)
 
     async def _perform(self, transfer: Transfer, client: int) -> CallResult:
         """Until it is known what became of it, or RETRY_TIMEOUT_S have passed."""
         session, began_s, attempt = self._session, self._session.now_s(), 0
         while True:
             # Each attempt goes through another router.
-            answer = await session.call(
-                "TransactWriteItems", transfer.giver, transfer.request, kind="transfer", client=client + attempt
+            result = await session.call(
+                "TransactWriteItems", transfer.source, transfer.request, kind="transfer", client=client + attempt
             )
             attempt += 1
-            if answer.ok:
+            if result.ok:
                 self._settle(transfer)
-                return answer
-            transfer.is_doubtful = transfer.is_doubtful or answer.told is CallOutcome.UNKNOWN
+                return result
+            transfer.is_in_doubt = transfer.is_in_doubt or result.outcome is CallOutcome.UNKNOWN
             # A refusal says nothing of an attempt before it that may be under way still.
-            if not transfer.is_doubtful:
-                return answer
+            if not transfer.is_in_doubt:
+                return result
             if session.now_s() - began_s > RETRY_TIMEOUT_S:
                 self._counts["unknown"] += 1
-                for key in (transfer.giver, transfer.taker):
+                for key in (transfer.source, transfer.destination):
                     self._ledgers[key].unknown += 1
-                return answer
+                return result
             await session.pause(BACKOFF_S)
 
     def _settle(self, transfer: Transfer) -> None:
         self._counts["done"] += 1
-        self._counts["repeated"] += transfer.is_doubtful
-        for key, amount in ((transfer.giver, -transfer.amount), (transfer.taker, transfer.amount)):
+        self._counts["repeated"] += transfer.is_in_doubt
+        for key, amount in ((transfer.source, -transfer.amount), (transfer.destination, transfer.amount)):
             self._ledgers[key].transfers += 1
             self._ledgers[key].balance += amount
 
-    async def _look(self, bank: int, client: int) -> CallResult:
+    async def _read_bank(self, bank: int, client: int) -> CallResult:
         """All accounts of a bank as of one moment."""
         keys = self.banks[bank]
         request = {"TransactItems": [{"Get": {"TableName": TABLE, "Key": key_of(key)}} for key in keys]}
-        answer = await self._session.call("TransactGetItems", keys[0], request, kind="total", client=client)
-        if answer.ok:
+        result = await self._session.call("TransactGetItems", keys[0], request, kind="total", client=client)
+        if result.ok:
             call = Call(
                 key=f"bank {bank}",
                 action=Action.READ,
-                invoked_at=answer.began_s,
-                returned_at=answer.ended_s,
-                observed=totals_text({key: balance for key, (balance, _) in _accounts(keys, answer).items()}),
+                invoked_at=result.began_s,
+                returned_at=result.ended_s,
+                observed=totals_text({key: balance for key, (balance, _) in _accounts(keys, result).items()}),
                 client=f"transfer-{client}",
-                router_az=answer.router_az,
+                router_az=result.router_az,
             )
             self._session.log.calls.append(call)
-        return answer
+        return result
 
     async def check(self) -> list[Verdict]:
         """The last state of every bank joins the history; every account is compared with what clients were told."""
@@ -183,9 +183,9 @@ class Transfers:
 
     async def _final(self, bank: int) -> dict[str, tuple[int, int]]:
         for attempt in range(FINAL_READ_ATTEMPTS):
-            answer = await self._look(bank, attempt)
-            if answer.ok:
-                return _accounts(self.banks[bank], answer)
+            result = await self._read_bank(bank, attempt)
+            if result.ok:
+                return _accounts(self.banks[bank], result)
             # Stopping: `Session.pause` would return at once.
             await asyncio.sleep(FINAL_READ_PAUSE_S)
         raise WorkloadError(f"cannot read bank {bank} after all faults were healed")
@@ -214,10 +214,10 @@ def _update(key: str, sign: str, amount: int, condition: str) -> dict[str, Any]:
     }
 
 
-def _accounts(keys: Sequence[str], answer: CallResult) -> dict[str, tuple[int, int]]:
+def _accounts(keys: Sequence[str], result: CallResult) -> dict[str, tuple[int, int]]:
     """Balance and number of transfers by account; one that is gone has neither."""
     found = {}
-    for key, response in zip(keys, answer.document["Responses"], strict=True):
+    for key, response in zip(keys, result.document["Responses"], strict=True):
         item = response.get("Item", {})
         found[key] = int(item.get("balance", {"N": "0"})["N"]), int(item.get("transfers", {"N": "0"})["N"])
     return found

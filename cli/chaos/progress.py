@@ -62,8 +62,8 @@ class Progress:
         recent = _recent(live.log.operations, now_s - LOOK_BACK_S)
         for kind in KINDS:
             own = [operation for operation in recent if operation.kind == kind]
-            times = sorted((one.ended_s - one.began_s) * 1000 for one in own if one.told is CallOutcome.OK)
-            errors = sum(one.told is not CallOutcome.OK for one in own)
+            times = sorted((one.ended_s - one.began_s) * 1000 for one in own if one.outcome is CallOutcome.OK)
+            errors = sum(one.outcome is not CallOutcome.OK for one in own)
             table.add_row(
                 kind,
                 f"{len(own) / LOOK_BACK_S:.0f}",

@@ -141,8 +141,10 @@ def _open(cluster: Running, first: RouterSettings, options: StartOptions, say: S
         assert previous is not None, "the cluster is running"
         folders[name].remember(Resolved(settings, dict(previous.ports)), faults_for_one_run=options.fault_injection)
     for name, settings in clusters.items():
-        tell = in_region(name, say)
-        supervisor = Supervisor(folders[name], settings, cluster.stops, tell, die_with_parent=True, forks=cluster.forks)
+        say_in_region = in_region(name, say)
+        supervisor = Supervisor(
+            folders[name], settings, cluster.stops, say_in_region, die_with_parent=True, forks=cluster.forks
+        )
         supervisor.start_some(supervisor.router_names)
     return clusters
 

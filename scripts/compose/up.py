@@ -41,7 +41,7 @@ POLL_INTERVAL_S = 0.5
 
 
 def call(
-    compose: Sequence[str], options: Sequence[str], image: str, beside: SupportImages, profiles: str = ""
+    compose: Sequence[str], options: Sequence[str], image: str, support: SupportImages, profiles: str = ""
 ) -> tuple[list[str], Mapping[str, str]]:
     """The command, and what it needs in its environment: every service but those without an image.
 
@@ -49,10 +49,10 @@ def call(
     """
     services: Mapping[str, object] = yaml.safe_load(FILE.read_text(encoding="utf-8"))["services"]
     has_dax = DAX_OPTION in options or PROFILE in profiles.split(",")
-    names = [name for name in services if name not in beside.missing and (has_dax or name not in ZONES)]
-    variables = {f"TRIZONE_{service.upper()}_IMAGE": name for service, name in beside.images.items()}
+    names = [name for name in services if name not in support.missing and (has_dax or name not in ZONES)]
+    variables = {f"TRIZONE_{service.upper()}_IMAGE": name for service, name in support.images.items()}
     variables |= {PROFILES_VARIABLE: PROFILE} if has_dax else {}
-    files = [FILE] if "balancer" not in beside.missing else [FILE, WITHOUT_BALANCER]
+    files = [FILE] if "balancer" not in support.missing else [FILE, WITHOUT_BALANCER]
     files += [SECURE] if SECURE_OPTION in options else []
     command = [*compose, *(word for file in files for word in ("--file", str(file)))]
     command += [
@@ -80,25 +80,25 @@ def main(options: Sequence[str], cache: Path | None = None) -> int:
         compose = compose_command()
         cache = cache or cache_folder()
         image = os.environ.get("TRIZONE_IMAGE") or build_image(cache)
-        beside = ensure_support_images(say, cache)
+        support = ensure_support_images(say, cache)
     except EngineError as error:
         say(f"failed: {error}")
         return EXIT_FAILED
-    for service, reason in beside.missing.items():
+    for service, reason in support.missing.items():
         say(f"skipped {service} because its image is unavailable ({reason})")
-    if "balancer" in beside.missing:
+    if "balancer" in support.missing:
         say("router r1 serves the load balancer's ports, with no failover while r1 is down")
-    command, environment = call(compose, options, image, beside, os.environ.get(PROFILES_VARIABLE, ""))
+    command, environment = call(compose, options, image, support, os.environ.get(PROFILES_VARIABLE, ""))
     environment = {**os.environ, **environment}
     if DETACHED.isdisjoint(options):
         return os.execvpe(command[0], command, environment)
     done = subprocess.run(command, env=environment, check=False)
-    return done.returncode or wait_until_served(command[: command.index("up")], environment, beside)
+    return done.returncode or wait_until_served(command[: command.index("up")], environment, support)
 
 
-def wait_until_served(compose: Sequence[str], environment: Mapping[str, str], beside: SupportImages) -> int:
+def wait_until_served(compose: Sequence[str], environment: Mapping[str, str], support: SupportImages) -> int:
     """Whoever started it in the background asks it next: return when the clients' port answers; the exit status."""
-    door = "balancer" if "balancer" not in beside.missing else "r1"
+    door = "balancer" if "balancer" not in support.missing else "r1"
     try:
         address = run([*compose, "port", door, "8000"], environment=environment).split()[0]
         tls = None

@@ -46,20 +46,20 @@ def deaths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ExitWatcher:
 
 
 def test_an_end_that_was_asked_for_is_waited_for_and_not_told(deaths: ExitWatcher) -> None:
-    with deaths.asked(Counter(["n1"])):
+    with deaths.expecting(Counter(["n1"])):
         # The engine tells of it when the command has long returned.
-        threading.Timer(0.2, deaths.tell, ("n1", -9)).start()
-        deaths.tell("n2", 1)
-    assert deaths.unasked() == [("n2", 1)]
-    assert deaths.unasked() == []
-    deaths.tell("n1", 0)
-    assert deaths.unasked() == [("n1", 0)], "the next one was not asked for"
+        threading.Timer(0.2, deaths.record, ("n1", -9)).start()
+        deaths.record("n2", 1)
+    assert deaths.take_unexpected() == [("n2", 1)]
+    assert deaths.take_unexpected() == []
+    deaths.record("n1", 0)
+    assert deaths.take_unexpected() == [("n1", 0)], "the next one was not asked for"
     deaths.close()
 
 
 def test_a_kill_that_failed_leaves_nothing_expected(deaths: ExitWatcher) -> None:
-    with pytest.raises(RuntimeError), deaths.asked(Counter(["n1"])):
+    with pytest.raises(RuntimeError), deaths.expecting(Counter(["n1"])):
         raise RuntimeError
-    deaths.tell("n1", 2)
-    assert deaths.unasked() == [("n1", 2)]
+    deaths.record("n1", 2)
+    assert deaths.take_unexpected() == [("n1", 2)]
     deaths.close()

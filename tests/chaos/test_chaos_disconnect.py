@@ -60,7 +60,7 @@ def test_the_whole_az_of_the_victim_is_cut_and_connected_again(victim: str) -> N
     target, state = Recorded(), FaultState()
     fault(victim).inject(arena(target), state)
     assert state.victims == ["n1", "r1"]
-    assert state.words == "networks of az-a"
+    assert state.subject == "networks of az-a"
     fault(victim).heal(arena(target), state)
     assert target.calls == [("cut", "az-a"), ("join", "az-a")]
 

@@ -118,7 +118,7 @@ def test_a_fault_waits_for_the_leader_that_it_is_for(story: list[str]) -> None:
     run = executor((scripted(same(story), "a", leaderless=iter([True] * 3)), 0.01), (scripted(same(story), "b"), 0.01))
     run.run(0.0)
     assert story == ["inject a", "inject b", "heal a", "heal b"]
-    assert run.troubles == []
+    assert run.problems == []
     assert [span.victims for span in run.spans()] == [("n1",), ("n1",)]
 
 
@@ -133,7 +133,7 @@ def test_what_broke_half_way_is_healed_and_told(story: list[str], fails_in: str)
     one = executor((scripted(same(story), "a", fails_in=fails_in, stepwise=fails_in == "steps"), None))
     one.run(0.0)
     assert story[-1] == "heal a"
-    assert len(one.troubles) == 1
+    assert len(one.problems) == 1
     assert one.spans()[0].victim == "n1"
     assert one.spans()[0].victims == ("n1",)
 
@@ -146,11 +146,11 @@ def test_a_heal_that_fails_is_told_and_does_not_keep_others_from_being_healed(st
         one.run(9.0)
     one.heal_all()
     assert story == ["inject a", "inject b", "heal b", "heal a"]
-    assert one.troubles == ["scripted n1 could not be healed: it cannot be mended"]
+    assert one.problems == ["scripted n1 could not be healed: it cannot be mended"]
     # What is not mended is tried again, what is mended is left alone; the same trouble is told once.
     one.heal_all()
     assert story[4:] == ["heal b"]
-    assert len(one.troubles) == 1
+    assert len(one.problems) == 1
     assert one.unhealed
 
 

@@ -58,7 +58,7 @@ class Recorder:
     def resume(self, name: str) -> None:
         self.asked.append(("resume", name))
 
-    def bring_back(self, names: Sequence[str]) -> None:
+    def ensure_running(self, names: Sequence[str]) -> None:
         self.asked.append(("start", [name for name in names if name in self.down]))
         self.down -= set(names)
 
@@ -69,11 +69,11 @@ class Recorder:
         for one in ids:
             del self.rules[node][one]
 
-    def expect_end(self, name: str, *, status: int, is_counted: bool = True) -> None:
+    def expect_exit(self, name: str, *, status: int, is_counted: bool = True) -> None:
         self.asked.append(("expect", (name, status, is_counted)))
 
-    def wait(self, fact: Callable[[], bool], what: str, timeout_s: float) -> Steps:
-        while not fact():
+    def wait(self, condition: Callable[[], bool], what: str, timeout_s: float) -> Steps:
+        while not condition():
             yield
 
     def note(self, text: str) -> None:
@@ -158,7 +158,7 @@ def test_a_failing_disk_must_end_the_node_and_a_mix_cannot_know_beforehand() -> 
     mix = make(fault="mix", of=({"fault": "sync_failure", "victim": "n3"},))
     state = inject(mix, arena)
     assert ("expect", ("n3", 1, False)) in arena.asked
-    assert state.word == "sync_failure"
+    assert state.type_name == "sync_failure"
     mix.heal(arena, state)
     assert not arena.rules["n3"]
 
@@ -168,7 +168,7 @@ def test_a_mix_chooses_by_its_seed() -> None:
 
     def chosen(seed: int) -> tuple[str, list[str]]:
         state = inject(fault, Recorder(seed))
-        return state.word, state.victims
+        return state.type_name, state.victims
 
     assert [chosen(seed) for seed in range(20)] == [chosen(seed) for seed in range(20)]
     assert {chosen(seed)[0] for seed in range(20)} == {"kill", "pause"}
@@ -218,4 +218,4 @@ def test_a_fault_that_waits_for_calm_does_not_come_into_another_one() -> None:
     first, second = executor.spans()
     assert second.began_s >= first.ended_s
     assert len(looks) == 4
-    assert not executor.troubles
+    assert not executor.problems

@@ -211,7 +211,7 @@ def test_the_cluster_is_closed_whatever_fails_before(stand: Stand, tmp_path: Pat
     one._executor.heal_all = fails  # type: ignore[method-assign]
     one.run()
     assert stand.story == ["close"]
-    assert any("healing has a defect" in text for text in one._executor.troubles)
+    assert any("healing has a defect" in text for text in one._executor.problems)
 
 
 def test_a_process_that_ends_while_it_is_looked_at_is_an_error_of_the_target(tmp_path: Path) -> None:

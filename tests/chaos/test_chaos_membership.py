@@ -129,7 +129,7 @@ def test_a_follower_holds_a_replica_of_the_partition(target: Changing, arena: Ru
 
 def test_a_removed_node_stays_a_member_until_it_has_left_and_exited(target: Changing, arena: RunArena) -> None:
     steps = begin(arena, "remove_node", victim="n2")
-    assert (target.removed, arena.expected_ends) == (["n2"], {"n2": 0})
+    assert (target.removed, arena.expected_exits) == (["n2"], {"n2": 0})
     target.layout.former_nodes.append("n2")
     assert not has_ended(steps)
     assert "n2" in arena.view().nodes
@@ -156,9 +156,9 @@ def test_a_lost_node_is_removed_only_after_the_cluster_has_rebuilt_it(target: Ch
 
 def test_other_faults_do_not_bring_a_lost_node_back(target: Changing, arena: RunArena) -> None:
     begin(arena, "lose_node", victim="n2")
-    arena.hit["lost"] = ["n2"]
+    arena.victims_by_label["lost"] = ["n2"]
     target.running.remove("n3")
-    arena.bring_back(["n2", "n3"])
+    arena.ensure_running(["n2", "n3"])
     assert target.running == {"n1", "n3", "r1"}
     assert {arena.pick("other than lost")[0] for _ in range(30)} == {"n1", "n3"}
 
@@ -188,8 +188,8 @@ def test_moves_are_derived_from_layouts(layouts: list[str], expected: list[tuple
 
 
 def test_a_move_counts_the_requests_that_overlap_it() -> None:
-    def request(began_s: float, ended_s: float, told: CallOutcome = CallOutcome.OK) -> Operation:
-        return Operation("write", 1, began_s, ended_s, told, "r1", is_probe=False)
+    def request(began_s: float, ended_s: float, outcome: CallOutcome = CallOutcome.OK) -> Operation:
+        return Operation("write", 1, began_s, ended_s, outcome, "r1", is_probe=False)
 
     requests = [
         request(0, 0.9),

@@ -17,8 +17,10 @@ from testbed.harness.connection import Pool, Unsent
 pytestmark = pytest.mark.unit
 
 
-def probe(ended_s: float, told: CallOutcome = CallOutcome.OK, *, partition: int = 1, kind: str = "write") -> Operation:
-    return Operation(kind, partition, ended_s - 0.01, ended_s, told, "r1", is_probe=True)
+def probe(
+    ended_s: float, outcome: CallOutcome = CallOutcome.OK, *, partition: int = 1, kind: str = "write"
+) -> Operation:
+    return Operation(kind, partition, ended_s - 0.01, ended_s, outcome, "r1", is_probe=True)
 
 
 def span(began_s: float, ended_s: float, label: str = "") -> FaultSpan:
@@ -121,11 +123,11 @@ def test_gaps_are_held_against_the_worst_partition_of_each_fault() -> None:
 def test_exactly_the_nodes_that_had_to_end_did(
     exits: list[tuple[str, int]], wanted: dict[str, int], held: bool
 ) -> None:
-    assert judged({"node_exits": wanted}, exits=exits, hit={"full": ["n2"]})["ends"] is held
+    assert judged({"node_exits": wanted}, exits=exits, victims_by_label={"full": ["n2"]})["ends"] is held
 
 
 def test_a_fault_that_was_not_healed_fails_the_run() -> None:
-    assert not judged({}, troubles=["kill n1 could not be healed: it does not start"])["faults"]
+    assert not judged({}, problems=["kill n1 could not be healed: it does not start"])["faults"]
 
 
 def test_a_fault_that_stopped_nothing_fails_what_it_must_do_at_least() -> None:

@@ -118,7 +118,7 @@ def test_a_folder_that_is_used_again_keeps_no_logs_of_the_run_before(tmp_path: P
 
     def play(log_names: list[str]) -> None:
         one = Run(loaded, 1, Refusing(), tmp_path, command="again")  # type: ignore[arg-type]
-        one._saved.log_names = log_names
+        one._folder.log_names = log_names
         one.run()
 
     (tmp_path / "logs").mkdir()

@@ -25,7 +25,7 @@ def _pull_only_on_request() -> None:
 
 
 @pytest.fixture(scope="session")
-def beside(measured: Callable[[str], None]) -> SupportImages:
+def support(measured: Callable[[str], None]) -> SupportImages:
     """Images of the balancer, Prometheus and Grafana, as far as they can be had."""
     from deploy.image import cache_folder
     from deploy.support import ensure_support_images
@@ -38,12 +38,12 @@ def beside(measured: Callable[[str], None]) -> SupportImages:
 
 @pytest.fixture(scope="session")
 def containers(
-    tmp_path_factory: pytest.TempPathFactory, beside: SupportImages, measured: Callable[[str], None]
+    tmp_path_factory: pytest.TempPathFactory, support: SupportImages, measured: Callable[[str], None]
 ) -> Iterator[ComposeTarget]:
     """All of compose.yaml, serving; every test leaves it whole."""
     from chaos.targets.compose import ComposeTarget
 
-    target = ComposeTarget(tmp_path_factory.mktemp("compose"), beside=beside, say=measured)
+    target = ComposeTarget(tmp_path_factory.mktemp("compose"), support=support, say=measured)
     try:
         target.start()
         yield target

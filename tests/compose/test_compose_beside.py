@@ -36,7 +36,7 @@ def has_router(endpoint: str) -> bool:
 @pytest.fixture(scope="module")
 def client(containers: ComposeTarget) -> Any:
     """boto3 with its usual retries, at the one port."""
-    endpoint = "http://{}:{}".format(*containers.beside_address("balancer"))
+    endpoint = "http://{}:{}".format(*containers.support_address("balancer"))
     wait_until(lambda: has_router(endpoint), timeout_s=20, what="the balancer has found a router")
     made = client_of(endpoint, retries=True)
     make_table(made, TABLE)
@@ -59,14 +59,14 @@ def test_a_session_of_boto3_through_the_one_port(client: Any) -> None:
 
 def test_the_sdk_through_the_balancer(containers: ComposeTarget, client: Any) -> None:
     put(client, 7)
-    with trizone.Client("{}:{}".format(*containers.beside_address("grpc"))) as db:
+    with trizone.Client("{}:{}".format(*containers.support_address("grpc"))) as db:
         assert db.get_item(TABLE, {"pk": "7"}, consistent=True) == {"pk": "7", "v": 7}
         db.put_item(TABLE, {"pk": "sdk", "v": 1})
     assert client.get_item(TableName=TABLE, Key={"pk": {"S": "sdk"}}, ConsistentRead=True)["Item"]["v"] == {"N": "1"}
 
 
 def test_the_console_of_a_router_opens(containers: ComposeTarget) -> None:
-    with urllib.request.urlopen("http://{}:{}/".format(*containers.beside_address("r1_console"))) as answer:
+    with urllib.request.urlopen("http://{}:{}/".format(*containers.support_address("r1_console"))) as answer:
         assert b"<html" in answer.read().lower()
 
 
@@ -100,7 +100,7 @@ def test_a_router_that_is_cut_off_with_its_az_gets_no_clients(containers: Compos
         # Each has a connection of its own: through r1 its writes would fail however often they are tried. Through r2
         # one may fail that was on its way to n1 when nobody knew of the cut yet.
         for number in range(6):
-            once = client_of("http://{}:{}".format(*containers.beside_address("balancer")), retries=True)
+            once = client_of("http://{}:{}".format(*containers.support_address("balancer")), retries=True)
             put(once, number)
             once.close()
     finally:
@@ -119,16 +119,16 @@ def test_prometheus_asks_every_process_and_the_balancer(containers: ComposeTarge
 
 
 def value_of(containers: ComposeTarget, query: str) -> float:
-    host, port = containers.beside_address("prometheus")
+    host, port = containers.support_address("prometheus")
     with urllib.request.urlopen(f"http://{host}:{port}/api/v1/query?query={urllib.parse.quote(query)}") as answer:
         found = json.load(answer)["data"]["result"]
     return float(found[0]["value"][1]) if found else 0
 
 
-def test_grafana_has_the_dashboards(containers: ComposeTarget, beside: SupportImages) -> None:
-    if reason := beside.missing.get("grafana"):
+def test_grafana_has_the_dashboards(containers: ComposeTarget, support: SupportImages) -> None:
+    if reason := support.missing.get("grafana"):
         pytest.skip(f"there is no image of Grafana here: {reason}")
-    host, port = containers.beside_address("grafana")
+    host, port = containers.support_address("grafana")
 
     def titles() -> list[str]:
         try:
@@ -141,8 +141,8 @@ def test_grafana_has_the_dashboards(containers: ComposeTarget, beside: SupportIm
     wait_until(lambda: sorted(titles()) == wanted, timeout_s=60, what="Grafana shows every dashboard")
 
 
-def test_what_stands_beside_is_healthy_and_confined(containers: ComposeTarget, beside: SupportImages) -> None:
-    for service in beside.images:
+def test_what_stands_beside_is_healthy_and_confined(containers: ComposeTarget, support: SupportImages) -> None:
+    for service in support.images:
         container = containers.container(service)
         wait_until(partial(is_healthy, container), timeout_s=60, what=f"{service} is healthy")
         shown = docker("inspect", "--format", "{{.HostConfig.CapDrop}} {{.HostConfig.ReadonlyRootfs}}", container)

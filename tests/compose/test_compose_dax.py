@@ -46,10 +46,10 @@ def ports(tmp_path: Path) -> dict[str, int]:
 
 
 @pytest.fixture
-def dc(ports: dict[str, int], beside: SupportImages, is_secure: bool) -> Iterator[Compose]:
+def dc(ports: dict[str, int], support: SupportImages, is_secure: bool) -> Iterator[Compose]:
     """Runs Compose commands on a new cluster whose cache nodes are healthy."""
     options = [DAX_OPTION, "--detach", *([SECURE_OPTION] if is_secure else [])]
-    up, variables = call(compose_command(), options, ensure_image(lambda _: None), beside)
+    up, variables = call(compose_command(), options, ensure_image(lambda _: None), support)
     compose = up[: up.index("up")]
     project = {"COMPOSE_PROJECT_NAME": f"{PROJECT_PREFIX}dax-{secrets.token_hex(3)}"}
     environment = {**os.environ, **variables, **Ports({}, {}, ports).environment(), **project}
@@ -59,7 +59,7 @@ def dc(ports: dict[str, int], beside: SupportImages, is_secure: bool) -> Iterato
 
     try:
         subprocess.run(up, env=environment, check=True, timeout=180)
-        assert wait_until_served(compose, environment, beside) == 0
+        assert wait_until_served(compose, environment, support) == 0
         inspect = ("inspect", "--format", "{{.State.Health.Status}}", *run("ps", "-q", *ZONES).split())
         wait_until(lambda: docker(*inspect).split() == 3 * ["healthy"], timeout_s=90, what="cache nodes are healthy")
         yield run
@@ -76,7 +76,7 @@ def scraped(port: int) -> dict[str, str]:
 def test_clients_on_the_host_use_the_cache_and_survive_the_loss_of_its_leader(
     dc: Compose,
     ports: dict[str, int],
-    beside: SupportImages,
+    support: SupportImages,
     is_secure: bool,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -94,7 +94,7 @@ def test_clients_on_the_host_use_the_cache_and_survive_the_loss_of_its_leader(
     make_table(dynamodb, TABLE)
     [described] = client_of(url, service="dax", credentials=key, ca_file=ca_file).describe_clusters()["Clusters"]
     assert described["ActiveNodes"] == 3
-    if "prometheus" in beside.images:
+    if "prometheus" in support.images:
         wait_until(lambda: scraped(ports["prometheus"]) == ZONES, timeout_s=60, what="Prometheus scrapes them")
 
     nodes = json.loads(dc(*shell, "trizone", "status", "--json"))["cache_nodes"]

@@ -48,9 +48,9 @@ def ports(tmp_path: Path) -> dict[str, int]:
 
 
 @pytest.fixture
-def dc(ports: dict[str, int], beside: SupportImages) -> Iterator[Compose]:
+def dc(ports: dict[str, int], support: SupportImages) -> Iterator[Compose]:
     """Runs Compose commands on a new secure cluster that has one extra node."""
-    up, images = call(compose_command(), [SECURE_OPTION, "--detach"], ensure_image(lambda _: None), beside)
+    up, images = call(compose_command(), [SECURE_OPTION, "--detach"], ensure_image(lambda _: None), support)
     compose = up[: up.index("up")]
     own = {"COMPOSE_PROJECT_NAME": f"{PROJECT_PREFIX}secure-{secrets.token_hex(3)}", "TRIZONE_EXTRA_A": "1"}
     environment = {**os.environ, **images, **Ports({}, {}, ports).environment(), **own}
@@ -61,7 +61,7 @@ def dc(ports: dict[str, int], beside: SupportImages) -> Iterator[Compose]:
 
     try:
         run(*up[len(compose) :])
-        assert wait_until_served(compose, environment, beside) == 0
+        assert wait_until_served(compose, environment, support) == 0
         yield run
     finally:
         run("down", "--volumes")
@@ -82,7 +82,7 @@ def targets_up(port: int) -> int:
 
 
 def test_a_secure_cluster_serves_only_what_its_access_file_allows(
-    dc: Compose, ports: dict[str, int], beside: SupportImages, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    dc: Compose, ports: dict[str, int], support: SupportImages, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ca_file = tmp_path / "ca.pem"
     ca_file.write_text(dc(*ADMIN, "cat", f"{DIRECTORY}/certificates/operator/ca.crt"))
@@ -110,6 +110,6 @@ def test_a_secure_cluster_serves_only_what_its_access_file_allows(
 
     wait_until(lambda: "n4" in dc(*ADMIN, "trizone", "node", "list"), timeout_s=60, what="the extra node has joined")
     wait_until(lambda: not any(word in dc("ps") for word in ("starting", "unhealthy")), timeout_s=90, what="health")
-    if not {"balancer", "prometheus"} & beside.missing.keys():
+    if not {"balancer", "prometheus"} & support.missing.keys():
         what = "Prometheus scrapes four nodes, two routers and the balancer"
         wait_until(lambda: targets_up(ports["prometheus"]) == 7, timeout_s=60, what=what)

@@ -83,8 +83,8 @@ def test_the_image_keeps_all_of_boto3_for_functions() -> None:
 
 
 def test_what_has_no_image_is_left_out_and_the_rest_is_started_with_those_found() -> None:
-    beside = SupportImages({"balancer": "own:1"}, {"grafana": "no registry"})
-    command, environment = call(("docker-compose",), ["--detach"], "trizone:abc", beside)
+    support = SupportImages({"balancer": "own:1"}, {"grafana": "no registry"})
+    command, environment = call(("docker-compose",), ["--detach"], "trizone:abc", support)
     assert command[:5] == ["docker-compose", "--file", str(FILE), "up", "--no-build"]
     assert command[5:] == ["--detach", *(name for name in SERVICES if name not in ("grafana", *CACHE_NODES))]
     assert environment == {"TRIZONE_IMAGE": "trizone:abc", "TRIZONE_BALANCER_IMAGE": "own:1"}
