@@ -63,10 +63,10 @@ from testbed.load import result as results
 from testbed.load import saved, workload
 from testbed.load.compare import compare
 from testbed.load.drivers import VIAS
-from testbed.load.planning import access_of, changed, endpoints_of, result_of, workload_of
+from testbed.load.planning import access_of, endpoints_of, result_of, with_overrides, workload_of
 from testbed.load.report import render_comparison
 from testbed.load.result import LoadResult
-from testbed.load.runner import Plan, Run, RunFailed
+from testbed.load.runner import LoadPlan, Run, RunFailed
 
 # Besides one connection from each client to each endpoint.
 OTHER_OPEN_FILES = 1024
@@ -141,14 +141,14 @@ def run(
     Example: trizone load run hot-key --hot-share 0.5
     Example: trizone load run mine.yaml --endpoint http://127.0.0.1:8001
     """
-    asked = changed(workload_of(what), records, keys, hot_items, consistent, hot_share)
+    asked = with_overrides(workload_of(what), records, keys, hot_items, consistent, hot_share)
     chosen = seed if seed is not None else random.SystemRandom().randrange(SEED_MAX)
     # Runs that begin in the same second have tables and folders of their own.
     name = f"{asked.name}-{datetime.now(UTC):%Y%m%d-%H%M%S}-{os.getpid()}"
     folder = report or REPORTS / name
     if via not in VIAS:
         raise CommandError(f"invalid --via {via!r}", hint=f"use one of: {', '.join(VIAS)}", exit_code=EXIT_USAGE)
-    plan = Plan(
+    plan = LoadPlan(
         workload=asked,
         table=table or f"load-{name}",
         keep_table=keep or table is not None,
@@ -170,7 +170,7 @@ def run(
     _run_and_report(plan, ClusterFolder(data), folder, as_json=as_json)
 
 
-def _run_and_report(plan: Plan, cluster: ClusterFolder, folder: Path, *, as_json: bool) -> None:
+def _run_and_report(plan: LoadPlan, cluster: ClusterFolder, folder: Path, *, as_json: bool) -> None:
     """Run the load, save its result in `folder` and print it. Raises typer.Exit unless the result is good."""
     _make_folder(folder)
     # The workers inherit the limit.
@@ -227,7 +227,7 @@ def _is_good(found: LoadResult) -> bool:
     return not found.interrupted and found.all.done > 0 and (found.verification is None or found.verification.held)
 
 
-def _play(plan: Plan, folder: ClusterFolder, *, quiet: bool) -> LoadResult:
+def _play(plan: LoadPlan, folder: ClusterFolder, *, quiet: bool) -> LoadResult:
     """One run with its display. Raises CommandError, or InterruptedByUser when there is nothing to show."""
     try:
         return asyncio.run(_run(plan, quiet=quiet))
@@ -239,7 +239,7 @@ def _play(plan: Plan, folder: ClusterFolder, *, quiet: bool) -> LoadResult:
         raise InterruptedByUser from None
 
 
-async def _run(plan: Plan, *, quiet: bool) -> LoadResult:
+async def _run(plan: LoadPlan, *, quiet: bool) -> LoadResult:
     one = Run(plan, _warn)
     task = asyncio.create_task(one.run())
 

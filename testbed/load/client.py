@@ -104,7 +104,7 @@ class Clients:
         self._schedule = schedule
         dispatcher = Dispatcher(schedule, self._now)
         waking = asyncio.create_task(dispatcher.run())
-        late = asyncio.create_task(self._end_late(schedule, late_until_s))
+        late = asyncio.create_task(self._drop_overdue(schedule, late_until_s))
         try:
             async with asyncio.TaskGroup() as group:
                 for number in range(clients):
@@ -124,7 +124,7 @@ class Clients:
             self._schedule.stop(self._now())
         self._stopped.set()
 
-    async def _end_late(self, schedule: Schedule, late_until_s: float) -> None:
+    async def _drop_overdue(self, schedule: Schedule, late_until_s: float) -> None:
         try:
             async with asyncio.timeout(late_until_s - self._now()):
                 await self._stopped.wait()
@@ -149,21 +149,21 @@ class Clients:
         """One operation; False when no endpoint took it."""
         for request in operation.requests:
             try:
-                answer = await self._driver.call(client, request.action, request.body)
+                response = await self._driver.call(client, request.action, request.body)
             except CallFailed as failed:
                 self._failed(operation.kind, request, due_s, failed)
                 return not failed.code.startswith(NOT_SENT)
-            self._generator.answered(request, answer)
+            self._generator.on_success(request, response)
             if self._ledger is not None:
-                self._note(self._ledger, request, acknowledged_inserts(request, answer, self._table))
-            if items := unprocessed_items(answer):
+                self._record_writes(self._ledger, request, acknowledged_inserts(request, response, self._table))
+            if items := unprocessed_items(response):
                 self._recorder.done_in_part(operation.kind, due_s, self._now(), items)
                 return True
         self._recorder.done(operation.kind, due_s, self._now())
         return True
 
     def _failed(self, kind: str, request: Request, due_s: float, failed: CallFailed) -> None:
-        self._generator.refused(request, failed.code, failed.answer)
+        self._generator.refused(request, failed.code, failed.response)
         if self._ledger is not None:
             for number in request.inserts:
                 self._ledger.insert(number, UNKNOWN if failed.is_unknown else ABSENT)
@@ -177,7 +177,7 @@ class Clients:
                 self.first_messages.setdefault(failed.throttling_reason, failed.message)
 
     @staticmethod
-    def _note(ledger: Ledger, request: Request, inserted: Sequence[int]) -> None:
+    def _record_writes(ledger: Ledger, request: Request, inserted: Sequence[int]) -> None:
         written = frozenset(inserted)
         for number in request.inserts:
             # Nobody promises that what a batch left out has had no effect.

@@ -17,7 +17,7 @@ from testbed.load.result import LoadResult, Second
 # Fewer seconds say too little about their own noise.
 SECONDS_MIN = 8
 # So many standard errors apart: by chance once in some hundred comparisons.
-ERRORS_APART = 3.0
+STANDARD_ERRORS_MIN = 3.0
 # What must be the same for a comparison to say something of the endpoint alone.
 SETTINGS = (
     "workload",
@@ -117,7 +117,7 @@ def differ(first: Sequence[float], second: Sequence[float]) -> bool | None:
     if min(len(first), len(second)) < SECONDS_MIN:
         return None
     error = math.sqrt(squared_error(first) + squared_error(second))
-    return abs(fmean(first) - fmean(second)) > ERRORS_APART * error
+    return abs(fmean(first) - fmean(second)) > STANDARD_ERRORS_MIN * error
 
 
 def squared_error(series: Sequence[float]) -> float:
@@ -129,6 +129,6 @@ def squared_error(series: Sequence[float]) -> float:
     if not spread:
         return 0.0
     mean = fmean(series)
-    alike = sum((one - mean) * (other - mean) for one, other in pairwise(series)) / (len(series) - 1) / spread
-    alike = min(max(alike, 0.0), 0.9)
-    return spread / len(series) * (1 + alike) / (1 - alike)
+    autocorrelation = sum((one - mean) * (other - mean) for one, other in pairwise(series)) / (len(series) - 1) / spread
+    autocorrelation = min(max(autocorrelation, 0.0), 0.9)
+    return spread / len(series) * (1 + autocorrelation) / (1 - autocorrelation)

@@ -48,7 +48,7 @@ class Operation:
     requests: Sequence[Request]
 
 
-class Numbers:
+class ItemNumbers:
     """Which items exist, by number: those loaded first, then those that this worker has inserted.
 
     Every worker has numbers of its own for what it inserts, so that no two write the same new item.
@@ -116,7 +116,7 @@ class Generator:
     """The operations of one worker."""
 
     def __init__(self, workload: Workload, table: Table, values: Values, seed: int, worker: int, workers: int) -> None:
-        self.numbers = Numbers(workload.records, worker, workers)
+        self.numbers = ItemNumbers(workload.records, worker, workers)
         self._workload = workload
         self._table = table
         self._values = values
@@ -139,29 +139,29 @@ class Generator:
         self._kinds = [(kind, makers[kind]) for kind in workload.weights]
         self._bounds = list(accumulate(workload.weights.values()))
 
-    def follow(self, hot_items: Callable[[], float]) -> None:
+    def vary_hot_items(self, hot_items: Callable[[], float]) -> None:
         """From now on let the hot items be the share of all that this says whenever one is chosen."""
         operations = self._workload.keys.hot_operations
         self._chooser = MovingHotspot(self._keys_random, hot_items, operations=operations)
 
     def next(self) -> Operation:
-        drawn = self._random.random() * self._bounds[-1]
-        kind, make = self._kinds[min(bisect(self._bounds, drawn), len(self._kinds) - 1)]
+        sample = self._random.random() * self._bounds[-1]
+        kind, make = self._kinds[min(bisect(self._bounds, sample), len(self._kinds) - 1)]
         return Operation(kind, make())
 
-    def answered(self, request: Request, answer: Document) -> None:
+    def on_success(self, request: Request, response: Document) -> None:
         """Learn from a success."""
-        for number in acknowledged_inserts(request, answer, self._table):
+        for number in acknowledged_inserts(request, response, self._table):
             self.numbers.add(number)
-        if "Attributes" in answer:
-            self._remember(request.updates[0], answer["Attributes"])
+        if "Attributes" in response:
+            self._cache_revision(request.updates[0], response["Attributes"])
 
-    def refused(self, request: Request, code: str, answer: Document) -> None:
+    def refused(self, request: Request, code: str, response: Document) -> None:
         """Learn from a refusal: a condition that failed shows the item as it is."""
         if code == CONDITION_FAILED and request.updates:
-            self._remember(request.updates[0], answer.get("Item") or {})
+            self._cache_revision(request.updates[0], response.get("Item") or {})
 
-    def _remember(self, number: int, attributes: Document) -> None:
+    def _cache_revision(self, number: int, attributes: Document) -> None:
         if len(self._revisions) >= REVISIONS_MAX:
             self._revisions.clear()
         if REVISION in attributes:
@@ -187,7 +187,7 @@ class Generator:
     def _choose(self) -> int:
         return self.numbers.at(self._chooser.choose(self.numbers.count))
 
-    def _about(self, number: int) -> dict[str, Any]:
+    def _key_members(self, number: int) -> dict[str, Any]:
         return {"TableName": self._table.name, "Key": self._table.key(number)}
 
     def _consistent(self) -> dict[str, Any]:
@@ -195,11 +195,11 @@ class Generator:
         return {"ConsistentRead": True} if share and self._random.random() < share else {}
 
     def _read_of(self, number: int) -> Request:
-        return Request("GetItem", self._about(number) | self._consistent())
+        return Request("GetItem", self._key_members(number) | self._consistent())
 
     def _update_of(self, number: int) -> Request:
         # `rev` and its step are written out in each request: that is what makes an update count.
-        body = self._about(number) | {
+        body = self._key_members(number) | {
             "UpdateExpression": f"SET {self._random.choice(self._table.fields)} = :v ADD {REVISION} :one",
             "ExpressionAttributeValues": {":v": {"S": self._values.make(number)}, ":one": {"N": "1"}},
         }
@@ -248,7 +248,7 @@ class Generator:
     def _batch_write(self) -> Sequence[Request]:
         return (self._batch_put([self.numbers.new() for _ in range(self._workload.batch_write_items)]),)
 
-    def _two(self) -> tuple[int, int]:
+    def _choose_two(self) -> tuple[int, int]:
         """Two different items."""
         first = self._choose()
         for _ in range(CHOICES_MAX):
@@ -258,13 +258,13 @@ class Generator:
         return first, next(number for number in map(self.numbers.at, (0, 1)) if number != first)
 
     def _transfer(self) -> Sequence[Request]:
-        giver, taker = self._two()
+        payer, payee = self._choose_two()
         amount = 1 + int(self._random.random() * AMOUNT_MAX)
-        body = transfer_body(self._table.name, self._table.key(giver), self._table.key(taker), amount)
-        return (Request("TransactWriteItems", body, updates=(giver, taker)),)
+        body = transfer_body(self._table.name, self._table.key(payer), self._table.key(payee), amount)
+        return (Request("TransactWriteItems", body, updates=(payer, payee)),)
 
     def _transact_get(self) -> Sequence[Request]:
-        keys = tuple(self._table.key(number) for number in self._two())
+        keys = tuple(self._table.key(number) for number in self._choose_two())
         return (Request("TransactGetItems", balances_body(self._table.name, keys)),)
 
     def _item(self, number: int) -> dict[str, Any]:
@@ -283,9 +283,9 @@ class Generator:
         return Request("BatchWriteItem", {"RequestItems": {self._table.name: puts}}, inserts=tuple(numbers))
 
 
-def acknowledged_inserts(request: Request, answer: Document, table: Table) -> Sequence[int]:
+def acknowledged_inserts(request: Request, response: Document, table: Table) -> Sequence[int]:
     """The items of a request that its answer says are written: a batch may be done in part."""
-    left = (answer.get("UnprocessedItems") or {}).get(table.name)
+    left = (response.get("UnprocessedItems") or {}).get(table.name)
     if not left:
         return request.inserts
     undone = {table.number(one["PutRequest"]["Item"]) for one in left}

@@ -22,8 +22,8 @@ SCALE = Scale(lowest=1, highest=LATENCY_US_MAX, digits=3)
 
 def _half_bits(digits: int) -> int:
     """The binary logarithm of how many buckets there are of each width."""
-    told_apart: int = 2 * 10**digits
-    return (told_apart - 1).bit_length() - 1
+    distinct_values: int = 2 * 10**digits
+    return (distinct_values - 1).bit_length() - 1
 
 
 HALF_BITS = _half_bits(SCALE.digits)

@@ -83,13 +83,13 @@ class Zipfian:
         """A position; small ones are likely."""
         if count != self._count:
             self._grow(count)
-        drawn = self._random()
-        scaled = drawn * self._zeta
+        sample = self._random()
+        scaled = sample * self._zeta
         if scaled < 1.0:
             return 0
         if scaled < self._two:
             return min(1, count - 1)
-        return min(int(count * (self._eta * drawn - self._eta + 1.0) ** self._alpha), count - 1)
+        return min(int(count * (self._eta * sample - self._eta + 1.0) ** self._alpha), count - 1)
 
 
 class ScrambledZipfian:

@@ -23,7 +23,7 @@ class LoadingFailed(Exception):
     """The items could not be written."""
 
 
-class Loading:
+class InitialLoader:
     """One worker's share of the items."""
 
     def __init__(self, driver: Driver, table: Table, now: Callable[[], float]) -> None:
@@ -63,7 +63,7 @@ class Loading:
         body, left, maybe_written = request.body, len(request.inserts), False
         while True:
             try:
-                answer = await self._driver.call(writer, request.action, body)
+                response = await self._driver.call(writer, request.action, body)
             except CallFailed as failed:
                 if failed.code == CONDITION_FAILED and maybe_written:
                     self._count(left)
@@ -71,20 +71,20 @@ class Loading:
                 if failed.code == CONDITION_FAILED:
                     reason = f"table {self._table.name} has items from an earlier run; use an empty table with --verify"
                     raise LoadingFailed(reason) from failed
-                may_pass = failed.is_unknown or failed.code.startswith("not sent")
+                is_transient = failed.is_unknown or failed.code.startswith("not sent")
                 if failed.throttling_reason:
                     self.was_throttled = True
                     self._require_progress(f"it is throttled ({failed.throttling_reason})")
                     until_s = self._now() + RETRY_S
-                elif not may_pass or self._now() > until_s:
+                elif not is_transient or self._now() > until_s:
                     raise LoadingFailed(f"{request.action}: {failed}") from failed
                 maybe_written = maybe_written or failed.is_unknown
             else:
-                unprocessed = unprocessed_items(answer)
+                unprocessed = unprocessed_items(response)
                 self._count(left - unprocessed)
                 if not unprocessed:
                     return
-                body, left = {"RequestItems": answer["UnprocessedItems"]}, unprocessed
+                body, left = {"RequestItems": response["UnprocessedItems"]}, unprocessed
                 self._require_progress("it leaves them unprocessed")
                 until_s = self._now() + RETRY_S
             await asyncio.sleep(PAUSE_S)

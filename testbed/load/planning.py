@@ -52,7 +52,7 @@ def result_of(path: Path) -> LoadResult:
         raise CommandError(str(error), hint=hint, exit_code=EXIT_USAGE) from error
 
 
-def changed(
+def with_overrides(
     found: Workload,
     records: int | None,
     keys: str | None,
@@ -107,11 +107,11 @@ def endpoints_of(given: list[str] | None, data: Path, via: str) -> tuple[str, ..
     settings = ClusterFolder(data).settings()
     if via == "http":
         return tuple(settings.endpoint_of(router) for router in settings.routers)
-    doors = tuple(door for router in settings.routers if (door := router.grpc_address))
-    if not doors:
+    addresses = tuple(address for router in settings.routers if (address := router.grpc_address))
+    if not addresses:
         hint = "use --via http, or set grpc_port for the routers in cluster.yaml"
         raise CommandError("no router in this cluster has a gRPC endpoint for the SDK", hint=hint)
-    return doors
+    return addresses
 
 
 def access_of(given: list[str] | None, data: Path, *, sign: bool) -> Access:

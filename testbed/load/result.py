@@ -143,8 +143,8 @@ class Contention:
     @property
     def cancelled_share(self) -> float:
         """Of all that were answered."""
-        answered = self.done + self.cancelled
-        return self.cancelled / answered if answered else 0.0
+        completed = self.done + self.cancelled
+        return self.cancelled / completed if completed else 0.0
 
 
 class Throttling(NamedTuple):

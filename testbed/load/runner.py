@@ -51,7 +51,7 @@ class RunFailed(Exception):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class LoadPlan:
     """What to do."""
 
     workload: Workload
@@ -77,7 +77,7 @@ class Plan:
 class Run:
     """One load. `phase`, `loaded` and `totals` may be read while it runs."""
 
-    def __init__(self, plan: Plan, say: Callable[[str], None]) -> None:
+    def __init__(self, plan: LoadPlan, warn: Callable[[str], None]) -> None:
         self.plan = plan
         self.phase = "starting"
         shares = plan.workload.keys.hot_items_steps
@@ -86,10 +86,10 @@ class Run:
         self.is_loading_throttled = False
         self.keeps_table = plan.keep_table
         self.table_region = ""
-        self._say = say
+        self._warn = warn
         self._loaded = [0] * plan.workers
         self._messages: dict[str, str] = {}
-        self._pool = WorkerPool(self._hear)
+        self._pool = WorkerPool(self._on_event)
         self._interrupted_s = 0.0
         self._reader: Reader | None = None
 
@@ -130,24 +130,24 @@ class Run:
         finally:
             # Shielded by being short: a second Ctrl-C must not leave half of it.
             await self._pool.close()
-            await self._remove_own(driver, table, creation)
+            await self._remove_own_table(driver, table, creation)
             await driver.close()
 
-    async def _remove_own(self, driver: Driver, table: Table, creation: asyncio.Task[bool]) -> None:
+    async def _remove_own_table(self, driver: Driver, table: Table, creation: asyncio.Task[bool]) -> None:
         try:
             made = await creation
         except TableFailed:
             return
         if made and not self.keeps_table and (problem := await tables.remove(driver, table, now)):
-            self._say(f"warning: table {table.name} may not have been deleted: {problem}")
+            self._warn(f"warning: table {table.name} may not have been deleted: {problem}")
 
     def _switches_throttling(self, *, is_own: bool) -> bool:
         """Whether the run switches throttling on. Warns of table options that it cannot apply."""
         plan, options = self.plan, self.plan.workload.table
         if not is_own and options != TableOptions():
-            self._say(f"warning: table {plan.table} already exists, so its capacity and throttling stay as they are")
+            self._warn(f"warning: table {plan.table} already exists, so its capacity and throttling stay as they are")
         elif options.throttling and plan.cluster is None:
-            self._say("warning: throttling is not switched on with --endpoint; the endpoint's own limits apply")
+            self._warn("warning: throttling is not switched on with --endpoint; the endpoint's own limits apply")
         return is_own and options.throttling and plan.cluster is not None
 
     async def _set_throttling(self, state: State) -> None:
@@ -179,7 +179,7 @@ class Run:
                 try:
                     await self._set_throttling("off")
                 except CommandError as error:
-                    self._say(f"warning: verification may be throttled: {error}")
+                    self._warn(f"warning: verification may be throttled: {error}")
             verification = await self._verify(driver, table, [file for file in files if file])
         self.phase = "done"
         result = self._result(began_at, verification, machine_load)
@@ -210,7 +210,7 @@ class Run:
             ledger_file=str(ledger or ""),
         )
 
-    def _hear(self, worker: int, event: dict[str, Any]) -> None:
+    def _on_event(self, worker: int, event: dict[str, Any]) -> None:
         match event["event"]:
             case "loading":
                 self._loaded[worker] = event["items"]

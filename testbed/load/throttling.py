@@ -31,10 +31,10 @@ def is_capacity_limit(reason: str) -> bool:
     return reason not in (UNPROCESSED, "ThrottlingException")
 
 
-def unprocessed_items(answer: Mapping[str, Any]) -> int:
+def unprocessed_items(response: Mapping[str, Any]) -> int:
     """The number of items that the response to a batch leaves unprocessed."""
-    if writes := answer.get("UnprocessedItems"):
+    if writes := response.get("UnprocessedItems"):
         return sum(len(requests) for requests in writes.values())
-    if reads := answer.get("UnprocessedKeys"):
+    if reads := response.get("UnprocessedKeys"):
         return sum(len(request["Keys"]) for request in reads.values())
     return 0

@@ -43,18 +43,18 @@ class Totals:
         second = event["second"]
         kinds = self._recent.setdefault(second, {})
         for kind, document in event["kinds"].items():
-            told = Slice.from_json(document)
-            kinds.setdefault(kind, Slice()).add(told)
+            reported = Slice.from_json(document)
+            kinds.setdefault(kind, Slice()).add(reported)
             if second >= 0:
-                self._measured.setdefault(kind, Slice()).add(told)
+                self._measured.setdefault(kind, Slice()).add(reported)
                 if self._steps is not None and kind in TRANSACTIONS:
-                    self._by_step.setdefault((self._steps.index(second), kind), Slice()).add(told)
+                    self._by_step.setdefault((self._steps.index(second), kind), Slice()).add(reported)
         newest = max(self._recent)
         for old in [one for one in self._recent if one < newest - SECONDS_KEPT]:
             self._condense(old)
 
     def _condense(self, number: int) -> None:
-        for kind, one in together(self._recent.pop(number)).items():
+        for kind, one in with_total(self._recent.pop(number)).items():
             row, before = _second(number, kind, one), self._rows.get((number, kind))
             self._rows[number, kind] = row if before is None else _joined(before, row)
 
@@ -64,7 +64,7 @@ class Totals:
         for number in sorted(self._recent)[-seconds:]:
             for kind, one in self._recent[number].items():
                 found.setdefault(kind, Slice()).add(one)
-        return together(found)
+        return with_total(found)
 
     def summary(self, elapsed_s: float) -> tuple[KindTotal, ...]:
         """The measured part: `elapsed_s` seconds without the warm-up.
@@ -75,7 +75,9 @@ class Totals:
         for one in self.series():
             if 0 <= one.second < elapsed_s:
                 in_time[one.kind] += one.done
-        return tuple(kind_total(kind, one, elapsed_s, in_time[kind]) for kind, one in together(self._measured).items())
+        return tuple(
+            kind_total(kind, one, elapsed_s, in_time[kind]) for kind, one in with_total(self._measured).items()
+        )
 
     def contention(self) -> tuple[Contention, ...]:
         """What became of transactions with each share of hot items."""
@@ -109,7 +111,7 @@ def _contention(kind: str, hot_items: float, seconds: int, one: Slice) -> Conten
     )
 
 
-def together(kinds: Mapping[str, Slice]) -> dict[str, Slice]:
+def with_total(kinds: Mapping[str, Slice]) -> dict[str, Slice]:
     """The kinds in order, and all of them as the last."""
     total = Slice()
     for one in kinds.values():

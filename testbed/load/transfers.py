@@ -17,7 +17,7 @@ AMOUNT_MAX = 100
 CANCELLED = "TransactionCanceledException"
 
 
-def transfer_body(table: str, giver: Mapping[str, Any], taker: Mapping[str, Any], amount: int) -> dict[str, Any]:
+def transfer_body(table: str, payer: Mapping[str, Any], payee: Mapping[str, Any], amount: int) -> dict[str, Any]:
     """TransactWriteItems that moves `amount` between the accounts with these keys."""
     values = {":amount": {"N": str(amount)}, ":one": {"N": "1"}}
 
@@ -35,9 +35,9 @@ def transfer_body(table: str, giver: Mapping[str, Any], taker: Mapping[str, Any]
 
     return {
         "TransactItems": [
-            update(giver, "-", f"{BALANCE} >= :amount"),
+            update(payer, "-", f"{BALANCE} >= :amount"),
             # An account that was lost must not come back with nothing but this amount.
-            update(taker, "+", f"attribute_exists({BALANCE})"),
+            update(payee, "+", f"attribute_exists({BALANCE})"),
         ]
     }
 

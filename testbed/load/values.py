@@ -30,7 +30,7 @@ class Values:
         head = f"{number:x}.{offset:x}."
         return head + self._pool[offset : offset + self._length - len(head)]
 
-    def is_whole(self, number: int, text: str) -> bool:
+    def is_intact(self, number: int, text: str) -> bool:
         """Was this value made for this item, and is nothing of it changed?"""
         owner, _, rest = text.partition(".")
         position, _, filling = rest.partition(".")

@@ -29,7 +29,7 @@ EXAMPLES_MAX = 20
 
 
 @dataclass(slots=True)
-class Findings:
+class VerificationCounts:
     """What was found so far. Pure."""
 
     items: int = 0
@@ -44,7 +44,9 @@ class Findings:
     accounts: int = 0
     balances: int = 0
 
-    def judge(self, expected: Expected, item: Mapping[str, Any] | None, values: Values, fields: Sequence[str]) -> None:
+    def check_item(
+        self, expected: ExpectedItem, item: Mapping[str, Any] | None, values: Values, fields: Sequence[str]
+    ) -> None:
         """Compare one item with what is known of it; it was put with all `fields`."""
         self.items += 1
         self.acknowledged += expected.updates + expected.must_exist
@@ -52,7 +54,7 @@ class Findings:
         if item is None:
             if expected.must_exist:
                 self.missing_items += 1
-                self._show(f"item {expected.number} is missing")
+                self._add_example(f"item {expected.number} is missing")
             return
         if BALANCE in item:
             self.accounts += 1
@@ -60,43 +62,47 @@ class Findings:
         revision = int(item.get(REVISION, {}).get("N", "-1"))
         if revision < expected.updates:
             self.missing_updates += expected.updates - revision
-            self._show(f"item {expected.number} has {revision} updates, but {expected.updates} were acknowledged")
+            self._add_example(
+                f"item {expected.number} has {revision} updates, but {expected.updates} were acknowledged"
+            )
         elif revision > expected.updates + expected.unknown:
             self.wrong += 1
             sent = f"{expected.updates} were acknowledged and {expected.unknown} unknown"
-            self._show(f"item {expected.number} has {revision} updates, but {sent}")
+            self._add_example(f"item {expected.number} has {revision} updates, but {sent}")
             return
         # An update of an item that was lost makes a new one, with nothing but what it sets.
         if absent := [name for name in fields if name not in item]:
             self.wrong += 1
-            self._show(f"item {expected.number} lacks {', '.join(absent)}, which it was written with")
+            self._add_example(f"item {expected.number} lacks {', '.join(absent)}, which it was written with")
         elif damaged := [
             name
             for name, value in item.items()
-            if name.startswith("field") and not values.is_whole(expected.number, str(value.get("S", "")))
+            if name.startswith("field") and not values.is_intact(expected.number, str(value.get("S", "")))
         ]:
             self.wrong += 1
-            self._show(f"item {expected.number} has values that were never written in {', '.join(damaged)}")
+            self._add_example(f"item {expected.number} has values that were never written in {', '.join(damaged)}")
 
-    def give_up(self, expected: Sequence[Expected], reason: str) -> None:
+    def count_unread(self, expected: Sequence[ExpectedItem], reason: str) -> None:
         """Items that could not be read."""
         self.items += len(expected)
         self.unread += len(expected)
-        self._show(f"{counted(len(expected), 'item')} starting at {expected[0].number} could not be read: {reason}")
+        self._add_example(
+            f"{counted(len(expected), 'item')} starting at {expected[0].number} could not be read: {reason}"
+        )
 
-    def judge_total(self) -> None:
+    def check_total(self) -> None:
         """When all items have been read: transfers have moved money, and neither made nor lost any."""
         if not (self.missing_items or self.unread) and (wrong := wrong_total(self.accounts, self.balances)):
             self.wrong += 1
-            self._show(wrong)
+            self._add_example(wrong)
 
-    def _show(self, text: str) -> None:
+    def _add_example(self, text: str) -> None:
         if len(self.examples) < EXAMPLES_MAX:
             self.examples.append(text)
 
 
 @dataclass(frozen=True, slots=True)
-class Expected:
+class ExpectedItem:
     """What is known of one item."""
 
     number: int
@@ -105,19 +111,19 @@ class Expected:
     unknown: int
 
 
-def expected_items(ledgers: Sequence[Ledger]) -> Iterator[Expected]:
+def expected_items(ledgers: Sequence[Ledger]) -> Iterator[ExpectedItem]:
     """Every item that was written or may have been. Merges what the workers know of the first items."""
     common = ledgers[0]
     for other in ledgers[1:]:
         common.merge(other)
     for number in range(common.records):
-        yield Expected(number, True, common.acknowledged[number], common.unknown[number])
+        yield ExpectedItem(number, True, common.acknowledged[number], common.unknown[number])
     for ledger in ledgers:
         for position, state in enumerate(ledger.inserted):
             index = ledger.records + position
             if state in (WRITTEN, UNKNOWN):
                 number = ledger.number(index)
-                yield Expected(number, state == WRITTEN, ledger.acknowledged[index], ledger.unknown[index])
+                yield ExpectedItem(number, state == WRITTEN, ledger.acknowledged[index], ledger.unknown[index])
 
 
 class Reader:
@@ -128,10 +134,10 @@ class Reader:
         self._table = table
         self._values = values
         self._now = now
-        self.found = Findings()
+        self.found = VerificationCounts()
         self._is_stopped = False
         # When something was answered last: one silence is waited for, not one for each batch.
-        self._heard_s = 0.0
+        self._progressed_s = 0.0
 
     def stop(self) -> None:
         """Read nothing more: the rest counts as unread."""
@@ -139,13 +145,13 @@ class Reader:
 
     async def run(self, ledgers: Sequence[Ledger]) -> Verification:
         """Read all and judge it."""
-        began_s = self._heard_s = self._now()
+        began_s = self._progressed_s = self._now()
         expected = expected_items(ledgers)
         async with asyncio.TaskGroup() as group:
             for reader in range(READERS):
                 group.create_task(self._reader(reader, expected))
         found = self.found
-        found.judge_total()
+        found.check_total()
         return Verification(
             items=found.items,
             acknowledged=found.acknowledged,
@@ -158,38 +164,38 @@ class Reader:
             examples=tuple(found.examples),
         )
 
-    async def _reader(self, reader: int, expected: Iterator[Expected]) -> None:
+    async def _reader(self, reader: int, expected: Iterator[ExpectedItem]) -> None:
         while batch := [one for _, one in zip(range(BATCH_ITEMS), expected, strict=False)]:
             if self._is_stopped:
-                self.found.give_up(batch, "interrupted")
+                self.found.count_unread(batch, "interrupted")
                 continue
             try:
                 items = await self._read(reader, [one.number for one in batch])
             except CallFailed as failed:
-                self.found.give_up(batch, str(failed))
+                self.found.count_unread(batch, str(failed))
                 continue
             for one in batch:
-                self.found.judge(one, items.get(one.number), self._values, self._table.fields)
+                self.found.check_item(one, items.get(one.number), self._values, self._table.fields)
 
     async def _read(self, reader: int, numbers: Sequence[int]) -> dict[int, Mapping[str, Any]]:
         """The items by number; strong reads, repeated until all are answered. Raises CallFailed."""
         name = self._table.name
-        asked = {name: {"Keys": [self._table.key(number) for number in numbers], "ConsistentRead": True}}
+        pending = {name: {"Keys": [self._table.key(number) for number in numbers], "ConsistentRead": True}}
         found: dict[int, Mapping[str, Any]] = {}
-        while asked:
+        while pending:
             try:
-                answer = await self._driver.call(reader, "BatchGetItem", {"RequestItems": asked})
+                response = await self._driver.call(reader, "BatchGetItem", {"RequestItems": pending})
             except CallFailed as failed:
                 patience_s = PATIENCE_S if failed.throttling_reason else RETRY_S
-                if self._is_stopped or self._now() > self._heard_s + patience_s:
+                if self._is_stopped or self._now() > self._progressed_s + patience_s:
                     raise
                 await asyncio.sleep(PAUSE_S)
                 continue
-            items = answer["Responses"].get(name, ())
+            items = response["Responses"].get(name, ())
             found.update((self._table.number(item), item) for item in items)
-            asked = answer.get("UnprocessedKeys") or {}
-            if items or not asked:
-                self._heard_s = self._now()
-            elif self._now() > self._heard_s + RETRY_S:
+            pending = response.get("UnprocessedKeys") or {}
+            if items or not pending:
+                self._progressed_s = self._now()
+            elif self._now() > self._progressed_s + RETRY_S:
                 raise CallFailed("UnprocessedKeys", "keys were still unprocessed after retries", is_unknown=False)
         return found

@@ -23,7 +23,7 @@ from testbed.load.drivers import make_driver
 from testbed.load.drivers.base import Driver
 from testbed.load.generator import Generator, Table
 from testbed.load.ledger import Ledger
-from testbed.load.loading import Loading, LoadingFailed
+from testbed.load.loading import InitialLoader, LoadingFailed
 from testbed.load.recorder import Recorder
 from testbed.load.schedule import ClosedLoop, OpenLoop, Schedule
 from testbed.load.steps import Steps
@@ -34,7 +34,7 @@ REPORT_S = 0.25
 now = SystemClock.monotonic
 
 
-def tell(event: str, **details: Any) -> None:
+def send_event(event: str, **details: Any) -> None:
     """One line for the command."""
     sys.stdout.buffer.write(orjson.dumps({"event": event, **details}) + b"\n")
     sys.stdout.buffer.flush()
@@ -55,18 +55,18 @@ class Worker:
     async def load(self) -> None:
         """Write this worker's share of the first items."""
         config = self._config
-        loading = Loading(self._driver, self._table, now)
+        loading = InitialLoader(self._driver, self._table, now)
         numbers = iter(range(config.worker, config.workload.records, config.workers))
         task = asyncio.create_task(loading.run(self._generator, numbers, once=bool(config.ledger_file)))
         while not task.done():
             await asyncio.wait((task,), timeout=REPORT_S)
-            tell("loading", items=loading.written, throttled=loading.was_throttled)
+            send_event("loading", items=loading.written, throttled=loading.was_throttled)
         try:
             task.result()
         except LoadingFailed as error:
-            tell("failed", reason=str(error))
+            send_event("failed", reason=str(error))
         else:
-            tell("loaded")
+            send_event("loaded")
 
     async def run(self, begins_s: float) -> None:
         """The measured part and its warm-up."""
@@ -80,7 +80,7 @@ class Worker:
         shares = config.workload.keys.hot_items_steps
         if shares:
             steps = Steps(shares, config.seconds)
-            self._generator.follow(lambda: steps.share(now() - from_s))
+            self._generator.vary_hot_items(lambda: steps.share(now() - from_s))
         recorder = Recorder(from_s)
         ledger = Ledger(config.workload.records, config.worker, config.workers) if config.ledger_file else None
         clients = self._clients = Clients(self._driver, self._generator, self._table, recorder, ledger, now)
@@ -91,13 +91,13 @@ class Worker:
         while not task.done():
             await asyncio.wait((task,), timeout=REPORT_S)
             for second in recorder.take(now()):
-                tell("second", **second)
+                send_event("second", **second)
         task.result()
         for second in recorder.take(float("inf")):
-            tell("second", **second)
+            send_event("second", **second)
         if ledger is not None:
             ledger.save(Path(config.ledger_file))
-        tell("done", messages=clients.first_messages)
+        send_event("done", messages=clients.first_messages)
 
     def stop(self) -> None:
         """End as soon as everybody has an answer."""
@@ -115,7 +115,7 @@ async def _serve() -> None:
     )
     worker = Worker(config, driver)
     tasks: set[asyncio.Task[None]] = set()
-    tell("ready")
+    send_event("ready")
     try:
         while line := await reader.readline():
             command = orjson.loads(line)
@@ -124,7 +124,7 @@ async def _serve() -> None:
                 continue
             task = asyncio.create_task(worker.load() if command["do"] == "load" else worker.run(command["at_s"]))
             tasks.add(task)
-            task.add_done_callback(_end_when_broken)
+            task.add_done_callback(_report_failure)
     finally:
         for task in tasks:
             task.cancel()
@@ -132,10 +132,10 @@ async def _serve() -> None:
         await driver.close()
 
 
-def _end_when_broken(task: asyncio.Task[None]) -> None:
+def _report_failure(task: asyncio.Task[None]) -> None:
     """A defect of the worker itself: the traceback goes to standard error, and the command sees the end."""
     if not task.cancelled() and (error := task.exception()) is not None:
-        tell("failed", reason=f"{type(error).__name__}: {error}")
+        send_event("failed", reason=f"{type(error).__name__}: {error}")
 
 
 def main() -> None:

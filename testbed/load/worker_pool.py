@@ -44,21 +44,21 @@ class WorkerPool:
             )
             self._processes.append(process)
             self._send(process, to_line(config))
-        await self._until("ready")
+        await self._wait_for_all("ready")
 
     async def load(self) -> None:
         """Write the first items. Raises PoolFailed."""
-        self._tell({"do": "load"})
-        await self._until("loaded")
+        self._broadcast({"do": "load"})
+        await self._wait_for_all("loaded")
 
     async def run(self, at_s: float) -> None:
         """The run, from this moment on, until every worker has told all. Raises PoolFailed."""
-        self._tell({"do": "run", "at_s": at_s})
-        await self._until("done")
+        self._broadcast({"do": "run", "at_s": at_s})
+        await self._wait_for_all("done")
 
     def stop(self) -> None:
         """Let the run end now."""
-        self._tell({"do": "stop"})
+        self._broadcast({"do": "stop"})
 
     async def close(self) -> None:
         for process in self._processes:
@@ -73,7 +73,7 @@ class WorkerPool:
                 await process.wait()
         self._processes.clear()
 
-    def _tell(self, command: dict[str, Any]) -> None:
+    def _broadcast(self, command: dict[str, Any]) -> None:
         for process in self._processes:
             self._send(process, orjson.dumps(command) + b"\n")
 
@@ -83,20 +83,20 @@ class WorkerPool:
         if not process.stdin.is_closing():
             process.stdin.write(line)
 
-    async def _until(self, event: str) -> None:
+    async def _wait_for_all(self, event: str) -> None:
         """Hear all workers until each has said this."""
         failed: BaseException | None = None
         try:
             async with asyncio.TaskGroup() as group:
                 for number, process in enumerate(self._processes):
-                    group.create_task(self._hear(number, process, event))
+                    group.create_task(self._read_events(number, process, event))
         except* PoolFailed as errors:
             failed = errors.exceptions[0]
         # What is raised within `except*` would come out in a group.
         if failed is not None:
             raise failed
 
-    async def _hear(self, number: int, process: asyncio.subprocess.Process, until: str) -> None:
+    async def _read_events(self, number: int, process: asyncio.subprocess.Process, until: str) -> None:
         assert process.stdout is not None, "a worker has a pipe"
         while line := await process.stdout.readline():
             event = orjson.loads(line)

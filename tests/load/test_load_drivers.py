@@ -11,7 +11,7 @@ import pytest
 from testbed.harness.connection import Reply
 from testbed.load.drivers import make_driver, sdk
 from testbed.load.drivers.base import CallFailed, DriverUnavailable
-from testbed.load.drivers.http import Address, address_of, judge
+from testbed.load.drivers.http import Address, address_of, parse_reply
 from testbed.load.drivers.signing import aws_credentials, signing_writer
 
 pytestmark = pytest.mark.unit
@@ -82,7 +82,7 @@ def test_what_is_no_endpoint_is_refused(url: str) -> None:
 )
 def test_an_answer_that_is_no_success_has_a_code(status: int, body: bytes, code: str, is_unknown: bool) -> None:
     with pytest.raises(CallFailed) as failed:
-        judge(Reply(status, body, ""))
+        parse_reply(Reply(status, body, ""))
     assert (failed.value.code, failed.value.is_unknown) == (code, is_unknown)
 
 

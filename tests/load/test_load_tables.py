@@ -11,7 +11,7 @@ import pytest
 from testbed.load import runner
 from testbed.load.drivers.base import CallFailed
 from testbed.load.planning import workload_of
-from testbed.load.runner import Plan, Run, RunFailed
+from testbed.load.runner import LoadPlan, Run, RunFailed
 
 pytestmark = pytest.mark.unit
 
@@ -49,8 +49,8 @@ class SlowTables:
         pass
 
 
-def plan() -> Plan:
-    return Plan(
+def plan() -> LoadPlan:
+    return LoadPlan(
         workload=workload_of("mixed"),
         table="load-test",
         keep_table=False,

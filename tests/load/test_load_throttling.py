@@ -24,8 +24,8 @@ from testbed.load import workload
 from testbed.load.client import Clients
 from testbed.load.drivers.base import ON_RETRIED, CallFailed
 from testbed.load.generator import Generator, Table
-from testbed.load.loading import Loading, LoadingFailed
-from testbed.load.planning import changed, workload_of
+from testbed.load.loading import InitialLoader, LoadingFailed
+from testbed.load.planning import with_overrides, workload_of
 from testbed.load.recorder import Recorder
 from testbed.load.report import figures, render
 from testbed.load.result import LoadResult
@@ -71,7 +71,9 @@ class Scripted:
     async def call(self, client: int, action: str, request: Mapping[str, Any]) -> Mapping[str, Any]:
         await asyncio.sleep(0.01)
         if action == "UpdateItem":
-            raise CallFailed("ThrottlingException", "Slow down", is_unknown=False, answer={"throttlingReasons": LISTED})
+            raise CallFailed(
+                "ThrottlingException", "Slow down", is_unknown=False, response={"throttlingReasons": LISTED}
+            )
         if action == "PutItem":
             raise CallFailed("InternalServerError", is_unknown=True)
         if action == "BatchWriteItem":
@@ -161,13 +163,13 @@ def test_a_result_without_the_members_for_throttling_shows_all_its_errors(
 
 @pytest.mark.unit
 def test_the_hot_key_receives_its_share() -> None:
-    generator, _ = generator_of(changed(workload_of("hot-key"), None, None, None, False, hot_share=0.3))
+    generator, _ = generator_of(with_overrides(workload_of("hot-key"), None, None, None, False, hot_share=0.3))
     keys = Counter(generator.next().requests[0].body["Key"]["pk"]["S"] for _ in range(5000))
     (hottest, count), (_, next_count) = keys.most_common(2)
     assert (hottest, count) == ("user0", pytest.approx(1500, rel=0.1))
     assert next_count < 30
     with pytest.raises(CommandError, match="--hot-share requires"):
-        changed(workload_of("ycsb-a"), None, None, None, False, hot_share=0.3)
+        with_overrides(workload_of("ycsb-a"), None, None, None, False, hot_share=0.3)
 
 
 @pytest.mark.unit
@@ -201,7 +203,7 @@ class Trickle:
 def test_initial_items_wait_for_capacity_while_there_is_progress() -> None:
     async def fill(driver: Trickle) -> int:
         generator, table = generator_of(workload_of("ycsb-a"))
-        loading = Loading(driver, table, asyncio.get_running_loop().time)
+        loading = InitialLoader(driver, table, asyncio.get_running_loop().time)
         await loading.run(generator, iter(range(40)), once=False)
         return loading.written
 

@@ -10,7 +10,7 @@ import pytest
 from testbed.load.ledger import ABSENT, UNKNOWN, WRITTEN, Ledger
 from testbed.load.transfers import OPENING_BALANCE
 from testbed.load.values import Values
-from testbed.load.verify import Expected, Findings, expected_items
+from testbed.load.verify import ExpectedItem, VerificationCounts, expected_items
 
 pytestmark = pytest.mark.unit
 
@@ -23,30 +23,30 @@ def item(number: int, revision: int) -> dict[str, Any]:
     return {"pk": {"S": f"user{number}"}, "rev": {"N": str(revision)}} | fields
 
 
-def judged(expected: Expected, found: dict[str, Any] | None) -> Findings:
-    findings = Findings()
-    findings.judge(expected, found, VALUES, FIELDS)
+def judged(expected: ExpectedItem, found: dict[str, Any] | None) -> VerificationCounts:
+    findings = VerificationCounts()
+    findings.check_item(expected, found, VALUES, FIELDS)
     return findings
 
 
 @pytest.mark.parametrize(
     ("expected", "found", "problem"),
     [
-        (Expected(7, True, 3, 0), item(7, 3), ""),
-        (Expected(7, True, 3, 2), item(7, 5), ""),
-        (Expected(7, False, 0, 0), None, ""),
-        (Expected(7, False, 0, 0), item(7, 0), ""),
-        (Expected(7, True, 3, 0), None, "missing_items"),
-        (Expected(7, True, 3, 2), item(7, 2), "missing_updates"),
-        (Expected(7, True, 3, 2), item(7, 6), "wrong"),
-        (Expected(7, True, 3, 0), item(8, 3), "wrong"),
-        (Expected(7, True, 3, 0), item(7, 3) | {"field1": {"S": VALUES.make(7)[:-1] + "!"}}, "wrong"),
+        (ExpectedItem(7, True, 3, 0), item(7, 3), ""),
+        (ExpectedItem(7, True, 3, 2), item(7, 5), ""),
+        (ExpectedItem(7, False, 0, 0), None, ""),
+        (ExpectedItem(7, False, 0, 0), item(7, 0), ""),
+        (ExpectedItem(7, True, 3, 0), None, "missing_items"),
+        (ExpectedItem(7, True, 3, 2), item(7, 2), "missing_updates"),
+        (ExpectedItem(7, True, 3, 2), item(7, 6), "wrong"),
+        (ExpectedItem(7, True, 3, 0), item(8, 3), "wrong"),
+        (ExpectedItem(7, True, 3, 0), item(7, 3) | {"field1": {"S": VALUES.make(7)[:-1] + "!"}}, "wrong"),
         # Lost before any update was acknowledged, and made anew by one.
-        (Expected(7, True, 1, 0), {name: value for name, value in item(7, 1).items() if name != "field0"}, "wrong"),
+        (ExpectedItem(7, True, 1, 0), {name: value for name, value in item(7, 1).items() if name != "field0"}, "wrong"),
     ],
 )
 def test_an_item_is_compared_with_what_was_acknowledged(
-    expected: Expected, found: dict[str, Any] | None, problem: str
+    expected: ExpectedItem, found: dict[str, Any] | None, problem: str
 ) -> None:
     findings = judged(expected, found)
     counts = {name: getattr(findings, name) for name in ("missing_items", "missing_updates", "wrong", "unread")}
@@ -56,10 +56,12 @@ def test_an_item_is_compared_with_what_was_acknowledged(
 
 @pytest.mark.parametrize(("second", "problems"), [(OPENING_BALANCE + 5, 0), (OPENING_BALANCE + 6, 1)])
 def test_transfers_neither_make_nor_lose_money(second: int, problems: int) -> None:
-    findings = Findings()
+    findings = VerificationCounts()
     for number, balance in ((0, OPENING_BALANCE - 5), (1, second)):
-        findings.judge(Expected(number, True, 1, 0), item(number, 1) | {"balance": {"N": str(balance)}}, VALUES, FIELDS)
-    findings.judge_total()
+        findings.check_item(
+            ExpectedItem(number, True, 1, 0), item(number, 1) | {"balance": {"N": str(balance)}}, VALUES, FIELDS
+        )
+    findings.check_total()
     assert (findings.wrong, len(findings.examples)) == (problems, problems)
 
 
@@ -76,13 +78,13 @@ def test_ledgers_of_several_workers_add_up_and_survive_their_files(tmp_path: Pat
         ledger.save(tmp_path / str(worker))
         ledgers.append(Ledger.load(tmp_path / str(worker)))
     assert list(expected_items(ledgers)) == [
-        Expected(0, True, 0, 1),
-        Expected(1, True, 0, 1),
-        Expected(2, True, 2, 0),
-        Expected(3, True, 0, 0),
-        Expected(6, True, 1, 0),
-        Expected(5, False, 0, 0),
-        Expected(7, True, 1, 0),
+        ExpectedItem(0, True, 0, 1),
+        ExpectedItem(1, True, 0, 1),
+        ExpectedItem(2, True, 2, 0),
+        ExpectedItem(3, True, 0, 0),
+        ExpectedItem(6, True, 1, 0),
+        ExpectedItem(5, False, 0, 0),
+        ExpectedItem(7, True, 1, 0),
     ]
     (tmp_path / "0").write_bytes((tmp_path / "0").read_bytes()[:-1])
     with pytest.raises(EOFError):

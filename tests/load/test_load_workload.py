@@ -115,7 +115,7 @@ def test_new_items_are_asked_for_only_when_their_insert_was_acknowledged_and_no_
     assert len(numbers[0] | numbers[1]) == 40
     one, records = workers[0].numbers, named("ycsb-d").records
     assert one.count == records
-    workers[0].answered(inserts[0][7], {})
+    workers[0].on_success(inserts[0][7], {})
     assert (one.count, one.at(records)) == (records + 1, inserts[0][7].inserts[0])
 
 
@@ -166,7 +166,7 @@ def test_only_hot_items_are_chosen_while_they_are_hot() -> None:
     spec = named("transfer")
     keys = spec.keys.model_copy(update={"hot_operations": 1.0})
     one, share = generator(spec.model_copy(update={"keys": keys})), [0.001]
-    one.follow(lambda: share[0])
+    one.vary_hot_items(lambda: share[0])
     assert max(number for _ in range(200) for number in request_of(one, "transfer").updates) < 10
     share[0] = 0.1
     assert 500 < max(number for _ in range(200) for number in request_of(one, "transfer").updates) < 1000

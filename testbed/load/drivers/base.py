@@ -32,15 +32,15 @@ class CallFailed(Exception):
     """Something else than success, named by DynamoDB's code, or in our words when there was no answer."""
 
     def __init__(
-        self, code: str, message: str = "", *, is_unknown: bool, answer: Mapping[str, Any] | None = None
+        self, code: str, message: str = "", *, is_unknown: bool, response: Mapping[str, Any] | None = None
     ) -> None:
         super().__init__(f"{code}: {message}" if message else code)
         self.message = message
         self.code = code
         self.is_unknown = is_unknown
-        self.answer = answer or {}
+        self.response = response or {}
         # Empty unless the request was throttled.
-        self.throttling_reason = throttling_reason(code, self.answer)
+        self.throttling_reason = throttling_reason(code, self.response)
 
 
 class DriverUnavailable(Exception):

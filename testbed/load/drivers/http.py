@@ -19,7 +19,7 @@ from testbed.harness.http import request_bytes
 from testbed.load.drivers.base import CallFailed, DriverUnavailable
 
 # Longer than timeouts.operation_ms: a router that lives answers before.
-ANSWER_TIMEOUT_S = 6.0
+RESPONSE_TIMEOUT_S = 6.0
 PORTS = {"http": 80, "https": 443}
 # Some emulators refuse a signature without its date, and none looks at the value.
 DATE_HEADER = "X-Amz-Date: 20260101T000000Z\r\n"
@@ -71,12 +71,12 @@ class HttpDriver:
     async def call(self, client: int, action: str, request: Mapping[str, Any]) -> Mapping[str, Any]:
         data = self._write(action, orjson.dumps(request))
         try:
-            _, reply = await self._routers.call(client, data, ANSWER_TIMEOUT_S)
+            _, reply = await self._routers.call(client, data, RESPONSE_TIMEOUT_S)
         except Unsent as error:
             raise CallFailed(f"not sent: {short_reason(error)}", is_unknown=False) from error
         except Lost as error:
             raise CallFailed(f"no answer: {short_reason(error)}", is_unknown=True) from error
-        return judge(reply)
+        return parse_reply(reply)
 
     async def close(self) -> None:
         for pool in self._routers.pools:
@@ -95,7 +95,7 @@ def _tls_context(ca_file: str) -> ssl.SSLContext:
     return context
 
 
-def judge(reply: Reply) -> Mapping[str, Any]:
+def parse_reply(reply: Reply) -> Mapping[str, Any]:
     """The document of a success. Raises CallFailed for anything else."""
     try:
         document: Any = orjson.loads(reply.body) if reply.body else {}
@@ -107,4 +107,4 @@ def judge(reply: Reply) -> Mapping[str, Any]:
         return document
     code = str(document.get("__type", "")).rpartition("#")[2] or f"HTTP {reply.status}"
     message = str(document.get("message") or document.get("Message") or "")
-    raise CallFailed(code, message, is_unknown=reply.status >= 500, answer=document)
+    raise CallFailed(code, message, is_unknown=reply.status >= 500, response=document)

@@ -53,17 +53,17 @@ class SdkDriver:
         del client
         errors = self._errors
         try:
-            answer: Mapping[str, Any] = await self._client.call(action, request)
+            response: Mapping[str, Any] = await self._client.call(action, request)
         except errors.ServiceError as error:
             is_unknown = error.status >= 500 and error.code not in REFUSED
-            raise CallFailed(error.code, error.message, is_unknown=is_unknown, answer=error.members) from error
+            raise CallFailed(error.code, error.message, is_unknown=is_unknown, response=error.members) from error
         except errors.NoRouter as error:
             raise CallFailed("not sent: no router", str(error), is_unknown=False) from error
         except errors.TrizoneError as error:
             if type(error).__name__ == "TlsError":
                 raise CallFailed("not sent: TLS error", str(error), is_unknown=False) from error
             raise CallFailed(f"no answer: {type(error).__name__}", str(error), is_unknown=True) from error
-        return answer
+        return response
 
     async def close(self) -> None:
         await self._client.close()
