@@ -1,1 +1,1 @@
-"""topology: see OVERVIEW.md."""
+"""The cluster's settings, hash ring, replica placement and catalog. See OVERVIEW.md."""

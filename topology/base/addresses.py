@@ -8,16 +8,16 @@ from typing import Annotated
 
 from pydantic import Field, StringConstraints
 
-# The name of a node, a router or an AZ: part of file names, log fields, metric labels and the wire.
+# The name of a node, router or AZ. It appears in file names, log fields, metric labels and on the wire.
 Identifier = Annotated[str, StringConstraints(pattern=r"^[a-z0-9-]{1,32}$")]
 Host = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9.:_-]{1,253}$")]
-# Empty: the same as the host that others dial.
+# Empty means the host that other processes connect to.
 ListenHost = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9.:_-]{0,253}$")]
 Port = Annotated[int, Field(ge=1, le=65535)]
 
 
 def join_address(host: str, port: int) -> str:
-    """`host:port`, with an IPv6 host in brackets."""
+    """Return `host:port`, with an IPv6 host in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
@@ -30,7 +30,7 @@ def split_address(address: str) -> tuple[str, int]:
 
 
 def is_loopback(host: str) -> bool:
-    """Can only this machine reach a server that listens on `host`? A name but `localhost` may be anything: no."""
+    """Whether `host` is a loopback address. Host names are not resolved, so only `localhost` counts as one."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:

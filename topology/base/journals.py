@@ -1,4 +1,4 @@
-"""Where an acceptor of a strong table's journal lies: items of the cluster's table of jobs, in one partition. Pure."""
+"""The keys of a strongly consistent global table's journal, which is stored in one partition of the jobs table."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from wire import catalog_pb2 as pb
 
 SCHEMA: Final = KeySchema(KeyAttribute("kind", "S"), KeyAttribute("id", "S"))
 HEAD: Final = "head"
-# It has no entry: it stands for what the table held when it became global.
+# This slot has no entry. It represents the contents of the table at the time it became global.
 BASE_SLOT: Final = 1
 
 
 def ordered_members(group: pb.GlobalTable) -> list[pb.Member]:
-    """The three members, in an order that all of them agree on."""
+    """Return the three members in an order that is the same in every region."""
     return sorted(group.members, key=lambda member: member.id)
 
 
 def row_key(member_id: int, name: str) -> Item:
-    """The key attributes of one of an acceptor's rows."""
+    """Return the primary key of one of an acceptor's rows."""
     return {"kind": {"S": f"journal {member_id:016x}"}, "id": {"S": name}}

@@ -1,12 +1,11 @@
-"""How long a partition remembers the request ids of the writes that it applied.
+"""How long a partition keeps the request ids of applied writes, to detect retries.
 
-Used by node.machine, which forgets by it, and by topology.settings.cross_checks, which keeps the time of an operation
-far below it. Invariant: the same on every replica of a cluster, for what is forgotten is part of the replicated state.
+The retention must be the same on all replicas, because evicting an id changes the replicated state.
 """
 
 from __future__ import annotations
 
-# By the hybrid times in the log, counted back from its newest entry.
+# Measured in the log's hybrid time, back from its newest entry.
 REQUEST_MEMORY_MS = 60_000
-# A router repeats a write until its time is over, so each write is remembered so many times as long at least.
+# Routers retry a write until `operation_ms` expires, so the retention must be at least this multiple of that timeout.
 OPERATIONS_PER_REQUEST_MEMORY_MIN = 4

@@ -1,7 +1,7 @@
-"""The consistent-hash ring: which partition owns a 128-bit hash.
+"""The consistent-hash ring, which maps a 128-bit hash to the partition that owns it.
 
-Called by routers for every operation and by nodes to check that an operation came to the right place. Invariant:
-boundaries cover the whole ring without gap or overlap; the same boundaries give the same answer in every process.
+Routers use it to route operations, and nodes to check the routing. Invariant: the boundaries cover the ring without
+gaps or overlaps, and equal boundaries give the same mapping in every process.
 """
 
 from __future__ import annotations
@@ -13,27 +13,24 @@ from typing import Final
 
 HASH_BYTES: Final = 16
 RING_SIZE: Final = 1 << (8 * HASH_BYTES)
-# Of data partitions, whatever the settings say. It is also the highest id.
+# The hard limit on the number of data partitions, and the highest partition id.
 PARTITIONS_MAX: Final = 1024
 
 
 def initial_boundaries(count: int) -> list[bytes]:
-    """The first hash (16 bytes, inclusive) of each of `count` equal slices of the ring; the first is all zeros.
-
-    Raises ValueError for a count below 1.
-    """
+    """Divide the ring into `count` equal slices and return the first hash of each. Raises ValueError if count < 1."""
     if count < 1:
         raise ValueError(f"a ring must have at least one partition, not {count}")
     return [(number * RING_SIZE // count).to_bytes(HASH_BYTES, "big") for number in range(count)]
 
 
 class PartitionRing:
-    """Locates hashes. Immutable: a split makes a new ring."""
+    """Maps hashes to partitions. It is immutable, so a split creates a new ring."""
 
     __slots__ = ("_boundaries", "_ids")
 
     def __init__(self, boundaries: Sequence[bytes], ids: Sequence[int]) -> None:
-        """`boundaries[i]` is the first hash of partition `ids[i]`; raises ValueError unless they cover the ring."""
+        """`boundaries[i]` is the first hash of partition `ids[i]`. Raises ValueError unless they cover the ring."""
         if not boundaries or len(boundaries) != len(ids):
             raise ValueError(f"{len(boundaries)} boundaries for {len(ids)} partitions")
         if boundaries[0] != bytes(HASH_BYTES):
@@ -53,11 +50,11 @@ class PartitionRing:
         return self._ids
 
     def locate(self, hash16: bytes) -> int:
-        """The id of the partition that owns this 16-byte hash. Hot path: bytes compare in hash order as they are."""
+        """Return the id of the partition that owns a hash. This is a hot path, so hashes are compared as raw bytes."""
         return self._ids[bisect_right(self._boundaries, hash16) - 1]
 
     def range_of(self, partition: int) -> tuple[bytes, bytes | None]:
-        """First hash (inclusive) and end (exclusive; None: the end of the ring). Raises ValueError if unknown."""
+        """Return a partition's first hash and exclusive end (None for the last one). Raises ValueError if unknown."""
         position = self._ids.index(partition)
         end = self._boundaries[position + 1] if position + 1 < len(self._boundaries) else None
         return self._boundaries[position], end

@@ -1,7 +1,6 @@
-"""Settings of cluster.yaml that a command may replace while the cluster runs: what holds now. Pure.
+"""Settings of cluster.yaml that a command can override at run time.
 
-Asked by nodes and routers with each new catalog, where the commands' values are. Invariant: what a command said holds,
-after restarts too, until another one gives the word back to the file.
+Overrides are stored in the catalog, so they survive restarts and last until another command clears them.
 """
 
 from __future__ import annotations
@@ -10,12 +9,12 @@ from typing import Final, Literal
 
 from wire import catalog_pb2 as pb
 
-# A replica delay just above what users can set. Followers are held back for a stale read that a rule has asked for
-# (services.interception.holdback), so routers send all other reads to the leaders.
+# A replica delay just above the maximum that users can set. It means that followers are held back for an injected stale
+# read (services.interception.holdback), so routers send all other reads to the leaders.
 HELD_MS: Final = 600_001
 
 Name = Literal["replica_delay_ms", "index_wait_ms", "stream_delay_ms", "stream_retention_ms"]
-# The names are those in the catalog.
+# The values are field names of the Catalog message.
 FIELDS: Final[dict[int, Name]] = {
     pb.REPLICA_DELAY_MS: "replica_delay_ms",
     pb.INDEX_WAIT_MS: "index_wait_ms",
@@ -25,7 +24,7 @@ FIELDS: Final[dict[int, Name]] = {
 
 
 def override_of(catalog: pb.Catalog, name: Name) -> int | None:
-    """What a command said; None: nothing."""
+    """Return the value that a command has set, or None if there is no override."""
     value: int | None = getattr(catalog, name) if catalog.HasField(name) else None
     return value
 
@@ -40,6 +39,6 @@ def tune(catalog: pb.Catalog, name: Name, command: pb.Tuning) -> bool:
 
 
 def effective_value(catalog: pb.Catalog | None, name: Name, setting: int) -> int:
-    """The value that holds, given what cluster.yaml says."""
+    """Return the catalog's override if there is one, and otherwise `setting`, the value from cluster.yaml."""
     value = override_of(catalog, name) if catalog is not None else None
     return setting if value is None else value

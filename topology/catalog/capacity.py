@@ -23,7 +23,7 @@ _HASH_END: Final = 15
 
 
 class Capacity(NamedTuple):
-    """What a table or global index is configured for, in units per second of either reads or writes."""
+    """The configured read or write capacity of a table or global index, in units per second."""
 
     is_write: bool
     # 0: on-demand.
@@ -47,16 +47,16 @@ class Rule(NamedTuple):
 class Rules(NamedTuple):
     """All limits on either the reads or the writes of a table or global index."""
 
-    # Every request is charged to each of these.
+    # The table-wide or index-wide limits. Every request is charged to all of them.
     whole: tuple[Rule, ...]
-    # And to one bucket of this kind: that of its key range.
+    # The limit of each key range. A request is also charged to the bucket of its key range.
     key_range: Rule
     # The number of key ranges in each partition.
     slices: int
 
 
 def account_id(catalog: pb.Catalog) -> int:
-    """The id under which the history keeps the metrics that belong to no table. No table has it. A reset changes it."""
+    """Return the pseudo table id under which account-wide metrics are recorded. It changes with every reset."""
     return -1 - catalog.resets
 
 
@@ -108,5 +108,4 @@ def key_range_of(partition: int, key: bytes, slices: int) -> int:
 
 
 def partition_of(key_range: int) -> int:
-    """The partition that contains a key range."""
     return key_range // SLICES_MAX

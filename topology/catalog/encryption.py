@@ -1,7 +1,7 @@
-"""What catalog commands do to the encryption of the cluster and its tables (docs/decisions/0037). Pure.
+"""Applies catalog commands to the encryption state of the cluster and its tables (docs/decisions/0037).
 
-Called by topology.catalog.state_machine. The functions modify the message that they are given, so callers pass a copy.
-Invariant: a table reaches the state ENCRYPTED only when it has no global index whose keys contain partition keys.
+The functions modify the message that they are given, so callers pass a copy. Invariant: a table reaches the state
+ENCRYPTED only when it has no global index whose keys contain partition keys.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _HASH_KEY_BYTES: Final = 16
 
 
 def confirm(cluster: pb.ClusterEncryption, command: pb.ConfirmEncryption) -> bool:
-    """End the pending request. Returns False, and changes nothing, if the command is about another one."""
+    """Complete the pending encryption request. Returns False, and changes nothing, if the command does not match it."""
     if not cluster.HasField("request") or cluster.request.root_key_id != command.root_key_id:
         return False
     cluster.nodes_without_key[:] = command.nodes_without_key
@@ -30,7 +30,7 @@ def confirm(cluster: pb.ClusterEncryption, command: pb.ConfirmEncryption) -> boo
 
 
 def must_encrypt(cluster: pb.ClusterEncryption, table: pb.Table) -> bool:
-    """Whether a table that is not encrypted yet has to be. Internal tables hold data of any table."""
+    """Whether an unencrypted table must be encrypted. Internal tables must, because they hold other tables' data."""
     if table.encryption != pb.NOT_ENCRYPTED or not cluster.root_key_id:
         return False
     return table.HasField("key") or cluster.encrypts_all or table.region == SYSTEM_REGION
@@ -39,16 +39,16 @@ def must_encrypt(cluster: pb.ClusterEncryption, table: pb.Table) -> bool:
 def start_new(cluster: pb.ClusterEncryption, table: pb.Table) -> None:
     """Encrypt a table that is being added to the catalog."""
     table.encryption = pb.ENCRYPTION_STARTING
-    # Nodes compute the keys of the journals in the table of jobs without the catalog.
+    # System tables get no hash key, because nodes compute the journal keys in the jobs table without the catalog.
     if table.region != SYSTEM_REGION:
         table.hash_key = _hash_key(cluster, table.table_id)
     give_hash_keys(cluster, table, table.table_id)
 
 
 def start_existing(cluster: pb.ClusterEncryption, table: pb.Table, *, has_jobs: bool) -> None:
-    """Encrypt a table of the catalog. A cluster without a table of jobs has never written to its archive."""
+    """Start encrypting an existing table. A cluster without a jobs table has never written to its archive."""
     table.encryption = pb.ENCRYPTION_STARTING
-    # Under `encrypts_all`, the table of jobs waits for the backups of deleted tables.
+    # With `encrypts_all`, the jobs table is not done until the backups of deleted tables are encrypted.
     has_backups = table.region != SYSTEM_REGION or (table.name == JOBS_TABLE and cluster.encrypts_all)
     table.has_plaintext_archive = has_jobs and has_backups and table.state != pb.TABLE_CREATING
 
@@ -65,7 +65,7 @@ def _hash_key(cluster: pb.ClusterEncryption, owner_id: int) -> bytes:
 
 
 def is_encrypting(table: pb.Table) -> bool:
-    """Whether the table has steps left to take."""
+    """Whether the table's encryption has started but not finished."""
     return table.encryption not in (pb.NOT_ENCRYPTED, pb.ENCRYPTED) and table.state != pb.TABLE_DELETING
 
 
@@ -85,14 +85,14 @@ def can_finish(table: pb.Table) -> bool:
 
 
 def awaits_hot_keys(table: pb.Table, tables: Iterable[pb.Table]) -> bool:
-    """Whether the capacity history may still have readable keys of this table, which cannot finish until then."""
+    """Whether the table's encryption must wait because the capacity history may still hold its keys in plaintext."""
     return table.region != SYSTEM_REGION and any(
         (one.region, one.name) == (SYSTEM_REGION, CAPACITY_TABLE) and one.encryption != pb.ENCRYPTED for one in tables
     )
 
 
 def advance(cluster: pb.ClusterEncryption, table: pb.Table, next_id: int) -> None:
-    """Take the next step. Indexes that are added get ids from `next_id` on."""
+    """Advance the table's encryption by one step. Added indexes get ids from `next_id` on."""
     if table.encryption == pb.ENCRYPTION_STARTING:
         # Nothing is written to a table that is created encrypted before this step, so there is nothing to rewrite.
         is_new = bool(table.hash_key) or (table.region == SYSTEM_REGION and table.state == pb.TABLE_CREATING)
@@ -111,7 +111,7 @@ def _reindex(table: pb.Table, next_id: int) -> None:
     if copies := [index for index in indexes.values() if index.replaces]:
         for copy in copies:
             _swap(indexes.get(copy.replaces), copy)
-    # They were maintained until now, for routers that did not know of the swap yet.
+    # The replaced indexes were maintained until now, for routers that had not yet seen the swap.
     elif replaced := [index for index in indexes.values() if not index.name]:
         for index in replaced:
             index.state = pb.INDEX_DELETING
@@ -126,7 +126,7 @@ def _reindex(table: pb.Table, next_id: int) -> None:
 
 
 def _swap(index: pb.Index | None, copy: pb.Index) -> None:
-    """Exchange the rows of the two, so that the index keeps its place in the table's description."""
+    """Swap the ids and hash keys of an index and its copy, so that the index keeps its position in DescribeTable."""
     copy.replaces = 0
     # If a client has deleted the index in the meantime, the copy is deleted in the next step.
     if index is not None:

@@ -1,4 +1,4 @@
-"""Checks the catalog that a cluster is founded with. Pure."""
+"""Validates the initial catalog of a cluster."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from wire import catalog_pb2 as pb
 
 
 def is_complete(catalog: pb.Catalog) -> bool:
-    """Has the catalog group, a ring without gaps, replicas that are nodes, and tables with an identity?"""
+    """Whether the catalog has a cluster id, a catalog group, a full ring, valid replica sets and unique tables."""
     node_ids = {node.id for node in catalog.nodes}
     groups = [partition for partition in catalog.partitions if partition.id == CATALOG_PARTITION]
     if not catalog.cluster_id or len(groups) != 1:

@@ -1,4 +1,4 @@
-"""Connections between regions that are delayed or paused on purpose. Pure."""
+"""Injected faults on the links between regions: delays and pauses."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ DELAY_MS_MAX: Final = 60_000
 
 
 def link_between(links: Iterable[pb.RegionLink], one: str, other: str) -> pb.RegionLink:
-    """That of two regions, in any order. Do not modify it."""
+    """Return the link between two regions, given in either order. Do not modify the result."""
     first, second = sorted((one, other))
     found = (link for link in links if (link.first, link.second) == (first, second))
     return next(found, pb.RegionLink(first=first, second=second))
 
 
 def with_link(links: Iterable[pb.RegionLink], changed: pb.RegionLink) -> list[pb.RegionLink] | None:
-    """Those that are disturbed after a command; None: they would be too many."""
+    """Return the links that are delayed or paused after applying `changed`, or None if there would be too many."""
     by_pair = {(link.first, link.second): link for link in (*links, changed)}
     disturbed = [link for link in by_pair.values() if link.delay_ms or link.is_paused]
     return disturbed if len(disturbed) <= LINKS_MAX else None

@@ -1,6 +1,4 @@
-"""What the Reset command does to the catalog. Pure.
-
-Called by topology.catalog.state_machine, and by routers to skip a reset that would change nothing.
+"""Applies the Reset command to the catalog. Routers also use this module to skip a reset that would change nothing.
 
 A table is emptied by giving it new ids. Its items, index entries, stream records, budgets and metrics are all stored by
 id, so none of them is reachable afterwards. Invariant: an id stays in the catalog until every partition has dropped its
@@ -16,7 +14,7 @@ from topology.catalog import encryption, global_tables, stream_changes, table_ch
 from topology.catalog.tables import SYSTEM_REGION
 from wire import catalog_pb2 as pb
 
-# With so many `retired_ids`, a reset deletes tables in the usual way, and so waits for the partitions.
+# Once there are this many `retired_ids`, a reset deletes tables in the usual way, which waits for the partitions.
 RETIRED_IDS_MAX: Final = 1024
 
 
@@ -24,7 +22,7 @@ def is_needed(catalog: pb.Catalog) -> bool:
     """Whether the catalog has anything that a reset removes."""
     return (
         any(table.region != SYSTEM_REGION for table in catalog.tables)
-        # A table that came and went may have left idempotency tokens.
+        # A table that was created and deleted again may have left idempotency tokens.
         or catalog.next_table_id > catalog.last_reset_id + 1
         or bool(catalog.streams or catalog.region_links or catalog.index_delay_ms or catalog.throttling)
         or any(catalog.HasField(name) for name in tunables.FIELDS.values())
@@ -32,7 +30,7 @@ def is_needed(catalog: pb.Catalog) -> bool:
 
 
 def after_reset(catalog: pb.Catalog, command: pb.Reset) -> pb.Catalog:
-    """A copy of the catalog with the command applied. The version is left to the caller."""
+    """Return a copy of the catalog with the reset applied. The caller increments the version."""
     result = pb.Catalog()
     result.CopyFrom(catalog)
     result.resets, result.last_reset_id = command.number, max(0, catalog.next_table_id - 1)
@@ -65,7 +63,7 @@ def after_reset(catalog: pb.Catalog, command: pb.Reset) -> pb.Catalog:
 
 
 def forget_retired(catalog: pb.Catalog, command: pb.ForgetRetired) -> bool:
-    """Modifies `catalog`. Returns whether it has changed."""
+    """Remove the command's ids from `catalog.retired_ids`, and return whether the catalog changed."""
     dropped = set(command.ids)
     if dropped.isdisjoint(catalog.retired_ids):
         return False
@@ -75,7 +73,7 @@ def forget_retired(catalog: pb.Catalog, command: pb.ForgetRetired) -> bool:
 
 
 def _can_retire(table: pb.Table) -> bool:
-    """Whether nothing is under way for the table, and no job, region or KMS key has to learn of its deletion."""
+    """Whether the table has no change in progress, and no job, region or KMS key must be notified of its deletion."""
     is_settled = table.state == pb.TABLE_ACTIVE and all(index.state == pb.INDEX_ACTIVE for index in table.indexes)
     is_shared = table.recordings or table.HasField("global_table") or table.HasField("key")
     return is_settled and not is_shared and not encryption.is_encrypting(table)

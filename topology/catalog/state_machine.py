@@ -1,8 +1,8 @@
-"""The catalog's state machine: tables, partitions and nodes, changed only by commands in the catalog group's log.
+"""The catalog's state machine. Tables, partitions and nodes change only through commands in the catalog group's log.
 
-Applied by node's catalog machine on every replica. Invariants: apply is deterministic and total (a refusal is a result,
-never an exception: one poisoned entry would stop the catalog for ever); the version grows by one exactly when the state
-changes; table ids are never used twice.
+Invariants: `apply` is deterministic and total. It returns a rejection as a result and never raises, because one
+poisoned entry would halt the catalog permanently. The version increases by one exactly when the state changes. Table
+ids are never reused.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ from topology.settings.cluster import ClusterSettings
 from wire import catalog_pb2 as pb
 from wire.levels import LEVEL, MEMBERSHIP_LEVEL
 
-# More changes than any catalog sees between two moments at which its files reach the disk.
+# An upper bound on the number of catalog changes between two syncs to disk.
 LOST_CHANGES_MAX = 1 << 20
 
 
 class CatalogState:
-    """The catalog and its look-ups. Not thread-safe: one owner applies."""
+    """The catalog, with its tables indexed by id and name. Not thread-safe."""
 
     def __init__(self) -> None:
-        # Everything but the tables; those live in the look-ups and join in `catalog`.
+        # The catalog without its tables. They are kept in the maps below, and `catalog` merges them in.
         self._base = pb.Catalog()
         self._by_id: dict[int, pb.Table] = {}
         self._by_name: dict[tuple[str, str], pb.Table] = {}
@@ -40,30 +40,30 @@ class CatalogState:
 
     @property
     def version(self) -> int:
-        """0 before bootstrap, then grows with every change."""
+        """The catalog's version, which is 0 before bootstrap and increases with every change."""
         return self._base.version
 
     @property
     def catalog(self) -> pb.Catalog:
-        """The whole catalog, tables in order of id. Shared and cached until the next change: do not modify it."""
+        """The full catalog, with tables in id order. It is cached until the next change, so do not modify it."""
         if self._assembled is None:
             assembled = pb.Catalog()
             assembled.CopyFrom(self._base)
-            # Ids ascend and are never reused, so insertion order is id order; sorted only to not depend on that.
+            # Insertion order is already id order, but sorting avoids relying on that.
             assembled.tables.extend(table for _, table in sorted(self._by_id.items()))
             self._assembled = assembled
         return self._assembled
 
     def table_by_name(self, region: str, name: str) -> pb.Table | None:
-        """The table in any state, or None. Do not modify it."""
+        """Return the table, whatever its state, or None. Do not modify the result."""
         return self._by_name.get((region, name))
 
     def table_by_id(self, table_id: int) -> pb.Table | None:
-        """The table in any state, or None. Do not modify it."""
+        """Return the table, whatever its state, or None. Do not modify the result."""
         return self._by_id.get(table_id)
 
     def apply(self, command: pb.CatalogCommand) -> pb.CatalogResult:
-        """Apply one command. A malformed one changes nothing and answers CATALOG_OUTCOME_UNSPECIFIED."""
+        """Apply one command. A malformed command changes nothing and returns CATALOG_OUTCOME_UNSPECIFIED."""
         which = command.WhichOneof("command")
         if which == "bootstrap":
             return self._bootstrap(command.bootstrap.catalog)
@@ -132,11 +132,11 @@ class CatalogState:
         return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED)
 
     def snapshot(self) -> bytes:
-        """The whole state; equal states give equal bytes."""
+        """Serialize the state deterministically, so that equal states give equal bytes."""
         return self.catalog.SerializeToString(deterministic=True)
 
     def restore(self, data: bytes) -> None:
-        """Replace the state with a snapshot. Raises ValueError, and changes nothing, when `data` is not one."""
+        """Replace the state with a snapshot. Raises ValueError, and changes nothing, if `data` cannot be parsed."""
         try:
             catalog = pb.Catalog.FromString(data)
         except DecodeError as error:
@@ -144,7 +144,7 @@ class CatalogState:
         self._load(catalog)
 
     def skip_forgotten(self) -> None:
-        """Go on behind every version and id that changes which were forgotten may have given out."""
+        """Skip all versions and ids that lost changes may have used, so that a recovered catalog never reuses them."""
         if self.version != 0:
             self._base.version += LOST_CHANGES_MAX
         self._base.next_table_id += LOST_CHANGES_MAX
@@ -163,7 +163,7 @@ class CatalogState:
         self._assembled = None
 
     def _add(self, source: pb.Table) -> pb.Table:
-        # A copy: an element of a repeated field must not outlive its container's changes.
+        # Copy the table, because an element of a repeated field is not safe to keep once its container changes.
         table = pb.Table()
         table.CopyFrom(source)
         self._by_id[table.table_id] = table
@@ -234,7 +234,7 @@ class CatalogState:
         if table is None:
             return self._result(pb.CATALOG_TABLE_NOT_FOUND)
         if table.state == pb.TABLE_ACTIVE:
-            # Idempotent: a catalog leader that was replaced before it saw the commit proposes it again.
+            # Idempotent, because a new catalog leader may propose the command again.
             return self._result(pb.CATALOG_OK, table)
         if table.state != pb.TABLE_CREATING:
             return self._result(pb.CATALOG_TABLE_NOT_ACTIVE, table)
@@ -243,12 +243,12 @@ class CatalogState:
     def _forget(self, command: pb.ForgetTable) -> pb.CatalogResult:
         table = self._by_id.get(command.table_id)
         if table is None:
-            # Idempotent: it is gone already.
+            # Idempotent: the table has already been removed.
             return self._result(pb.CATALOG_OK)
         if table.state != pb.TABLE_DELETING or table.recordings:
-            # Forgetting a table that still serves would orphan its items.
+            # Removing a table that is still in use would orphan its items.
             return self._result(pb.CATALOG_OUTCOME_UNSPECIFIED, table)
-        # Not before: a partition records until it has dropped the table, so every acknowledged write is in the stream.
+        # Disable the streams only now. Partitions record until they drop the table, so no acknowledged write is missed.
         stream_changes.disable_for_deleted_table(self._base, table)
         del self._by_id[table.table_id]
         del self._by_name[table.region, table.name]
@@ -323,7 +323,7 @@ class CatalogState:
         stream = stream_changes.remove_recording(self._base, command.stream_id)
         if stream is None:
             return self._result(pb.CATALOG_OK)
-        # A table outlives its recordings: see `_forget`.
+        # The table still exists, because `_forget` refuses to remove a table that has recordings.
         table = self._by_id[stream.table_id]
         return self._replace(table, table_changes.without_recording(table, stream.consumer))
 
@@ -376,7 +376,7 @@ class CatalogState:
     def _forget_index(self, command: pb.ForgetIndex) -> pb.CatalogResult:
         table = self._by_id.get(command.table_id)
         if table is None:
-            # Idempotent: it is gone with its table.
+            # Idempotent: the index was removed with its table.
             return self._result(pb.CATALOG_OK)
         changed = table_changes.without_index(table, command.index_id)
         if changed is None:
@@ -425,7 +425,7 @@ class CatalogState:
         if partition is None:
             return self._result(pb.CATALOG_PARTITION_NOT_FOUND, reason=f"there is no partition {partition_id}")
         if partition_id == CATALOG_PARTITION and self._base.level < MEMBERSHIP_LEVEL:
-            # Older programs refuse this, and all replicas must reach the same result.
+            # Older versions reject this command, and all replicas must reach the same result.
             return self._result(pb.CATALOG_REPLICAS_REFUSED)
         placed = change(partition)
         if placed.partition is not None:
@@ -446,7 +446,7 @@ class CatalogState:
             return self._result(pb.CATALOG_SPLIT_REFUSED, reason=str(refusal))
 
     def _replace(self, table: pb.Table, changed: pb.Table) -> pb.CatalogResult:
-        """Put `changed` in the place of `table`; the same message means that nothing changed."""
+        """Replace `table` with `changed`. If both are the same object, the catalog and its version stay unchanged."""
         if changed is not table:
             self._by_id[table.table_id] = changed
             self._by_name[table.region, table.name] = changed
@@ -456,9 +456,9 @@ class CatalogState:
 
 
 def bootstrap_catalog(settings: ClusterSettings, cluster_id: str) -> pb.Catalog:
-    """The catalog of a new cluster: its nodes, the catalog group (partition 0) and partitions 1 to `count`, placed.
+    """Return the initial catalog: the nodes, the catalog group (partition 0) and the placed data partitions.
 
-    Deterministic: every node computes the same one from the same file. Raises PlacementError with fewer than three AZs.
+    Every node computes the same catalog from the same settings. Raises PlacementError with fewer than three AZs.
     """
     founders = sorted(settings.nodes, key=lambda node: node.id)
     az_of = {node.id: node.az for node in founders}
@@ -482,6 +482,6 @@ def bootstrap_catalog(settings: ClusterSettings, cluster_id: str) -> pb.Catalog:
             for partition in range(count + 1)
         ],
         next_table_id=1,
-        # All processes of a new cluster run this program.
+        # All processes of a new cluster run this version.
         level=LEVEL,
     )

@@ -1,7 +1,7 @@
-"""What commands make of the catalog's streams.
+"""Applies catalog commands to streams. The functions modify the catalog that they are given.
 
-Called by topology.catalog.state_machine, on the catalog that it owns. Invariant: a stream's state only moves on, and
-its id is never used again, so that a command or a partition that is late cannot bring one back.
+Invariant: a stream's state only moves forward and its id is never reused, so a late command or a lagging partition
+cannot bring a stream back.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ UNSETTLED: Final = (pb.STREAM_ENABLING, pb.STREAM_DISABLING)
 
 
 def recording_ids(catalog: pb.Catalog, table_id: int) -> set[int]:
-    """The streams of a table that nobody has disabled."""
+    """Return the ids of the table's streams that are ENABLING or ENABLED."""
     return {one.stream_id for one in catalog.streams if one.table_id == table_id and one.state in RECORDING}
 
 
 def are_settled(catalog: pb.Catalog, table_id: int) -> bool:
-    """Whether no stream of a table comes or goes, those for the archive aside."""
+    """Whether none of the table's streams is ENABLING or DISABLING, ignoring archive streams."""
     return not any(one.table_id == table_id and one.state in UNSETTLED and not one.job_json for one in catalog.streams)
 
 
 def enable(catalog: pb.Catalog, table: pb.Table, wanted: Iterable[pb.Stream]) -> None:
-    """Add streams of `table`."""
+    """Add the wanted streams to the catalog in the state ENABLING, each with a new id."""
     for stream in wanted:
         catalog.streams.add(
             stream_id=catalog.next_table_id,
@@ -45,14 +45,13 @@ def enable(catalog: pb.Catalog, table: pb.Table, wanted: Iterable[pb.Stream]) ->
 
 
 def disable(catalog: pb.Catalog, stream_ids: Collection[int]) -> None:
-    """Let streams that record begin to end."""
     for stream in catalog.streams:
         if stream.stream_id in stream_ids:
             stream.state = pb.STREAM_DISABLING
 
 
 def disable_for_deleted_table(catalog: pb.Catalog, table: pb.Table) -> None:
-    """Disable the streams of a table that is gone. They stay readable, unless the table's KMS key was unusable."""
+    """Disable the streams of a deleted table. They stay readable, unless the table's KMS key was unusable."""
     disable(catalog, recording_ids(catalog, table.table_id))
     if table.HasField("key_problem"):
         for stream in catalog.streams:
@@ -60,7 +59,7 @@ def disable_for_deleted_table(catalog: pb.Catalog, table: pb.Table) -> None:
 
 
 def advance(catalog: pb.Catalog, command: pb.AdvanceStream) -> int:
-    """Take a stream to its next state; the id of its table, 0 when nothing changed."""
+    """Advance a stream to its next state. Returns the id of its table, or 0 if nothing changed."""
     for place, stream in enumerate(catalog.streams):
         if stream.stream_id != command.stream_id or stream.state != command.left:
             continue
@@ -79,7 +78,7 @@ def advance(catalog: pb.Catalog, command: pb.AdvanceStream) -> int:
 
 
 def remove_recording(catalog: pb.Catalog, stream_id: int) -> pb.Stream | None:
-    """Take a stream for the archive out; None: there is none."""
+    """Remove an archive stream from the catalog and return it, or return None if it does not exist."""
     for place, stream in enumerate(catalog.streams):
         if stream.stream_id == stream_id and stream.job_json:
             return catalog.streams.pop(place)
@@ -87,7 +86,7 @@ def remove_recording(catalog: pb.Catalog, stream_id: int) -> pb.Stream | None:
 
 
 def roll_over(catalog: pb.Catalog, command: pb.RollOverStream) -> bool:
-    """Ask for new shards of a table's own stream; false: it has none."""
+    """Request a shard rollover of a table's public stream. Returns False if the table has no enabled stream."""
     for stream in catalog.streams:
         is_of_table = (stream.region, stream.table_name) == (command.region, command.table_name)
         if is_of_table and stream.state in RECORDING and not stream.consumer:

@@ -1,6 +1,6 @@
-"""What readers need to know of each stream, computed once for each catalog version.
+"""An immutable view of the catalog's streams for readers, computed once per catalog version.
 
-Invariant: immutable; a new catalog shares the unchanged streams with the one before.
+A new view shares the unchanged streams with the previous one.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from wire import catalog_pb2 as pb
 
 @dataclass(frozen=True, slots=True)
 class StreamInfo:
-    """One stream; see its message in proto/catalog.proto."""
+    """The reader's view of a Stream message (proto/catalog.proto)."""
 
     stream_id: int
     table_id: int
@@ -37,17 +37,15 @@ class StreamInfo:
 
     @property
     def is_recording(self) -> bool:
-        """Whether nobody has disabled it."""
         return self.state in RECORDING
 
 
 def arn_of(stream: pb.Stream) -> str:
-    """The ARN of a stream of the catalog."""
     return stream_arn(stream.region, stream.table_name, stream_label(stream.created_at_ms))
 
 
 def streams_of(catalog: pb.Catalog, previous: Mapping[str, StreamInfo]) -> dict[str, StreamInfo]:
-    """By ARN, oldest first; without those that no client may read, such as the archive's."""
+    """Return the streams that clients may read, by ARN and oldest first. Archive streams are left out."""
     known = {(stream.stream_id, stream.state): stream for stream in previous.values()}
     readable = [one for one in catalog.streams if not one.job_json and not one.is_unreadable]
     streams = [known.get((one.stream_id, one.state)) or _info(one) for one in readable]

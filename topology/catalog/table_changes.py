@@ -1,8 +1,7 @@
-"""What commands make of one table: its next version, or nothing.
+"""Computes the next revision of a table from a catalog command.
 
-Called by topology.catalog.state_machine, which looks tables up and keeps the result. Pure. Invariants: a table message
-is never modified, a change makes a new one whose revision is one higher; the same message back means that there was
-nothing to change, None that the command asks for what cannot be.
+Invariant: a Table message is never modified. A change returns a new message whose revision is one higher. A function
+returns the same message if there is nothing to change, and None if the command is invalid.
 """
 
 from __future__ import annotations
@@ -14,14 +13,14 @@ from wire import catalog_pb2 as pb
 
 _KEY_TYPES = frozenset((pb.KEY_S, pb.KEY_N, pb.KEY_B))
 _PROJECTIONS = frozenset((pb.PROJECT_ALL, pb.PROJECT_KEYS_ONLY, pb.PROJECT_INCLUDE))
-# The order in which an index comes to life; a state further back never returns.
+# An index only moves forward through these states.
 _STATE_ORDER = {pb.INDEX_CREATING: 0, pb.INDEX_BACKFILLING: 1, pb.INDEX_ACTIVE: 2}
 _DELETABLE = frozenset((pb.INDEX_BACKFILLING, pb.INDEX_ACTIVE))
-_ATTRIBUTES_MAX = 4  # of each role in a global index's key
+_ATTRIBUTES_MAX = 4  # partition key attributes of a global index, and likewise sort key attributes
 
 
 def is_valid_create(command: pb.CreateTable) -> bool:
-    """Name, region, usable keys and indexes: what a router that validated the request always sends."""
+    """Whether the command has a name, a region, and valid keys and indexes, as any router-validated request does."""
     if not command.name or not command.region or not _is_key(command.partition_key):
         return False
     if command.HasField("sort_key") and not _is_key(command.sort_key):
@@ -32,7 +31,7 @@ def is_valid_create(command: pb.CreateTable) -> bool:
 
 
 def new_table(command: pb.CreateTable, table_id: int) -> pb.Table:
-    """The CREATING table of a valid command; its indexes take the ids after its own, in their order."""
+    """Build the CREATING table for a valid command. Its indexes get the ids that follow `table_id`, in order."""
     table = pb.Table(
         table_id=table_id,
         name=command.name,
@@ -55,36 +54,36 @@ def new_table(command: pb.CreateTable, table_id: int) -> pb.Table:
 
 
 def has_settled_indexes(table: pb.Table) -> bool:
-    """No index that clients can see is being built or deleted."""
+    """Whether all indexes that are visible to clients are ACTIVE."""
     return all(index.state == pb.INDEX_ACTIVE for index in table.indexes if index.name)
 
 
 def is_deletable_by(table: pb.Table, command: pb.DeleteTable) -> bool:
-    """The table, at the revision, that the sender saw: what it judged (deletion protection) still holds."""
+    """Whether the table is still at the revision on which the sender checked deletion protection."""
     if not command.table_id:
-        # An entry of a log from before these fields: every replica must make of it what was made of it then.
+        # This log entry predates these fields, and must be replayed with its original result.
         return True
     return (table.table_id, table.revision) == (command.table_id, command.if_revision)
 
 
 def in_state(table: pb.Table, state: pb.TableState) -> pb.Table:
-    """The table in another state. Becoming ACTIVE, it takes the indexes that were made with it along."""
+    """Return the table in a new state. When it becomes ACTIVE, so do the indexes that were created with it."""
     changed = next_revision(table)
     changed.state = state
     if state == pb.TABLE_ACTIVE:
         for index in changed.indexes:
-            # They hold all items: the catalog's leader has waited for that.
+            # The catalog leader has waited until the indexes contain all items.
             index.state = pb.INDEX_ACTIVE
     return changed
 
 
 def changed(table: pb.Table, command: pb.ChangeTable, next_id: int) -> pb.Table | None:
-    """The table after ChangeTable; added indexes take ids from `next_id` on. None: an index is not what it must be."""
+    """Apply ChangeTable, giving added indexes ids from `next_id` on. Returns None if an index change is invalid."""
     by_id = {index.index_id: index for index in table.indexes}
     removed = set(command.delete_indexes)
     for index_id in removed:
         index = by_id.get(index_id)
-        # While it is filled an index may go again, as at the service; before that some partitions have not heard of it.
+        # As in DynamoDB, an index can be deleted during its backfill. Before that, some partitions may not have it yet.
         if index is None or index.kind != pb.INDEX_GLOBAL or index.state not in _DELETABLE:
             return None
     if any(settings.index_id not in by_id for settings in command.index_settings):
@@ -116,7 +115,7 @@ def changed(table: pb.Table, command: pb.ChangeTable, next_id: int) -> pb.Table 
 
 
 def with_key_problem(table: pb.Table, command: pb.SetKeyProblem) -> pb.Table | None:
-    """The table after SetKeyProblem. None: it is at another revision, has no key, or cannot take this step."""
+    """Apply SetKeyProblem. Returns None if the revision differs, the table has no key, or the step is not allowed."""
     archival = command.problem.archival
     if table.revision != command.if_revision or not table.HasField("key") or archival < table.key_problem.archival:
         return None
@@ -139,28 +138,25 @@ def _may_drop_rows(table: pb.Table) -> bool:
 
 
 def with_settled_streams(table: pb.Table) -> pb.Table:
-    """The table when none of its streams comes or goes any more."""
     result = next_revision(table)
     result.has_unsettled_stream = False
     return result
 
 
 def without_plaintext_archive(table: pb.Table) -> pb.Table:
-    """The table when all its objects in the archive are encrypted."""
     result = next_revision(table)
     result.has_plaintext_archive = False
     return result
 
 
 def without_recording(table: pb.Table, name: str) -> pb.Table:
-    """The table when one of its streams for the archive has ended."""
     result = next_revision(table)
     result.recordings[:] = [other for other in table.recordings if other != name]
     return result
 
 
 def with_membership(table: pb.Table, command: pb.SetMembership, *, departs: bool) -> pb.Table:
-    """The table after SetMembership."""
+    """Apply SetMembership. `departs` means that the local member leaves the global table."""
     if departs:
         result = without_recording(table, outbox_name(command.group))
         result.ClearField("global_table")
@@ -174,12 +170,12 @@ def with_membership(table: pb.Table, command: pb.SetMembership, *, departs: bool
 
 
 def is_loading(table: pb.Table) -> bool:
-    """Whether a restore, an import or another region fills it."""
+    """Whether the table is being filled by a restore, an import or another region."""
     return table.state == pb.TABLE_CREATING and bool(table.load_job_json)
 
 
 def loaded(table: pb.Table) -> pb.Table:
-    """The table when all its items are in."""
+    """Return the table with its initial load marked as complete."""
     if not is_loading(table):
         return table
     result = next_revision(table)
@@ -188,7 +184,7 @@ def loaded(table: pb.Table) -> pb.Table:
 
 
 def with_index_state(table: pb.Table, index_id: int, state: pb.IndexState) -> pb.Table | None:
-    """The table with an index further on; one that is there or beyond stays. None: no such index, or it is going."""
+    """Advance an index to `state`, unless it is already there or beyond. Returns None if it is missing or DELETING."""
     index = _index(table, index_id)
     if index is None or index.state not in _STATE_ORDER or state not in _STATE_ORDER:
         return None
@@ -202,12 +198,12 @@ def with_index_state(table: pb.Table, index_id: int, state: pb.IndexState) -> pb
 
 
 def without_index(table: pb.Table, index_id: int) -> pb.Table | None:
-    """The table without a DELETING index; the table itself when it is gone already. None: the index still serves."""
+    """Remove a DELETING index, if it still exists. Returns None if the index is in any other state."""
     index = _index(table, index_id)
     if index is None:
         return table
     if index.state != pb.INDEX_DELETING:
-        # Forgetting an index that is still maintained would orphan its entries.
+        # Removing an index that is still maintained would orphan its entries.
         return None
     result = next_revision(table)
     del result.indexes[:]
@@ -220,7 +216,7 @@ def _index(table: pb.Table, index_id: int) -> pb.Index | None:
 
 
 def next_revision(table: pb.Table) -> pb.Table:
-    """The next revision, still equal otherwise: results and catalogs handed out before keep what they were given."""
+    """Return a copy with the next revision. Copying keeps previously returned results and catalogs unchanged."""
     copy = pb.Table()
     copy.CopyFrom(table)
     copy.revision += 1
@@ -253,7 +249,7 @@ def _are_valid_indexes(added: Iterable[pb.Index], present: Iterable[pb.Index]) -
 
 def _is_valid_index(index: pb.Index) -> bool:
     if index.kind == pb.INDEX_COLLECTION_SIZES:
-        # Hidden: no client may name it.
+        # This index is hidden from clients, so it must not have a name.
         return not index.name
     if not index.name or index.projection not in _PROJECTIONS:
         return False

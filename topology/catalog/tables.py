@@ -1,7 +1,7 @@
-"""What a router or node needs to know of each table, by name and by id, computed once for each catalog version.
+"""An immutable view of the catalog's tables, by name and by id, computed once per catalog version.
 
-Called when a catalog arrives; read on the hot path as plain dict lookups. Invariant: immutable; a new catalog makes a
-new value that shares the unchanged tables with the old one, so that one CreateTable among thousands costs little.
+Routers and nodes read it on the hot path with plain dict lookups. A new view shares the unchanged tables with the
+previous one, so that a CreateTable is cheap even with thousands of tables.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ JOBS_TABLE: Final = "jobs"
 CAPACITY_TABLE: Final = "capacity"
 
 
-# The refusals with which a KMS confirms that it has the key. AWS KMS also denies access to keys that do not exist.
+# Error codes that prove that the KMS has the key. AccessDenied does not, as AWS also returns it for unknown keys.
 _CODES_OF_KNOWN_KEYS: Final = ("DisabledException", "KMSInvalidStateException")
 
 
 @dataclass(frozen=True, slots=True)
 class TableInfo:
-    """One table. `settings` is the rest of its CreateTable request (BillingMode and so on); do not modify it."""
+    """A table's definition. `settings` holds the rest of its CreateTable request, such as BillingMode. Read-only."""
 
     table_id: int
     name: str
@@ -44,26 +44,26 @@ class TableInfo:
     settings: dict[str, Any]
     settings_json: bytes
     revision: int = 0
-    # Every index in any state, in the order in which they were added; without hidden ones.
+    # All indexes except hidden ones, in any state, in the order in which they were added.
     indexes: tuple[IndexDefinition, ...] = ()
     has_unsettled_stream: bool = False
-    # Names of its streams for the archive.
+    # The consumer names of the table's archive streams.
     recordings: tuple[str, ...] = ()
-    # The job that fills it, while that goes on.
+    # The job that is filling the table. Empty once the load is complete.
     load_job_json: bytes = b""
-    # None: it is in one region. Do not modify it.
+    # None for a single-region table. Do not modify it.
     global_table: pb.GlobalTable | None = None
     encryption: pb.EncryptionState = pb.NOT_ENCRYPTED
-    # It is being encrypted, and its objects in the archive may not be yet.
+    # Whether the table is being encrypted and may still have plaintext objects in the archive.
     has_plaintext_archive: bool = False
-    # None: it has no KMS key. Do not modify or print it.
+    # None if the table has no KMS key. Do not modify or print it.
     key: pb.TableKey | None = field(default=None, repr=False)
-    # None: the KMS does not refuse its key. Do not modify it.
+    # None unless the KMS refuses to use the table's key. Do not modify it.
     key_problem: pb.KeyProblem | None = None
 
     @property
     def awaits_encryption(self) -> bool:
-        """Whether it was created encrypted and some partition does not know yet. Nothing may be written until then."""
+        """Whether the table was created encrypted and writes must wait until all partitions have applied that."""
         return self.encryption == pb.ENCRYPTION_STARTING and bool(self.key_schema.hash_key)
 
     @property
@@ -72,11 +72,10 @@ class TableInfo:
 
     @property
     def global_indexes(self) -> tuple[IndexDefinition, ...]:
-        """The global indexes, in any state."""
         return tuple(index for index in self.indexes if index.kind is IndexKind.GLOBAL)
 
     def index(self, name: str) -> IndexDefinition | None:
-        """The index of this name in any state, or None."""
+        """Return the index with this name, whatever its state, or None."""
         return next((index for index in self.indexes if index.name == name), None)
 
     @property
@@ -91,7 +90,7 @@ class TableInfo:
 
     @property
     def has_unknown_key(self) -> bool:
-        """Whether an external KMS refuses its key and may not have it: it may be another KMS, or have lost its keys."""
+        """Whether an external KMS refuses the table's key and may not have it (a different KMS, or lost keys)."""
         is_external = self.key is not None and self.key.is_external
         return is_external and self.key_problem is not None and self.key_problem.code not in _CODES_OF_KNOWN_KEYS
 
@@ -103,15 +102,15 @@ class TablesByName:
     version: int
     by_name: dict[tuple[str, str], TableInfo]
     by_id: dict[int, TableInfo]
-    # Of `by_name` what serves reads and writes. Hot path.
+    # The subset of `by_name` that serves reads and writes, for the hot path.
     active: dict[tuple[str, str], TableInfo]
-    # Of members of global tables that have ended. Do not modify them.
+    # The departure records of former global table members. Do not modify them.
     departures: tuple[pb.GlobalTable, ...] = ()
     # Do not modify or print it.
     encryption: pb.ClusterEncryption = field(default_factory=pb.ClusterEncryption, repr=False)
 
     def find(self, region: str, name: str) -> TableInfo | None:
-        """The table of this name in any state, or None."""
+        """Return the table with this name, whatever its state, or None."""
         return self.by_name.get((region, name))
 
     def with_watched_keys(self) -> list[TableInfo]:
@@ -125,7 +124,7 @@ class TablesByName:
         ]
 
     def names(self, region: str) -> list[str]:
-        """Names of the region's tables in any state, in ListTables order (by UTF-8 bytes)."""
+        """Return the names of all tables in a region, in ListTables order (by UTF-8 bytes)."""
         return sorted((name for of, name in self.by_name if of == region), key=str.encode)
 
 
@@ -135,15 +134,15 @@ _TYPE_LETTERS: Final[dict[int, Literal["S", "N", "B"]]] = {pb.KEY_S: "S", pb.KEY
 
 
 def tables_of(catalog: pb.Catalog, previous: TablesByName = NO_TABLES) -> TablesByName:
-    """The lookup of `catalog`; tables that did not change are taken from `previous`.
+    """Build the view of a catalog's tables, reusing the unchanged ones from `previous`.
 
-    Raises ValueError for a table without a valid key: CatalogState never makes one.
+    Raises ValueError for a table without a valid key, which CatalogState never creates.
     """
     by_name: dict[tuple[str, str], TableInfo] = {}
     by_id: dict[int, TableInfo] = {}
     for table in catalog.tables:
         known = previous.by_id.get(table.table_id)
-        # An id is never reused, and every change of a table raises its revision.
+        # Ids are never reused, and every change to a table increments its revision.
         if known is None or known.revision != table.revision or known.state != table.state:
             known = _info(table)
         by_name[known.region, known.name] = known
@@ -169,7 +168,7 @@ def _info(table: pb.Table) -> TableInfo:
         settings_json=table.settings_json,
         revision=table.revision,
         has_unsettled_stream=table.has_unsettled_stream,
-        # A copy: a part would keep its whole catalog alive.
+        # Copy it, because a reference to a submessage would keep the whole catalog in memory.
         global_table=deepcopy(table.global_table) if table.HasField("global_table") else None,
         recordings=tuple(table.recordings),
         load_job_json=table.load_job_json if table.state == CREATING else b"",
@@ -182,9 +181,9 @@ def _info(table: pb.Table) -> TableInfo:
 
 
 def key_schema_of(table: pb.Table | pb.Stream) -> KeySchema:
-    """The primary key. Raises ValueError when an attribute has no type."""
+    """Return the primary key schema. Raises ValueError if a key attribute has no type."""
     sort = _key(table.sort_key) if table.HasField("sort_key") else None
-    # Readers of a stream only take keys apart, which needs no hash key.
+    # Stream readers only decode keys, which needs no hash key.
     return KeySchema(_key(table.partition_key), sort, table.hash_key if isinstance(table, pb.Table) else b"")
 
 
@@ -202,7 +201,7 @@ _INDEX_STATES: Final = {
 
 
 def definition_of(index: pb.Index, table_key: KeySchema) -> IndexDefinition:
-    """An index of the catalog, or of a partition's own records. Raises ValueError for one without kind or types."""
+    """Convert an Index message to an IndexDefinition. Raises ValueError if its kind or a key type is missing."""
     kind = _INDEX_KINDS.get(index.kind)
     if kind is None:
         raise ValueError(f"index {index.name!r} has no kind")

@@ -1,6 +1,6 @@
-"""Which tables are throttled, as set by `trizone throttle` and recorded in the catalog. Pure.
+"""Which tables are throttled, as set by `trizone throttle` and recorded in the catalog.
 
-Invariant: a table's `Switch.number` never falls, and it grows only when its buckets have to start anew.
+Invariant: a table's `Switch.number` never decreases, and it increases only when its token buckets must be reset.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ LEFT_UNITS_MAX: Final = 1_000_000_000
 class Switch(NamedTuple):
     """How a table is throttled."""
 
-    # The buckets start anew whenever this grows.
+    # The token buckets are reset whenever this increases.
     number: int
-    # When the buckets started.
+    # When the buckets were last reset.
     since_ms: int
     # The units that the read bucket and the write bucket each started with. None: the usual initial level.
     left: float | None = None
-    # The buckets with `left` never refill, and no other limit applies to the table or its indexes.
+    # If set, the buckets that start at `left` never refill, and no other limit applies to the table or its indexes.
     is_frozen: bool = False
     # The global index that `left` applies to; 0: the table.
     index_id: int = 0
 
 
 class Switches:
-    """The switches of one catalog version. A table's own switch overrides the cluster's, and that the setting."""
+    """The throttling switches in a catalog. A table's switch overrides the cluster's, which overrides cluster.yaml."""
 
     def __init__(self, catalog: pb.Catalog, *, setting: bool) -> None:
         entries = {entry.table_id: entry for entry in catalog.throttling}
@@ -41,7 +41,7 @@ class Switches:
         self.is_any_on = self.default.is_on or any(entry.is_on for entry in self._entries.values())
 
     def of(self, table: TableInfo) -> Switch | None:
-        """None if the table is not throttled."""
+        """Return the table's switch, or None if it is not throttled."""
         entry = self.entry_of(table.table_id)
         if not entry.is_on or table.region == SYSTEM_REGION:
             return None
@@ -53,7 +53,7 @@ class Switches:
         return self._entries.get(table_id, self.default)
 
     def exceptions(self) -> dict[int, pb.Throttling]:
-        """By table id, the entries that have another effect than the cluster's."""
+        """Return the entries whose effect differs from the cluster-wide default, by table id."""
         return {
             table_id: entry
             for table_id, entry in self._entries.items()
@@ -116,7 +116,7 @@ def _inheriting(table_id: int, number: int, since_ms: int) -> pb.Throttling:
 
 
 def _is_same(current: pb.Throttling, new: pb.Throttling) -> bool:
-    """Whether the buckets can continue. Setting `left` refills them, unless the command is a retry."""
+    """Whether the buckets can be kept as they are. Setting `left` resets them, unless the command is a retry."""
     if current.is_on != new.is_on or current.HasField("left") != new.HasField("left"):
         return False
     details = [(one.since_ms, one.left, one.is_frozen, one.index_id) for one in (current, new)]

@@ -1,11 +1,10 @@
-"""Which nodes hold which partition: weighted rendezvous hashing with a bounded load, one replica in each of three AZs.
+"""Assigns replicas to nodes by weighted rendezvous hashing with bounded load, one replica in each of three AZs.
 
-Called by topology.catalog.state_machine at bootstrap and, with the placement there is, when nodes join or leave.
-Invariants: replicas of a partition are never in one AZ; a joining node takes only its share and nothing moves between
-nodes that stay; the same input gives the same output in every process.
+`bootstrap_catalog` calls `place` for the initial placement. Invariants: no two replicas of a partition share an AZ. A
+joining node takes only its share, and nothing moves between the other nodes. The result is deterministic.
 
-Rendezvous hashing: Thaler and Ravishankar, "Using name-based mappings to increase hit rates" (1998); weights: score
--weight / ln(hash); the bound on load: Mirrokni et al., "Consistent hashing with bounded loads" (2016).
+Rendezvous hashing: Thaler and Ravishankar, "Using name-based mappings to increase hit rates" (1998), with the weighted
+score -weight / ln(hash). Bounded load: Mirrokni et al., "Consistent hashing with bounded loads" (2016).
 """
 
 from __future__ import annotations
@@ -22,13 +21,13 @@ CATALOG_PARTITION = 0
 
 Placement = dict[int, tuple[str, ...]]
 
-# Shares are sums of fractions; below this a difference is rounding, not load.
+# Shares are sums of fractions, so a difference below this is a rounding error.
 EPSILON = 1e-9
 
 
 @dataclass(frozen=True, slots=True)
 class PlacementNode:
-    """A node that may hold replicas; twice the weight gets twice the replicas of its AZ."""
+    """A node that can hold replicas. Within an AZ, replicas are assigned in proportion to weight."""
 
     id: str
     az: str
@@ -41,19 +40,19 @@ class PlacementError(ValueError):
 
 @lru_cache(maxsize=1 << 16)
 def _uniform(partition: int, name: str) -> float:
-    """A number in (0, 1) that depends on nothing but its arguments."""
+    """Hash the arguments to a uniformly distributed number in (0, 1)."""
     digest = blake2b(f"{partition}/{name}".encode(), digest_size=8).digest()
     return (int.from_bytes(digest, "big") + 1) / ((1 << 64) + 1)
 
 
 def score(partition: int, name: str, weight: float) -> float:
-    """Weighted rendezvous score: the highest bidder wins with probability proportional to its weight."""
+    """Return the rendezvous score. A candidate has the highest score with a probability proportional to its weight."""
     uniform = min(_uniform(partition, name), 1.0 - 2**-53)
     return -weight / math.log(uniform)
 
 
 def fair_shares(nodes: Sequence[PlacementNode], partition_count: int) -> dict[str, float]:
-    """How many replicas each node should hold: proportional to weight, but no AZ more than one of each partition.
+    """Return the number of replicas that each node should hold, by weight and with at most one per partition and AZ.
 
     Raises PlacementError with fewer than three AZs.
     """
@@ -73,7 +72,7 @@ def fair_shares(nodes: Sequence[PlacementNode], partition_count: int) -> dict[st
         if not full:
             zones.update({az: left * weight / total for az, weight in open_zones.items()})
             break
-        # An AZ that is full passes the rest of its share on to the others.
+        # An AZ with a replica of every partition is full, and the rest of its share goes to the others.
         for az in full:
             zones[az] = float(partition_count)
             left -= partition_count
@@ -82,7 +81,7 @@ def fair_shares(nodes: Sequence[PlacementNode], partition_count: int) -> dict[st
 
 
 def _bounded(bound: Callable[[float], int], share: float) -> int:
-    """`share` rounded by floor or ceil, not fooled by 2.0000000001."""
+    """Round `share` with floor or ceil, tolerating floating-point errors such as 2.0000000001."""
     return bound(share + EPSILON) if bound is math.floor else bound(share - EPSILON)
 
 
@@ -113,7 +112,7 @@ class _Planner:
         self.zone_loads[az] -= 1
 
     def keep(self, previous: Mapping[int, Sequence[str]]) -> None:
-        """Start from what is there, without nodes that left and without a second replica in an AZ."""
+        """Keep the previous placement, except for replicas on departed nodes and second replicas in one AZ."""
         for partition in self.partitions:
             for node_id in previous.get(partition, ()):
                 node = self.nodes.get(node_id)
@@ -121,7 +120,7 @@ class _Planner:
                     self.assign(partition, node_id)
 
     def fill(self) -> None:
-        """Give every partition the replicas it lacks."""
+        """Assign the missing replicas of every partition."""
         for partition in self.partitions:
             while self._missing(partition) > 0:
                 zone = self._pick_zone(partition)
@@ -140,8 +139,8 @@ class _Planner:
 
     def _pick_node(self, partition: int, az: str) -> str:
         members = self.zones[az]
-        # Everyone's share rounded down first: with only the upper bound the last in line could end a replica short, and
-        # filling that gap would move a replica between two nodes that stay.
+        # Fill every node to the floor of its share first. With only the ceiling, the last node could end up one replica
+        # short, and closing that gap would move a replica between two existing nodes.
         for bound in (math.floor, math.ceil):
             below_share = [node for node in members if self.loads[node.id] < _bounded(bound, self.shares[node.id])]
             if below_share:
@@ -155,7 +154,7 @@ class _Planner:
                 pass
 
     def _take(self, receiver: PlacementNode) -> bool:
-        """Move one replica to `receiver`; False when nobody has one to give."""
+        """Move one replica to `receiver`. Returns False if no node has a surplus replica that it can take."""
         best: tuple[tuple[float, float, int], int, str] | None = None
         for partition, by_zone in self.chosen.items():
             # A replica already in the receiver's AZ can only be replaced there.
@@ -175,7 +174,7 @@ class _Planner:
         return True
 
     def result(self) -> Placement:
-        """Replicas of each partition in the order of their AZs' names."""
+        """Return the replicas of each partition, ordered by AZ name."""
         return {partition: tuple(by_zone[az] for az in sorted(by_zone)) for partition, by_zone in self.chosen.items()}
 
 
@@ -184,11 +183,11 @@ def place(
     nodes: Iterable[PlacementNode],
     previous: Mapping[int, Sequence[str]] | None = None,
 ) -> Placement:
-    """Three nodes in three AZs for each partition.
+    """Choose three nodes in three AZs for each partition.
 
-    No node gets more than its fair share rounded up, as far as one replica per AZ allows. With `previous`, what is
-    there stays: replicas move only off nodes that left and onto nodes that lack a whole replica of their share.
-    Raises PlacementError with fewer than three AZs, ValueError for a node named twice or a weight that is not positive.
+    No node gets more than its fair share rounded up, as far as one replica per AZ allows. With `previous`, replicas
+    move only off departed nodes and onto nodes that are at least one replica below their share. Raises PlacementError
+    with fewer than three AZs, and ValueError for a duplicate node or a weight that is not positive.
     """
     members = sorted(nodes, key=lambda node: node.id)
     if len({node.id for node in members}) != len(members):
@@ -205,10 +204,10 @@ def place(
 def preferred_leaders(
     placement: Mapping[int, Sequence[str]], az_of: Mapping[str, str], only_az: str = ""
 ) -> dict[int, str]:
-    """One of its replicas for each partition, so that nodes, and then AZs, lead as equally as the placement allows.
+    """Choose a preferred leader for each partition, spreading the leaders evenly over nodes and then over AZs.
 
-    With `only_az` a partition that has a replica there is led by it, and only the others are free to choose. The
-    catalog group leads little and is given last, to the replica with the fewest data partitions to lead.
+    With `only_az`, a partition that has a replica in that AZ is led by that replica. The catalog group has little load,
+    so it is assigned last, to the replica that leads the fewest data partitions.
     """
     eligible = {
         partition: tuple(node for node in replicas if az_of[node] == only_az) or tuple(replicas)
@@ -224,11 +223,10 @@ def preferred_leaders(
 
 
 class _Leaders:
-    """Leadership handed along chains of replicas until no chain makes it more equal.
+    """Balances leaders by passing leadership along chains of replicas, like augmenting paths in bipartite matching.
 
-    A chain u -> v -> w exists when u leads a partition with a replica on v, and v one with a replica on w. The minimum
-    sum of squares is reached exactly when no chain leads from a node to one with at least two fewer: the argument of
-    augmenting paths in bipartite matching.
+    A chain u -> v -> w exists if u leads a partition with a replica on v, and v leads one with a replica on w. The sum
+    of squared leader counts is minimal exactly when no chain goes from a node to one that leads at least two fewer.
     """
 
     def __init__(self, placement: Mapping[int, tuple[str, ...]], az_of: Mapping[str, str]) -> None:
@@ -244,7 +242,7 @@ class _Leaders:
             self.zone_loads[az_of[leader]] += 1
 
     def balance(self) -> None:
-        """Apply chains while one helps. Each lowers the nodes' sum of squares, or keeps it and lowers the AZs'."""
+        """Apply improving chains. Each lowers the sum of squared loads of the nodes or, failing that, of the AZs."""
         while self._improve():
             pass
 
@@ -267,7 +265,7 @@ class _Leaders:
         return difference >= 2 or (difference == 1 and self.zone_loads[from_zone] - self.zone_loads[to_zone] >= 2)
 
     def _reachable(self, start: str, led: Mapping[str, Sequence[int]]) -> dict[str, tuple[str, int]]:
-        """Every node a chain from `start` ends at -> (the node before it, the partition handed over)."""
+        """Map each node that a chain from `start` reaches to its predecessor and the partition that is handed over."""
         came_from: dict[str, tuple[str, int]] = {}
         queue = deque([start])
         while queue:

@@ -1,9 +1,9 @@
-"""Decides which replicas move next when nodes join, drain or are lost, and after a split. Pure.
+"""Decides which replicas move next when nodes join, drain or are lost, and after a split.
 
-Called by node.membership.planner on the catalog's leader. Invariants: the plan depends only on the catalog and on what
-the nodes report, so a new leader continues where the old one stopped. A move replaces one replica and keeps the three
-in different AZs. Replicas move only off nodes that do not serve, onto nodes that are joining, and once for the child of
-a split, so a manual move stays. A partition that cannot move holds up no other.
+Called by node.membership.planner on the catalog leader. Invariants: the plan depends only on the catalog and on the
+nodes' reports, so a new leader continues where the old one stopped. A move replaces one replica and keeps the three in
+different AZs. Replicas move only off non-serving nodes, onto joining nodes, and once for the child of a split, so
+manual moves are never undone. A partition that cannot move does not block others.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from topology.placement.nodes import is_changing, is_serving
 from topology.placement.spare_cpu import NodeLoad, nodes_with_spare_cpu
 from wire import catalog_pb2 as pb
 
-# In the whole cluster. Each node receives one replica at a time. Stalled moves do not count.
+# The limit on concurrent moves in the cluster, not counting stalled ones. Each node receives one replica at a time.
 MOVES_MAX: Final = 2
 # A node that joins N - 1 others receives at most this many Nths of the stored data.
 JOIN_SHARE_MAX: Final = 1.2
@@ -35,7 +35,7 @@ class _Plan:
         self.partitions = {partition.id: partition for partition in catalog.partitions}
         self.replicas = {partition.id: wanted_replicas(partition) for partition in catalog.partitions}
         self.alive = alive
-        # Silent nodes are left out, so that they do not hold up other moves.
+        # Unresponsive nodes are left out, so that they do not block other moves.
         self.receivers = receivers(catalog) & alive
         # The partitions that cannot change their members at present.
         self.blocked: set[int] = set()
@@ -159,7 +159,7 @@ def _newcomers(partition: pb.Partition) -> list[str]:
 
 
 def _redirected_move(plan: _Plan, failed_receivers: Mapping[int, Set[str]]) -> list[pb.CatalogCommand]:
-    """Cancel a stalled move off a node that does not serve, and start it towards another node, if one is free."""
+    """Redirect a stalled move off a non-serving node to another destination, if one is free."""
     for partition_id, tried in failed_receivers.items():
         partition, target = plan.partitions[partition_id], plan.replicas[partition_id]
         sources = [plan.nodes[node_id] for node_id in partition.replicas if node_id not in target]
@@ -205,9 +205,9 @@ def _candidates(plan: _Plan) -> Iterator[tuple[int, str, str]]:
 
 
 def _placement(plan: _Plan, child: pb.Partition, spare_nodes: list[str], leaders_az: str) -> list[pb.CatalogCommand]:
-    """Move one replica of a new child or else its leadership, or leave it where it is. Empty if that has to wait.
+    """Return the commands that place a split's child: move a replica, move its leadership, or leave it in place.
 
-    `spare_nodes` are the nodes with CPU time to spare, if the split was caused by load.
+    The list is empty if that has to wait. `spare_nodes` have spare CPU time, and are given only for splits by load.
     """
     replicas, leader = tuple(child.replicas), child.preferred_leader
     if spare_nodes:
@@ -250,7 +250,7 @@ def _emptier_leader(plan: _Plan, child: pb.Partition, leaders_az: str) -> str:
 
 
 def _completed_joins(plan: _Plan, leaders_az: str) -> list[pb.CatalogCommand]:
-    # A node that had no room for any replica keeps waiting for its share.
+    # A node whose disk was too full for any replica keeps waiting for its share.
     joined = [node_id for node_id in plan.joining() if plan.loads[node_id] or not plan.nodes[node_id].full]
     # A node whose remaining moves have stalled keeps waiting too.
     waiting = {node_id for one in plan.partitions.values() for node_id in _newcomers(one)}

@@ -1,8 +1,8 @@
-"""What a command makes of where one partition's replicas are: its next record, the same one, or a refusal.
+"""Applies the catalog commands that change a partition's current or target replicas.
 
-Called by topology.catalog.state_machine. The catalog says where replicas shall be (a target) and where they are (what
-the partition's own log says, by the index at which it says so). Invariant: pure and total; a record of replicas is only
-ever replaced by one of a later index, so what a late or repeated command says is never believed twice.
+The catalog records the target of a move, and the current replicas with the index at which the partition's own log
+committed them (the generation). Invariant: the current replicas are replaced only by those of a later generation, so
+late or duplicate commands have no effect. The functions never raise.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from wire import catalog_pb2 as pb
 
 @dataclass(frozen=True, slots=True)
 class MoveResult:
-    """What becomes of a command; without `partition` nothing changes."""
+    """The outcome of a placement command. `partition` is the updated record, or None if nothing changes."""
 
     outcome: pb.CatalogOutcome
     partition: pb.Partition | None = None
@@ -25,30 +25,29 @@ class MoveResult:
 
 
 def wanted_replicas(partition: pb.Partition) -> tuple[str, ...]:
-    """Where the replicas shall be: the target of a move under way, else where they are."""
+    """Return the target replicas if a move is in progress, and otherwise the current replicas."""
     return tuple(partition.target_replicas or partition.replicas)
 
 
 def find(catalog: pb.Catalog, partition_id: int) -> pb.Partition | None:
-    """The record of a partition."""
     return next((one for one in catalog.partitions if one.id == partition_id), None)
 
 
 def holders(partition: pb.Partition) -> tuple[str, ...]:
-    """Who holds a replica, and behind them who is to hold one."""
+    """Return the nodes that hold a replica, followed by those that are receiving one."""
     coming = [node_id for node_id in partition.target_replicas if node_id not in partition.replicas]
     return (*partition.replicas, *coming)
 
 
 def is_assigned_to(partition: pb.Partition, node_id: str) -> bool:
-    """Whether a node holds a replica or is to hold one."""
+    """Whether the node holds a replica of the partition or is the destination of its move."""
     return node_id in partition.replicas or node_id in partition.target_replicas
 
 
 def with_target(partition: pb.Partition, command: pb.MovePartition, nodes: Iterable[pb.Node]) -> MoveResult:
-    """`partition` on its way to the target that `command` names.
+    """Apply MovePartition, which starts or cancels a move, or marks it as stalled.
 
-    The way back is always open: a target among the replicas that the catalog knows ends a move that cannot go on.
+    A move can always be cancelled, by naming a target that consists only of current replicas.
     """
     if command.HasField("is_stalled"):
         return _with_stall_mark(partition, command)
@@ -65,7 +64,7 @@ def with_target(partition: pb.Partition, command: pb.MovePartition, nodes: Itera
         "",
     )
     if reason and command.is_placement:
-        # The child stays where it is. Otherwise the balancer would try again for ever.
+        # The child stays where it is. Otherwise the balancer would retry forever.
         changed = _copy(partition)
         changed.awaits_placement = False
         return MoveResult(pb.CATALOG_OK, changed)
@@ -98,7 +97,7 @@ def _with_stall_mark(partition: pb.Partition, command: pb.MovePartition) -> Move
 
 
 def with_replicas(partition: pb.Partition, command: pb.SetReplicas, nodes: Iterable[pb.Node]) -> MoveResult:
-    """`partition` with the replicas that its log says."""
+    """Apply SetReplicas, which records the membership that the partition's own log has committed."""
     az_of = {node.id: node.az for node in nodes}
     reported = set(command.replicas)
     if len(reported) != len(command.replicas) or not reported:
@@ -106,9 +105,9 @@ def with_replicas(partition: pb.Partition, command: pb.SetReplicas, nodes: Itera
     if not reported <= az_of.keys():
         return MoveResult(pb.CATALOG_REPLICAS_REFUSED, reason=f"no node {', '.join(sorted(reported - az_of.keys()))}")
     if command.generation <= partition.generation:
-        # Idempotent: said again, or by a leader that was overtaken.
+        # The command is a duplicate, or comes from a deposed leader.
         return MoveResult(pb.CATALOG_OK)
-    # A leader that had not heard of it may have finished a move that was taken back meanwhile: the wish stays.
+    # A leader with a stale catalog may have completed a move that was cancelled meanwhile, so keep the target.
     wanted = wanted_replicas(partition)
     changed = _copy(partition)
     changed.generation, changed.is_move_stalled = command.generation, False
@@ -118,14 +117,14 @@ def with_replicas(partition: pb.Partition, command: pb.SetReplicas, nodes: Itera
     if reported != set(wanted):
         changed.target_replicas.extend(wanted)
     if partition.preferred_leader not in reported:
-        # Who comes in the place of the preferred leader is preferred: leaders stay as spread as they were.
+        # The node that replaces the preferred leader becomes preferred, which keeps the leaders evenly spread.
         added = [node_id for node_id in changed.replicas if node_id not in partition.replicas]
         changed.preferred_leader = (added or changed.replicas)[0]
     return MoveResult(pb.CATALOG_OK, changed)
 
 
 def _refusal(target: Sequence[str], az_of: dict[str, str]) -> str:
-    """Why these nodes cannot hold the replicas of a partition; empty: they can."""
+    """Return the reason why `target` is not a valid replica set, or "" if it is valid."""
     unknown = [node_id for node_id in target if node_id not in az_of]
     if unknown:
         return f"there is no node {', '.join(unknown)}"
@@ -138,7 +137,7 @@ def _refusal(target: Sequence[str], az_of: dict[str, str]) -> str:
 
 
 def _by_az(node_ids: Iterable[str], az_of: dict[str, str]) -> tuple[str, ...]:
-    """In the order in which the placement lists replicas."""
+    """Sort node ids by AZ, which is the order of replicas in the catalog."""
     return tuple(sorted(node_ids, key=lambda node_id: (az_of[node_id], node_id)))
 
 

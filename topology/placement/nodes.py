@@ -1,8 +1,8 @@
-"""The rules for adding, draining and removing nodes in the catalog. Pure.
+"""The rules for adding, draining and removing nodes in the catalog.
 
-Applied by topology.catalog.state_machine. Invariants: an id belongs to one data directory for ever, because an empty
-directory under a known id could vote a second time. A node is forgotten only when no partition names it, and it cannot
-start to drain if its replicas would have nowhere to go.
+Invariants: a node id is permanently bound to one data directory, because an empty directory under a known id could vote
+twice in a term. A node is removed only when no partition refers to it, and it cannot start to drain if its replicas
+would have nowhere to go.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from topology.placement.assignment import REPLICAS
 from wire import catalog_pb2 as pb
 
 NODES_MAX: Final = 1024
-# Beyond this the oldest ids are forgotten. Generated ids still do not repeat, because they count upwards.
+# Beyond this the oldest ids are evicted. Generated ids still do not repeat, because they count upwards.
 FORMER_NODES_MAX: Final = 4096
 NAME: Final = re.compile(r"[a-z0-9-]{1,32}")
 _NUMBERED: Final = re.compile(r"n([0-9]{1,9})")
@@ -51,13 +51,13 @@ def is_serving(node: pb.Node) -> bool:
 
 
 def is_replaceable(catalog: pb.Catalog, node: pb.Node) -> bool:
-    """Whether other nodes can take over its replicas."""
+    """Whether other nodes can take over this node's replicas."""
     zones = {other.az for other in catalog.nodes if other.id != node.id and is_serving(other)}
     return node.az in zones or len(zones) >= REPLICAS
 
 
 def is_outage(silent: Sequence[pb.Node], total: int) -> bool:
-    """Whether so many nodes, in more than one AZ, are silent that none is marked as lost automatically."""
+    """Whether so many nodes, in more than one AZ, are unresponsive that none should be marked as lost automatically."""
     return 3 * len(silent) > total and len({node.az for node in silent}) > 1
 
 

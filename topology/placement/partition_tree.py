@@ -39,7 +39,7 @@ class PendingSplit:
 
 @dataclass(frozen=True, slots=True)
 class PartitionRange:
-    """One data partition. Hashes are in hex, and the range includes both."""
+    """A data partition's hash range, origin and load. The hashes are in hex, and both are inclusive."""
 
     id: int
     first_hash: str
@@ -58,7 +58,7 @@ class PartitionRange:
 
     @property
     def range_text(self) -> str:
-        """The leading digits of both hashes."""
+        """The hash range, abbreviated to eight digits at each end."""
         return f"{self.first_hash[:8]}-{self.last_hash[:8]}"
 
     @property

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from topology.placement.nodes import is_serving
 from wire import catalog_pb2 as pb
 
-# Of one core. A node that uses more has no room.
+# Percent of one core. A node that uses more has no CPU time to spare.
 CPU_PERCENT_MAX: Final = 50
 
 
@@ -19,9 +19,9 @@ class NodeLoad(NamedTuple):
 
 
 def nodes_with_spare_cpu(catalog: pb.Catalog, partition: pb.Partition, loads: Mapping[str, NodeLoad]) -> list[str]:
-    """The nodes that could relieve the partition's preferred leader, least busy first. `loads` has the live nodes.
+    """Return the nodes that could take load off the partition's preferred leader, least busy first.
 
-    Such a node is a follower, or it can take over the leader's replica.
+    Each is a follower or can take over the leader's replica. `loads` covers the live nodes.
     """
     leader = loads.get(partition.preferred_leader)
     if leader is None:

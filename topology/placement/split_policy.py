@@ -22,7 +22,7 @@ from wire.levels import SPLITS_LEVEL
 ONE_KEY_SHARE_MAX: Final = 0.6
 SAMPLES_MIN: Final = 16
 
-# A ring hash, and the load or the bytes that it stands for. The hash is empty if the load has no key, as for a Scan.
+# A ring hash and its weight in load or bytes. The hash is empty if the load has no key, as for a Scan.
 Sample = tuple[bytes, float]
 
 

@@ -1,8 +1,8 @@
-"""The ring of a catalog, and the two commands that split a partition. Pure.
+"""Builds the ring of a catalog, and applies the two commands that split a partition.
 
-A split is first planned (SplitPartition), then carried out by the partition's leader, and finally recorded (SetSplit).
-Invariants: the parent keeps the lower part of its range. A partition has one plan at a time. Partitions never
-disappear, and a recovery skips the ids of forgotten plans, so no id is used twice (limits: docs/decisions/0012).
+A split is planned (SplitPartition), carried out by the partition's leader, and finally recorded (SetSplit). Invariants:
+the parent keeps the lower part of its range. A partition has one plan at a time. Partitions are never removed, and a
+recovery skips the ids of lost plans, so no id is used twice (limits: docs/decisions/0012).
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from topology.placement.nodes import layout_of
 from wire import catalog_pb2 as pb
 from wire.levels import SKIPPED_PARTITION_IDS_LEVEL
 
-# The most splits that are assumed to be planned in the time that disks can forget. Partition ids are too scarce to skip
-# as many as table ids.
+# The assumed maximum number of split plans that a crash can lose. Partition ids are too scarce to skip as many as table
+# ids.
 FORGOTTEN_SPLITS_MAX = 32
 
 
 class Refused(Exception):
-    """The catalog does not take the command. The message says why."""
+    """The catalog rejects the command. The message gives the reason."""
 
 
 def data_partitions(catalog: pb.Catalog) -> list[pb.Partition]:
@@ -30,7 +30,7 @@ def data_partitions(catalog: pb.Catalog) -> list[pb.Partition]:
 
 
 def ring_of(catalog: pb.Catalog) -> PartitionRing:
-    """The ring of the data partitions. Raises ValueError when they do not cover it."""
+    """Return the ring of the data partitions. Raises ValueError if they do not cover it."""
     return _ring(data_partitions(catalog))
 
 
@@ -82,7 +82,7 @@ def has_plans(catalog: pb.Catalog) -> bool:
 
 
 def skip_forgotten_ids(catalog: pb.Catalog) -> None:
-    """Skip the ids of splits that only their partitions remember. A second child with one would lose its rows."""
+    """Skip the ids of splits that the catalog may have lost. A second child with such an id would lose its rows."""
     if catalog.level >= SKIPPED_PARTITION_IDS_LEVEL:
         catalog.last_partition_id = _last_id(catalog) + FORGOTTEN_SPLITS_MAX
 
@@ -116,13 +116,13 @@ def _plan(catalog: pb.Catalog, command: pb.SplitPartition) -> bool:
     if command.HasField("if_children") and command.if_children != len(children_of(catalog, parent.id)):
         raise Refused(f"partition {parent.id} has been split in the meantime")
     count, count_max, child = planned_count(catalog), min(command.count_max, PARTITIONS_MAX), _last_id(catalog) + 1
-    # Until ids have been skipped, the result must be that of older programs, which compare the id with the limit.
+    # Until ids have been skipped, the result must match that of older versions, which compare the id with the limit.
     if (count if catalog.last_partition_id else child - 1) >= count_max:
         raise Refused(f"the cluster already has {count} partitions, and partitions.count_max is {count_max}")
     if child > PARTITIONS_MAX:
         raise Refused("no partition id is left, because recoveries of the catalog have skipped the unused ones")
     if catalog.last_partition_id:
-        catalog.last_partition_id = child  # recording a forgotten split of this parent would withdraw the plan
+        catalog.last_partition_id = child  # recording a lost split of this parent would withdraw the plan
     parent.split.CopyFrom(pb.SplitPlan(child=child, first_hash=command.first_hash, reason=command.reason))
     return True
 

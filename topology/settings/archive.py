@@ -1,6 +1,6 @@
-"""The sections of cluster.yaml that say where backups, exports and imports lie.
+"""The `archive` and `s3` sections of cluster.yaml, which say where backups, exports and imports are stored.
 
-Invariant: folders, addresses and credentials are named here, never in a request.
+Invariant: directories, addresses and credentials come from the settings, never from a request.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _DAY_MS: Final = 24 * 3600 * 1000
 
 
 def is_store_url(text: str) -> bool:
-    """Whether it is a folder's path or s3://bucket/prefix."""
+    """Whether the text is a directory path or has the form s3://bucket/prefix."""
     if not text.startswith(S3_SCHEME):
         return is_path(text)
     bucket, *folders = text.removeprefix(S3_SCHEME).rstrip("/").split("/")
@@ -29,7 +29,7 @@ def is_store_url(text: str) -> bool:
 
 
 class ArchiveSettings(Section):
-    """Where backups and the changes for point-in-time recovery are kept, and at what pace."""
+    """Where backups and point-in-time recovery data are stored, and how often and how fast they are written."""
 
     url: Annotated[str, must_be(lambda text: not text or is_store_url(text), "a directory or s3://bucket/prefix")] = ""
     ship_interval_ms: Annotated[int, Field(ge=100, le=3_600_000)] = 60_000
@@ -41,7 +41,7 @@ class ArchiveSettings(Section):
 
 
 class S3Settings(Section):
-    """What the name of a bucket means: one of an S3-compatible server, or without a server a folder."""
+    """Where buckets are stored: on the S3-compatible server at `endpoint`, or otherwise in local directories."""
 
     endpoint: Endpoint = ""
     region: Annotated[str, must_be(_REGION.fullmatch, "a name such as us-east-1")] = "us-east-1"
@@ -55,6 +55,6 @@ class S3Settings(Section):
 
     @model_serializer(mode="wrap", when_used="json")
     def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Older programs read the resolved file during an upgrade, and refuse keys that they do not know."""
+        """Omit unused new keys, because older versions read the resolved file during an upgrade and reject them."""
         newer = ("credential_chain", "import_encoding")
         return {name: value for name, value in serialize(self).items() if value or name not in newer}

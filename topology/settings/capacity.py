@@ -14,7 +14,7 @@ _Periods = Annotated[int, Field(ge=1, le=60)]
 
 
 class CapacitySettings(Section):
-    """The defaults are the values that AWS documents."""
+    """The `capacity` section. The defaults are the values that AWS documents."""
 
     throttling: bool = False
     burst_s: _Seconds = 300

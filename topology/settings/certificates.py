@@ -10,7 +10,7 @@ from topology.settings.cluster import ClusterSettings
 from wire.tls import Certificates
 from wire.tls_roles import NODE, OPERATOR, ROUTER
 
-# The file in which a node that joined a cluster remembers its certificates directory.
+# The file in which a joined node stores the path of its certificates directory.
 REMEMBERED_FILE: Final = "certificates-path"
 
 

@@ -1,7 +1,6 @@
-"""What must hold between the values of cluster.yaml, each rule with its reason.
+"""Checks the constraints between the values of cluster.yaml, after each value has been validated on its own.
 
-Called by topology.settings.cluster after every single value is right. Invariant: a rule yields the path of the key to
-change and a reason that a reader can act on; it never raises.
+A rule never raises. It yields the path of the key to change and a reason that the user can act on.
 """
 
 from __future__ import annotations
@@ -17,23 +16,21 @@ from topology.settings.yaml_lines import Path, render_path
 if TYPE_CHECKING:
     from topology.settings.cluster import ClusterSettings
 
-# A follower must miss this many heartbeats in a row before it stands for election: one late message is normal.
+# A follower must miss this many heartbeats in a row before it campaigns, because one late message is normal.
 HEARTBEATS_PER_ELECTION_TIMEOUT_MIN = 3
 REPLICAS = 3
-# Interpreter and libraries alone take half of it.
+# The interpreter and libraries alone use half of this.
 PROCESS_MEMORY_BYTES_MIN = 160 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class SettingsViolation:
-    """A relation that does not hold."""
-
     path: Path
     reason: str
 
 
 def check(settings: ClusterSettings) -> list[SettingsViolation]:
-    """Every relation that does not hold, in the order of the file's sections."""
+    """Return all violated constraints."""
     rules = (
         _unique_ids,
         _unique_ports,
@@ -58,7 +55,7 @@ def _unique_ids(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     members += [(("dax", "nodes", number), node.id) for number, node in enumerate(settings.dax.nodes)]
     for path, name in members:
         if name in seen:
-            # Logs, pid files and `trizone stop NAME` have one name space for all kinds of process.
+            # Logs, pid files and `trizone stop NAME` use one namespace for all kinds of process.
             yield SettingsViolation((*path, "id"), f"{name!r} is already the id of {seen[name]}")
         else:
             seen[name] = render_path(path)
@@ -107,7 +104,7 @@ def _regions(settings: ClusterSettings) -> Iterator[SettingsViolation]:
 
 
 def _private_links(settings: ClusterSettings) -> Iterator[SettingsViolation]:
-    """That links need TLS and an access file is checked later, when `--secure` has been applied."""
+    """Check routers and key pairs. The need for TLS and an access file is checked later, once `--secure` is applied."""
     routers = [router.id for router in settings.routers]
     for number, link in enumerate(settings.private_links):
         if link.router and link.router not in routers:
@@ -147,10 +144,10 @@ def _data_folders(settings: ClusterSettings) -> Iterator[SettingsViolation]:
     seen: dict[str, str] = {}
     for number, node in enumerate(settings.nodes):
         folder = node.data_folder.rstrip("/")
-        # `..` would let one cluster write into another one's folder.
+        # `..` would let one cluster write into another cluster's directory.
         if ".." in folder.split("/"):
             yield SettingsViolation(("nodes", number, "data"), f"{node.data!r} must not contain '..'")
-        # Two nodes of one id share a folder as well; that mistake is reported by itself.
+        # Two nodes with the same id also share a directory, but `_unique_ids` already reports that.
         if seen.get(folder, node.id) != node.id:
             yield SettingsViolation(
                 ("nodes", number, "data"), f"{folder!r} is already the data directory of {seen[folder]}"

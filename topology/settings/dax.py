@@ -34,8 +34,6 @@ def _is_ip_address_or_empty(text: str) -> bool:
 
 
 class CacheNodeSettings(Section):
-    """One cache node."""
-
     id: Identifier
     az: Identifier
     host: Host = "127.0.0.1"
@@ -49,7 +47,6 @@ class CacheNodeSettings(Section):
 
     @property
     def bind_host(self) -> str:
-        """The host that its sockets are bound to."""
         return self.listen_host or self.host
 
     @property
@@ -64,7 +61,7 @@ class CacheNodeSettings(Section):
 
 
 class DaxSettings(Section):
-    """The cache cluster. Without nodes, there is none."""
+    """The `dax` section. If it has no nodes, the cluster runs without a cache."""
 
     name: _ClusterName = "trizone"
     nodes: Annotated[tuple[CacheNodeSettings, ...], Field(max_length=NODES_MAX)] = ()

@@ -11,7 +11,7 @@ SHARED_REGION: Final = "us-east-1"
 
 
 class DynamoDbLocalSettings(Section):
-    """The single container (deploy.single) sets these."""
+    """The `dynamodb_local` section, which the single-container image (deploy.single) sets."""
 
     shared_db: bool = False
     reject_ping: bool = False

@@ -1,4 +1,4 @@
-"""Pydantic's validation errors in words for the person who wrote the file."""
+"""Turns pydantic's validation errors into messages for the author of a settings file."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pydantic_core import ErrorDetails
 
 
 def reason_of(details: ErrorDetails) -> str:
-    """What pydantic found wrong with a value, in words for the person who wrote the file."""
+    """Return a readable description of a validation error."""
     kind, given = details["type"], details["input"]
     limits = details.get("ctx", {})
     if given is None:
@@ -30,7 +30,7 @@ def reason_of(details: ErrorDetails) -> str:
     return details["msg"]
 
 
-# The pattern of a name, here and in the files of load and chaos.
+# Matches the regular expressions that validate names in cluster.yaml, workloads and chaos scenarios.
 _NAME_PATTERN = re.compile(r"\^(?P<begin>\[a-z0-9\])?\[a-z0-9-\]\{(?P<least>\d+),(?P<most>\d+)\}\$")
 _MESSAGES = {
     "int_type": "must be a whole number",

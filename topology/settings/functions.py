@@ -1,6 +1,6 @@
-"""The sections of cluster.yaml that say where changes may be sent: functions, failure destinations, Kinesis.
+"""The sections of cluster.yaml for the targets of change delivery: functions, failure destinations and Kinesis.
 
-Invariant: code and addresses are named here or in the data folder, never in a request.
+Invariant: code and addresses come from the settings or the data directory, never from a request.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from pydantic_core import PydanticCustomError
 
 from topology.settings.values import Section
 
-# Part of file names.
+# These names become part of file names.
 NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,255}")
 _FUNCTION_NAME_CHARACTERS_MAX: Final = 64
 _ROLE: Final = re.compile(r"[A-Za-z0-9_+=,.@-]{0,64}")
@@ -31,7 +31,7 @@ _LAMBDA_HANDLER: Final = re.compile(r"([\w-]+(?:[./][\w-]+)*)[.:](\w+)")
 
 
 def is_url(text: str) -> bool:
-    """Whether it is an HTTP or HTTPS address without a user in it."""
+    """Whether the text is an HTTP or HTTPS URL without a user name."""
     if not re.fullmatch(r"https?://[!-~]+", text):
         return False
     try:
@@ -42,12 +42,12 @@ def is_url(text: str) -> bool:
 
 
 def is_path(text: str) -> bool:
-    """Whether it may be the path of a file or a folder."""
+    """Whether the text could be the path of a file or directory."""
     return bool(text) and text.isprintable() and "://" not in text
 
 
 def handler_in(target: str) -> tuple[str, str]:
-    """The file of `app/h.py:handler` or the module of `app.h.handler`, and the function; both empty for other text."""
+    """Split `app/h.py:handler` or `app.h.handler` into file or module, and function. Returns ("", "") if invalid."""
     file, _, handler = target.rpartition(":")
     if is_path(file) and file.endswith(".py"):
         return (file, handler) if handler.isidentifier() else ("", "")
@@ -66,7 +66,7 @@ def _is_function_name(text: str) -> bool:
 
 
 def _variables(given: object) -> dict[str, str]:
-    """Environment variables. Whole numbers are taken as text; YAML's other types have more than one spelling."""
+    """Validate environment variables. Integers become text, but other YAML types have no unique spelling and fail."""
     if not isinstance(given, dict):
         raise PydanticCustomError("variables", "must be a mapping of variable names to text")
     for name, value in given.items():
@@ -78,7 +78,7 @@ def _variables(given: object) -> dict[str, str]:
 
 
 def must_be(accepts: Callable[[str], object], what: str) -> AfterValidator:
-    """Refuses other texts with `must be <what>`."""
+    """Return a validator that fails with "must be <what>" unless `accepts` returns a true value."""
 
     def check(text: str) -> str:
         if not accepts(text):
@@ -95,7 +95,7 @@ Endpoint = Annotated[str, must_be(lambda text: not text or is_url(text), "a URL"
 
 
 class FunctionSettings(Section):
-    """What the name of a function means."""
+    """Maps a Lambda function name to the Python handler or URL that implements it."""
 
     name: Annotated[str, must_be(_is_function_name, f"1 to {_FUNCTION_NAME_CHARACTERS_MAX} {_NAME_CHARACTERS}")]
     target: Annotated[str, must_be(_is_function, "file.py:handler, module.handler or a URL")]
@@ -119,20 +119,20 @@ class FunctionSettings(Section):
 
     @model_serializer(mode="wrap", when_used="json")
     def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Older versions read the same files until an upgrade is finished, and refuse keys that they do not know."""
+        """Omit unused new keys, because older versions read the same files during an upgrade and reject them."""
         optional = ("root", "python", "env", "role")
         return {key: value for key, value in serialize(self).items() if value or key not in optional}
 
 
 class DestinationSettings(Section):
-    """What the name of a queue, topic or bucket means as a failure destination."""
+    """Maps the name of a queue, topic or bucket that is used as a failure destination to a directory or URL."""
 
     name: Annotated[str, must_be(NAME.fullmatch, f"1 to 256 {_NAME_CHARACTERS}")]
     target: Annotated[str, must_be(lambda text: is_url(text) or is_path(text), "a directory or a URL")]
 
 
 class KinesisSettings(Section):
-    """Where the Kinesis streams of streaming destinations are."""
+    """The Kinesis endpoint that streaming destinations write to."""
 
     endpoint: Endpoint = ""
     access_key_id: Credential = "local"

@@ -14,19 +14,19 @@ _Count = Annotated[int, Field(ge=1, le=PARTITIONS_MAX)]
 
 
 class PartitionSettings(Section):
-    """How the hash ring is cut. Fewer, fuller groups are faster on few cores."""
+    """How the hash ring is partitioned. On few cores, fewer partitions are faster because their batches are larger."""
 
     count: _Count = 6
-    # Use `count_limit`.
+    # Read `count_limit` instead, which is never below `count`.
     count_max: _Count = 64
     replicas: int = 3
-    # Where leaders are preferred. `trizone up` and `init` put one of the others for auto (local.settings.resolve); what
-    # nobody resolved is spread.
+    # Where leaders are preferred. `trizone up` and `init` replace `auto` with one of the other values
+    # (local.settings.resolve). An unresolved `auto` acts as `spread`.
     leaders: Literal["auto", "spread", "one_az"] = "auto"
 
     @model_serializer(mode="wrap", when_used="json")
     def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """See ClusterSettings._without_unused_sections."""
+        """Omit a default `count_max`, because older versions reject the key during an upgrade."""
         is_unused = self.count_max == PartitionSettings.model_fields["count_max"].default
         return {name: value for name, value in serialize(self).items() if not (is_unused and name == "count_max")}
 
@@ -37,7 +37,7 @@ class PartitionSettings(Section):
 
     @property
     def shares_cores(self) -> bool:
-        """Whether nodes take turns on few cores, so that fewer and fuller messages beat work side by side."""
+        """Whether the nodes share a few cores, so that larger batches gain more than parallelism does."""
         return self.leaders == "one_az"
 
 
@@ -48,6 +48,6 @@ class SplitSettings(Section):
     size_bytes: Annotated[int, Field(ge=64 * 1024, le=1 << 50)] = 10 * 1024**3
     cpu_percent: Annotated[int, Field(ge=1, le=100)] = 30
     key_range_percent: Annotated[int, Field(ge=1, le=100)] = 80
-    # How long either of these two must be exceeded.
+    # How long `cpu_percent` or `key_range_percent` must be exceeded before a split.
     sustained_ms: Annotated[int, Field(ge=1000, le=_DAY_MS)] = 120_000
     rest_ms: Annotated[int, Field(ge=0, le=365 * _DAY_MS)] = 600_000

@@ -1,6 +1,6 @@
-"""The section of cluster.yaml that says which regions are other clusters.
+"""The `regions` section of cluster.yaml, which lists the regions that other clusters serve.
 
-Invariants: every region that is not named under `others` is served here; no refusal repeats the token.
+Invariants: this cluster serves every region that is not listed under `others`. Error messages never contain the token.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pydantic_core import PydanticCustomError
 from topology.settings.functions import Endpoint, is_url, must_be
 from topology.settings.values import Section
 
-# What the front doors take from a client's signature.
+# The region names that routers accept in a client's signature.
 REGION_NAME: Final = re.compile(r"[a-z0-9-]{1,32}")
 REGION_NAME_RULE: Final = "1 to 32 characters of a-z, 0-9 and -"
 _ADDRESS: Final = re.compile(r"([A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
@@ -33,20 +33,20 @@ def _is_address(text: str) -> bool:
 
 
 class OtherRegion(Section):
-    """A region that is another cluster."""
+    """A region that another cluster serves."""
 
     name: Annotated[str, must_be(REGION_NAME.fullmatch, REGION_NAME_RULE)]
     routers: Annotated[
         tuple[Annotated[str, must_be(_is_address, "host:port, with a router's grpc_port")], ...],
         Field(min_length=1, max_length=1024),
     ]
-    # Shown to people, never dialled.
+    # These two URLs are only displayed. The cluster never connects to them.
     endpoint: Endpoint = ""
     console: Endpoint = ""
 
 
 class RegionSettings(Section):
-    """This cluster among the regions of global tables."""
+    """This cluster's region, and its connections to other regions for global tables."""
 
     own: Annotated[str, must_be(lambda text: not text or REGION_NAME.fullmatch(text), REGION_NAME_RULE)] = ""
     token: Annotated[str, BeforeValidator(_token)] = Field(default="", repr=False)

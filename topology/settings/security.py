@@ -1,6 +1,6 @@
 """The sections of cluster.yaml for encryption at rest, KMS, access control and private links.
 
-Invariant: key files, addresses and credentials are named here, never in a request.
+Invariant: key files, addresses and credentials come from the settings, never from a request.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _Port = Annotated[int, Field(ge=0, le=65535)]
 
 
 class SecuritySettings(Section):
-    """What is encrypted, who may do what, and where the keys and certificates are."""
+    """The settings for encryption at rest, access control and TLS."""
 
     encryption: Literal["requested", "all"] = "requested"
     root_key_file: Annotated[str, must_be(_is_key_file, "an absolute path, or one that starts with ~/")] = ""
@@ -36,7 +36,7 @@ class SecuritySettings(Section):
 
     @model_serializer(mode="wrap", when_used="json")
     def _without_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """See ClusterSettings._without_unused_sections."""
+        """Omit unused new keys, because older versions reject them during an upgrade."""
         newer = ("access_file", "certificates")
         return {name: value for name, value in serialize(self).items() if value or name not in newer}
 

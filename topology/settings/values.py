@@ -1,8 +1,7 @@
-"""What people mean by the values that they write in a file's sections. Pure.
+"""The base class for the sections of cluster.yaml, workloads and scenarios, with lenient type coercion.
 
-The base of every section of cluster.yaml, of workloads and of scenarios. Invariants: a value is taken as what its key
-wants only where there is one way to read it (`"6"` for a number, `AUTO` for `auto`); a number is never made of a truth
-value, nor a name of a number.
+Invariant: a value is coerced only if it is unambiguous (`"6"` for a number, `AUTO` for `auto`). A boolean never becomes
+a number, and a number never becomes a name.
 """
 
 from __future__ import annotations
@@ -14,15 +13,15 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 from pydantic import BaseModel, ConfigDict, model_validator
 
-# `1,000` and `1.000` are a thousand or one, depending on the country; `010` is eight or ten.
+# Excludes `1,000` and `1.000`, which mean a thousand or one by locale, and `010`, which could be eight or ten.
 _NUMBER = re.compile(r"[+-]?(0|[1-9][0-9]*)(\.(?!000$)[0-9]+)?([eE][+-]?[0-9]{1,2})?")
 _BOOLEANS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
 
 
 class Section(BaseModel):
-    """A mapping of keys to values that a person wrote."""
+    """A section of a handwritten settings file. It is immutable, and rejects unknown keys."""
 
-    # Deferred: a section is checked as a part of its file, and a validator of its own would only take memory.
+    # The build is deferred because a section is validated as part of its file. Its own validator would waste memory.
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True, defer_build=True)
 
     @model_validator(mode="before")
@@ -35,7 +34,7 @@ class Section(BaseModel):
 
 
 def coerce(value: object, kind: object) -> object:
-    """`value` as the type `kind` wants it; itself where there is not one way to read it."""
+    """Convert `value` to the type `kind` if that is unambiguous, and otherwise return it unchanged."""
     kinds = set(_kinds(kind))
     if isinstance(value, list) and any(get_origin(one) is tuple for one in kinds):
         return tuple(value)
@@ -55,7 +54,7 @@ def coerce(value: object, kind: object) -> object:
 
 
 def _kinds(kind: object) -> Iterator[object]:
-    """The types that a value may have, and the words of a Literal."""
+    """Flatten a type annotation into its member types and Literal values."""
     origin = get_origin(kind)
     if origin is Annotated:
         yield from _kinds(get_args(kind)[0])

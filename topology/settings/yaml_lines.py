@@ -1,7 +1,6 @@
-"""YAML to plain values, remembering the line of every key.
+"""Parses YAML into plain values and records the line of every key, for error messages.
 
-Called by the loaders of cluster.yaml, workloads and scenarios. Invariant: no Python object is ever built from a tag, a
-duplicate key is a problem and not a silent overwrite, and every key that was read has a line to show in an error.
+Invariants: tags never construct Python objects. A duplicate key is reported instead of overwriting the first.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ Path = tuple[str | int, ...]
 DEPTH_MAX = 12
 # An alias can repeat a subtree; without a limit a few lines of nested aliases expand to billions of values.
 VALUES_MAX = 20_000
-# `0100` is octal in YAML 1.1, `1:30` counts in sixties, and half of the world writes a thousand as `1.000`.
+# YAML 1.1 reads `0100` as octal and `1:30` as base 60, and many locales write a thousand as `1.000`.
 _AMBIGUOUS = re.compile(r"[+-]?(0[0-9_]+|[0-9_]+:.*|[1-9][0-9]{0,2}\.000)")
 # An AWS account id with a leading zero is text, although YAML may read it as an octal number.
 _ACCOUNT_ID = re.compile(r"0[0-9]{11}")
@@ -30,24 +29,24 @@ _INVISIBLE = re.compile(r"[\u00a0\u2000-\u200f\u202f\u2060\u3000\ufeff]")
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One thing wrong with a settings file: the line it is on (from 1), the path of the key, and the reason."""
+    """An error in a settings file, with its line (counted from 1) and the path of its key."""
 
     line: int
     path: Path
     reason: str
 
     def render(self, source: str) -> str:
-        """`cluster.yaml:12: nodes[0].port: reason`."""
+        """Format the problem as `cluster.yaml:12: nodes[0].port: reason`."""
         where = render_path(self.path)
         return f"{source}:{self.line}: {where}: {self.reason}" if where else f"{source}:{self.line}: {self.reason}"
 
 
 @dataclass(frozen=True, slots=True)
 class Flawed:
-    """Stands for a template's value that has a problem, which matters only if the value is used."""
+    """A placeholder for an invalid value in a template. The problem is reported only if the value is used."""
 
     problem: Problem
-    # What was written there.
+    # The values that the file gave for the key.
     values: tuple[Any, ...] = ()
 
 
@@ -61,14 +60,14 @@ class InvalidFile(ValueError):
 
 @dataclass(slots=True)
 class Document:
-    """A parsed file: its value, the line of every path in it, and what was wrong with the YAML itself."""
+    """A parsed file: its value, the line of every path in it, and any errors in the YAML itself."""
 
     value: Any = None
     lines: dict[Path, int] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)
 
     def line_of(self, path: Path) -> int:
-        """The line of `path`, or of its nearest ancestor that is in the file (a missing key has no line of its own)."""
+        """Return the line of `path` or, for a missing key, that of its nearest ancestor in the file."""
         while path:
             if path in self.lines:
                 return self.lines[path]
@@ -77,7 +76,7 @@ class Document:
 
 
 def render_path(path: Path) -> str:
-    """`("nodes", 0, "port")` as `nodes[0].port`."""
+    """Format `("nodes", 0, "port")` as `nodes[0].port`."""
     text = ""
     for step in path:
         if isinstance(step, int):
@@ -95,17 +94,17 @@ def parse(
     depth_max: int = DEPTH_MAX,
     tag_key: Callable[[str], str] | None = None,
 ) -> Document:
-    """Read one YAML document, a text or the bytes of a file. What is wrong becomes a problem; nothing is raised.
+    """Parse one YAML document. Errors are returned in `Document.problems`, never raised.
 
     With `as_text`, every scalar but null keeps its spelling: `2012-10-17`, `no` and `007` are strings. With `tag_key`
-    as well, the text is read as a CloudFormation template: `!Name value` becomes `{tag_key("Name"): value}`,
-    `True` and `False` are spelled in lower case, and the value of a duplicate or invalid key is `Flawed`.
+    as well, the text is read as a CloudFormation template: `!Name value` becomes `{tag_key("Name"): value}`, `True` and
+    `False` are spelled in lower case, and the value of a duplicate or invalid key is `Flawed`.
     """
     document = Document()
     text = ""
     try:
         text = texts.decode(source) if isinstance(source, bytes) else source
-        # SafeLoader's resolver types the scalars; compose keeps the marks that safe_load throws away.
+        # Compose the node graph, because safe_load would discard the line numbers. SafeLoader still types the scalars.
         loader = _Loader(text)
         try:
             root = loader.get_single_node()
@@ -132,7 +131,7 @@ def parse(
 
 
 def _invisible_character_hint(text: str, line: int) -> str:
-    """What nobody sees in the lines up to a mistake and YAML takes for letters: copied examples are full of it."""
+    """Return a hint about the first invisible character up to `line`, or "". Pasted examples often contain them."""
     for number, one in enumerate(text.splitlines()[:line], start=1):
         for character in _INVISIBLE.findall(one.partition("#")[0]):
             return f"; line {number} has the invisible character U+{ord(character):04X}; delete it or use a space"
@@ -145,7 +144,7 @@ def _join_surrogates(text: str) -> str:
 
 
 class _Loader(yaml.SafeLoader):
-    """PyYAML's knows spaces only: YAML lets tabs stand between values, and forbids them where they would indent."""
+    """A SafeLoader that follows YAML more closely than PyYAML does, for example by allowing tabs between values."""
 
     def fetch_more_tokens(self) -> None:
         try:
@@ -265,7 +264,7 @@ class _Reader:
         try:
             value = self._loader.construct_object(node)
         except (ValueError, OverflowError) as error:
-            # `port: 0b` or `date: 2024-99-99` match a YAML type's pattern and then do not convert.
+            # Values such as `0b` or `2024-99-99` match the pattern of a YAML type but cannot be converted.
             self._document.problems.append(Problem(line, path, f"not a valid value: {error}"))
             return None
         if isinstance(value, int | float) and _AMBIGUOUS.fullmatch(node.value):

@@ -1,7 +1,6 @@
-"""How a cluster is, from what its processes say of themselves: leaders, and the sentence that sums it up.
+"""Derives the leaders and the overall health of a cluster from the statuses that its processes report.
 
-Called by local.status.cluster_status and server.admin, so that the command and the console never differ. Pure.
-Invariant: a leader is only who says so itself, in the highest term.
+Shared by `trizone status` and the console. A node counts as leader only if it reports that role itself.
 """
 
 from __future__ import annotations
@@ -14,26 +13,30 @@ from wire import data_pb2 as pb
 
 
 def leader_of(replicas: Mapping[str, pb.ReplicaStatus]) -> str:
-    """Who leads a partition; empty: nobody. Who was cut off may not know of its successor: the higher term counts."""
+    """Return the partition's leader, or "". An isolated old leader may still claim the role, so the highest term
+    wins.
+    """
     leaders = [(replica.term, node) for node, replica in replicas.items() if replica.role == "leader"]
     return max(leaders, default=(0, ""))[1]
 
 
 def most_current_replica(replicas: Mapping[str, pb.ReplicaStatus]) -> pb.ReplicaStatus | None:
-    """Whose word on the group's members counts: the leader's, without one that of whoever is furthest."""
+    """Return the replica with the best view of the membership: the leader, or else the one with the highest term and
+    index.
+    """
     known = replicas.get(leader_of(replicas))
     return known or max(replicas.values(), key=lambda replica: (replica.term, replica.last_index), default=None)
 
 
 def role_of(replica: pb.ReplicaStatus, *, is_leader: bool) -> str:
-    """Its role in its group; `deposed`: it led an older term, and does not know yet that it has been replaced."""
+    """Return the replica's role, or `deposed` if it still claims to lead although a newer leader exists."""
     return "deposed" if replica.role == "leader" and not is_leader else replica.role
 
 
 def full_disks(nodes: Iterable[pb.NodeStatus]) -> str:
-    """Why some partition could not store a write though all who belong to it answer; empty when each could.
+    """Describe a partition that cannot store writes because too many of its voters have full disks, or return "".
 
-    A full disk shows itself by the write that ends its node: until then such a cluster looks well.
+    Such a cluster looks healthy until a write fails and stops a node.
     """
     statuses = list(nodes)
     full = {node.node_id for node in statuses if node.disk_full}
@@ -50,7 +53,7 @@ def full_disks(nodes: Iterable[pb.NodeStatus]) -> str:
 
 
 def describe_partitions(partitions: Collection[int]) -> str:
-    """Some partitions in words: `the catalog and partitions 1, 4`."""
+    """Return text such as `the catalog and partitions 1, 4`."""
     numbers = [str(number) for number in sorted(partitions) if number != CATALOG_PARTITION]
     names = ["the catalog"] if CATALOG_PARTITION in partitions else []
     if numbers:
@@ -60,38 +63,38 @@ def describe_partitions(partitions: Collection[int]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class ClusterHealth:
-    """What is counted of a cluster. `leaders`: by partition, the catalog's group included; empty for none."""
+    """The counts that summarize a cluster's health. `leaders` maps every partition, including 0, to its leader or
+    "".
+    """
 
     nodes: int
     nodes_up: int
     routers: int
-    # Through which every partition takes writes.
+    # The number of routers that can write to every partition.
     routers_serving: int
     leaders: Mapping[int, str]
 
     @property
     def catalog_leader(self) -> str:
-        """Who leads the catalog group; empty: nobody."""
         return self.leaders.get(CATALOG_PARTITION, "")
 
     @property
     def with_leader(self) -> int:
-        """How many data partitions have a leader."""
+        """The number of data partitions that have a leader."""
         return sum(1 for partition, leader in self.leaders.items() if leader and partition != CATALOG_PARTITION)
 
     @property
     def is_led(self) -> bool:
-        """Does every partition, the catalog included, have a leader?"""
+        """Whether every partition, including the catalog group, has a leader."""
         return all(self.leaders.values())
 
     @property
     def takes_writes(self) -> bool:
-        """Can clients write to every partition, through one router at least?"""
+        """Whether clients can write to every partition through at least one router."""
         return self.is_led and self.routers_serving > 0
 
     @property
     def summary(self) -> str:
-        """One line: is the cluster whole?"""
         data = sum(1 for partition in self.leaders if partition != CATALOG_PARTITION)
         catalog = f"led by {self.catalog_leader}" if self.catalog_leader else "without a leader"
         return (

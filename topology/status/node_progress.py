@@ -1,7 +1,7 @@
-"""Describes changes to a cluster's nodes: their states, the moves of replicas, and what the operator should do. Pure.
+"""Describes changes to a cluster's nodes: their states, the moves of replicas, and what the operator should do.
 
 Shared by `trizone status`, `trizone node` and the console. Everything is derived from the nodes' responses to
-Admin.Status, of which the newest layout counts.
+Admin.Status, using the newest layout among them.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Move:
     source: str
     destination: str
     phase: str
-    # Only while it is copying.
+    # Set only during the copying phase.
     copied_bytes: int = 0
     # An estimate of how much of the data the destination has.
     percent: int = 0
@@ -49,7 +49,7 @@ class Move:
 
 
 def newest_layout(statuses: Iterable[data_pb2.NodeStatus]) -> catalog_pb2.Catalog | None:
-    """The layout with the highest version. None if no node has a catalog yet, or all run an older program."""
+    """The layout with the highest version. None if no node has a catalog yet, or all run an older version."""
     layouts = [status.layout for status in statuses if status.layout.nodes]
     return max(layouts, key=lambda layout: layout.version, default=None)
 
@@ -60,7 +60,7 @@ def node_states(layout: catalog_pb2.Catalog) -> dict[str, str]:
 
 
 def retired_nodes(layout: catalog_pb2.Catalog) -> frozenset[str]:
-    """The lost, drained and leaving nodes that hold no replicas. The cluster is whole without them."""
+    """The lost, drained and leaving nodes that hold no replicas. The cluster is healthy without them."""
     return frozenset(
         node.id for node in layout.nodes if not nodes.is_serving(node) and not nodes.held_by(layout, node.id)
     )

@@ -31,12 +31,12 @@ class Problem:
 
     @property
     def text(self) -> str:
-        """One line. It may contain text from users and their functions."""
+        """The problem as one line, which may contain text from users and their functions."""
         return f"{self.subject}: {self.detail}" if self.detail else self.subject
 
 
 def by_kind(problems: Iterable[Problem]) -> list[list[Problem]]:
-    """Groups in the order of their first members."""
+    """Group problems by kind, in order of first occurrence."""
     groups: dict[str, list[Problem]] = {}
     for problem in problems:
         groups.setdefault(problem.kind, []).append(problem)
@@ -44,7 +44,7 @@ def by_kind(problems: Iterable[Problem]) -> list[list[Problem]]:
 
 
 def table_of(row: Json) -> str:
-    """The name of the table of a row of /api/backups."""
+    """Return the table name in a row of /api/backups."""
     return str(row["table_arn"].partition("/")[2])
 
 
@@ -118,7 +118,7 @@ def region_problems(report: Json) -> Iterator[Problem]:
     for table in report["tables"]:
         for pair in table["pairs"]:
             subject = f"replication of {table['name']} from {pair['source']} to {pair['target']} is stalled"
-            # The lag includes the way back of the confirmation.
+            # The lag includes the return trip of the acknowledgement.
             usual_ms = 2 * delays_ms.get(frozenset((pair["source"], pair["target"])), 0)
             if pair["state"] == "waiting":
                 yield Problem("stalled", subject, pair["problem"])

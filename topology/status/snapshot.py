@@ -1,6 +1,6 @@
-"""What the reachable nodes of a cluster report at one moment, and what a wait is still missing. Pure.
+"""The statuses of a cluster's reachable nodes at one moment, for callers that wait for a condition.
 
-Each `missing_` method returns a description for an error message, or "" if nothing is missing.
+Each `missing_` method describes the unmet part of its condition for an error message, or returns "" if it is met.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Snapshot:
 
     @property
     def is_held(self) -> bool:
-        """Whether a rule for single requests is holding the followers back."""
+        """Whether the followers are held back for an injected stale read."""
         return self.layout.replica_delay_ms == HELD_MS
 
     @property
@@ -61,7 +61,7 @@ class Snapshot:
         }
 
     def missing_leaders(self) -> str:
-        """Every partition needs a leader that all of its replicas follow."""
+        """Describe a partition that lacks a leader that all its replicas follow, or return ""."""
         for partition, replicas in self._replicas.items():
             leader = self.leaders[partition]
             if not leader or any(replica.leader != leader for replica in replicas.values()):
@@ -69,7 +69,9 @@ class Snapshot:
         return ""
 
     def missing_connections(self, router_count: int) -> str:
-        """Every node needs a connection to the others, and from `router_count` routers and cache nodes."""
+        """Describe a node that is not connected to all peers and `router_count` routers and cache nodes, or return
+        "".
+        """
         for node, status in self.statuses.items():
             if peers := sorted(self.statuses.keys() - {node, *status.connected_peers}):
                 return f"node {node} is not connected to {', '.join(peers)}"
@@ -82,7 +84,7 @@ class Snapshot:
         return f"node {behind[0]} has an old catalog" if behind else ""
 
     def missing_entries(self, log_ends: Mapping[int, int]) -> str:
-        """Every replica needs to have applied its log up to `log_ends`."""
+        """Describe a replica that has not applied its log up to `log_ends`, or return ""."""
         for partition, replicas in self._replicas.items():
             for node, replica in replicas.items():
                 if replica.applied_index < log_ends.get(partition, 0):
@@ -90,7 +92,7 @@ class Snapshot:
         return ""
 
     def missing_index_updates(self) -> str:
-        """No partition may have changes that its global indexes lack."""
+        """Describe a partition whose changes have not all reached the global indexes, or return ""."""
         for partition, replicas in self._replicas.items():
             if any(replica.index_backlog_records for replica in replicas.values()):
                 return f"the global indexes are behind partition {partition}"

@@ -1,8 +1,8 @@
-"""Which shards of a stream nobody reads, from the replicas' status. Pure.
+"""Finds the shards of a stream that no consumer reads, from the replicas' statuses.
 
 Used by `trizone stream list` and the console. A stream has one open shard in each partition, so a consumer that reads
-only the first shard misses records without getting an error. Reads are not attributed to consumers: one that reads all
-shards hides another that does not.
+only the first shard misses records without getting an error. Reads are not attributed to consumers, so a consumer that
+reads all shards hides one that does not.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def unread_partitions(arn: str, nodes: Iterable[pb.NodeStatus]) -> list[int]:
     reads = [(one.partition, one.stream_read_ago_ms[arn]) for one in replicas if arn in one.stream_read_ago_ms]
     latest_ms = min((ago_ms for _, ago_ms in reads), default=0)
     read = {partition for partition, ago_ms in reads if ago_ms <= latest_ms + SKIPPED_AFTER_MS}
-    # A full report may have left this stream out.
+    # A report that has reached READ_STREAMS_MAX may have left this stream out.
     unknown = {
         one.partition
         for one in replicas

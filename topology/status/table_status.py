@@ -22,7 +22,9 @@ _STATUS_WITHOUT_KEY: Final = {
 
 
 def table_status(table: TableInfo) -> str:
-    """TableStatus. A table is UPDATING while it gains or loses an index, stream or replica, except in a backfill."""
+    """Return the TableStatus. It is UPDATING while an index, stream or replica is added or removed, except in
+    backfill.
+    """
     if table.state == CREATING:
         return "CREATING"
     if table.state != ACTIVE:

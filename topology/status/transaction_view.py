@@ -1,8 +1,7 @@
-"""The transactions of a whole cluster, from what each node says of the partitions that it leads. Pure.
+"""Merges the nodes' reports on the partitions that they lead into a cluster-wide view of transactions.
 
-Called by cli.transactions and server.admin, so that the command and the console never differ. Invariant: nothing is
-invented: a partition whose leader said nothing is named, for a transaction may wait for it. The cluster's own
-transactions, on its internal tables, are left out.
+Shared by `trizone transactions` and the console. A partition whose leader did not respond is listed, because a
+transaction may be waiting for it. Transactions on internal tables are left out.
 """
 
 from __future__ import annotations
@@ -19,16 +18,16 @@ from topology.base.transaction_outcome import start_time_of
 from topology.catalog.tables import SYSTEM_REGION
 from wire import data_pb2 as pb
 
-# A router ends a transaction within milliseconds, and a leader one that its router has left within a second.
+# A router finishes a transaction in milliseconds, and a leader resolves an abandoned one within a second.
 STALLED_MS = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class ItemLocation:
-    # Both empty: the table is deleted.
+    # `region` and `table` are empty if the table has been deleted.
     region: str
     table: str
-    # None: its bytes are no key of the table.
+    # None if the bytes cannot be decoded as a key of the table.
     key: Item | None
     key_hex: str
 
@@ -43,36 +42,36 @@ class ItemLocation:
 
 @dataclass(frozen=True, slots=True)
 class OpenRow:
-    """A transaction that holds items."""
+    """A transaction that holds locks."""
 
     id: str
-    # By its router's idea of the time, in milliseconds since 1970.
+    # Unix time in milliseconds, on the router's clock.
     began_at_ms: int
     locked_ms: int
     partitions: tuple[int, ...]
-    # Those of them where items are locked now; the others have ended it, have not voted, or say nothing.
+    # The partitions that hold locks now. The others have finished, have not voted yet, or did not report.
     locked_in: tuple[int, ...]
-    # Those that nobody speaks for: until they can be asked nobody may decide.
+    # The partitions without a report from a leader. The transaction cannot be resolved until they respond.
     unheard: tuple[int, ...]
     items: int
     first_items: tuple[ItemLocation, ...]
 
     @property
     def is_stalled(self) -> bool:
-        """Whether its items are locked for longer than a lost router explains."""
+        """Whether the locks have been held for longer than recovery from a router failure should take."""
         return self.locked_ms >= STALLED_MS
 
 
 @dataclass(frozen=True, slots=True)
 class EndedRow:
-    """One that has ended lately."""
+    """A transaction that ended recently."""
 
     id: str
-    ending: str  # committed, cancelled
+    ending: str  # "committed" or "cancelled"
     ended_at_ms: int
-    # In the partition where they were locked longest.
+    # The longest time that any partition held its locks.
     locked_ms: int
-    # Those that have told its end.
+    # The partitions that have reported the transaction's end.
     partitions: tuple[int, ...]
     # The names of the tables that it touched in these partitions.
     tables: tuple[str, ...]
@@ -80,7 +79,7 @@ class EndedRow:
 
 @dataclass(frozen=True, slots=True)
 class ContendedRow:
-    """An item where somebody met the lock of a transaction."""
+    """An item that requests found locked by a transaction."""
 
     item: ItemLocation
     conflicts: int
@@ -88,23 +87,23 @@ class ContendedRow:
 
 @dataclass(frozen=True, slots=True)
 class TransactionsView:
-    """What a person is shown."""
+    """The open and recent transactions of a cluster, and its most contended items."""
 
-    # The longest open first.
+    # Ordered by how long the locks have been held, longest first.
     open: tuple[OpenRow, ...]
-    # The latest first.
+    # Most recent first.
     ended: tuple[EndedRow, ...]
-    # The most conflicts first.
+    # Ordered by number of conflicts, highest first.
     contended: tuple[ContendedRow, ...]
-    # Since the nodes' processes began.
+    # Totals since the node processes started.
     conflicts: int
     recovered: int
-    # Node -> why it said nothing.
+    # The nodes that did not respond, each with the reason.
     silent: Mapping[str, str]
 
     @property
     def stalled(self) -> int:
-        """How many are."""
+        """The number of stalled transactions."""
         return sum(one.is_stalled for one in self.open)
 
     @property
@@ -114,13 +113,12 @@ class TransactionsView:
         return f"{len(self.open)} open, {stalled}; since the nodes started: {self.conflicts} conflicts, {by_leaders}"
 
     def to_json(self) -> dict[str, Any]:
-        """Everything as JSON values."""
         rows = [{**asdict(one), "is_stalled": one.is_stalled} for one in self.open]
         return {**asdict(self), "open": rows, "stalled": self.stalled, "summary": self.summary}
 
 
 def view_of(responses: Mapping[str, pb.TransactionsReply | str]) -> TransactionsView:
-    """The view, from each node's answer or the reason why there is none."""
+    """Build the view from each node's reply, or from the error message for a node that did not respond."""
     replies = [response for response in responses.values() if not isinstance(response, str)]
     led = {partition for reply in replies for partition in reply.led_partitions}
     internal_conflicts = sum(one.conflicts for reply in replies for one in reply.contended if _is_internal([one.item]))
@@ -184,7 +182,7 @@ def _ended_rows(replies: list[pb.TransactionsReply]) -> tuple[EndedRow, ...]:
 
 
 def _contended_rows(replies: list[pb.TransactionsReply]) -> tuple[ContendedRow, ...]:
-    # A partition that got another leader has conflicts at both.
+    # After a leader change, both the old and the new leader may report conflicts on the same item.
     found: dict[tuple[int, bytes], tuple[pb.ItemPlace, int]] = {}
     for reply in replies:
         for one in reply.contended:
