@@ -1,4 +1,4 @@
-"""The cluster's encryption as a whole: its report and the rotation of the root key, for the admin port."""
+"""The admin port's operations on cluster-wide encryption: the encryption report and root key rotation."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from topology.status.table_status import encryption_report
 
 
 async def describe_encryption(cluster: Cluster) -> Json:
-    """The report of topology.status.table_status, after a strong read of the catalog. Raises DynamoError."""
+    """Return the encryption report after a strong read of the catalog. Raises DynamoError."""
     await cluster.confirm()
     return encryption_report(cluster.copy.tables, cluster.settings.kms.endpoint)
 
 
 async def rotate_root_key(cluster: Cluster, request: Json) -> Json:
-    """Put the last version in the root key's file in use. `{"Generate": true}` appends a new version first.
+    """Switch to the last version in the root key's file. `{"Generate": true}` appends a new version first.
 
-    Returns `RootKeyId` and `PreviousRootKeyId`. After an error, repeat it without `Generate`. Raises DynamoError.
+    Returns `RootKeyId` and `PreviousRootKeyId`. Raises DynamoError, after which the caller retries without `Generate`.
     """
     generates = request.get("Generate", False)
     if not isinstance(generates, bool) or request.keys() - {"Generate"}:
@@ -45,7 +45,7 @@ async def rotate_root_key(cluster: Cluster, request: Json) -> Json:
 
 
 def next_version(root_key: RootKey, in_use: str, generates: bool) -> str:
-    """The id of the version to rotate to. Blocks. Raises RootKeyUnavailable."""
+    """Return the id of the root key version to rotate to. Blocks. Raises RootKeyUnavailable."""
     versions = root_key.versions()
     if in_use not in versions:
         raise RootKeyUnavailable(f"{root_key.file.name} lacks version {in_use}, which is in use")

@@ -26,7 +26,7 @@ log = get_logger()
 
 
 async def begin_archival(cluster: Cluster, table: TableInfo) -> None:
-    """Make a table ARCHIVING. A replica only leaves its global table, and needs another call when it has left."""
+    """Mark a table as ARCHIVING. A replica first leaves its global table, and needs a second call after that."""
     if table.key_problem is None or not table.is_active:
         return
     if table.global_table is not None:

@@ -32,7 +32,7 @@ async def follow_catalog(context: Context, jobs: list[Job]) -> None:
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """May be cancelled at any point."""
+    """Check the keys that are due and advance archivals, until no key is watched. Safe to cancel at any point."""
     cluster = context.cluster
     schedule = CheckSchedule(context.settings.kms, lease.job.progress.setdefault("refused_ms", {}))
     await cluster.confirm()
@@ -56,7 +56,7 @@ async def _check(cluster: Cluster, schedule: CheckSchedule, due: list[TableInfo]
     if errors := await check_each(cluster, due):
         log.warning("table_keys_not_checked", tables=len(errors), reason=next(iter(errors.values())).message)
     for table in due:
-        # As the check has left it.
+        # Look up the table again, because the check may have changed it.
         checked = cluster.copy.tables.by_id.get(table.table_id)
         if checked is None or table.table_id in errors:
             schedule.postpone(table, now_ms)

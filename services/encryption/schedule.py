@@ -17,7 +17,7 @@ OVERDUE_MS: Final = 1000
 
 
 def _name(table: TableInfo) -> str:
-    """Changes when a key becomes unusable or recovers, so that each outage is timed separately."""
+    """Return a table's schedule key. It changes when the KMS key fails or recovers, so each outage is timed anew."""
     return f"{table.table_id} {0 if table.key_problem is None else table.key_problem.since_ms}"
 
 
@@ -30,7 +30,7 @@ def _may_be_archived(table: TableInfo) -> bool:
 
 
 class CheckSchedule:
-    """Times are monotonic. `refused_ms` is the job's saved progress, and is updated in place."""
+    """Tracks when each table's key is due, in monotonic time. Updates the job's saved `refused_ms` in place."""
 
     def __init__(self, settings: KmsSettings, refused_ms: dict[str, int]) -> None:
         self._settings = settings
@@ -39,7 +39,9 @@ class CheckSchedule:
         self._last_refusal_ms: dict[str, int] = {}
 
     def due(self, tables: Iterable[TableInfo], now_ms: int) -> list[TableInfo]:
-        """Those of all watched tables that are to be checked now. Forgets the tables that are no longer watched."""
+        """Return the tables to check now. `tables` must be all watched tables, because the state of others is
+        dropped.
+        """
         by_name = {_name(table): table for table in tables}
         for known in (self._refused_ms, self._due_ms, self._last_refusal_ms):
             for name in known.keys() - by_name.keys():
@@ -47,7 +49,7 @@ class CheckSchedule:
         return [table for name, table in by_name.items() if self._due_ms.get(name, now_ms) <= now_ms]
 
     def wait_ms(self, now_ms: int) -> int:
-        """The time until the next check."""
+        """Return the time until the next check."""
         return max(0, min(self._due_ms.values(), default=now_ms + self._settings.check_interval_ms) - now_ms)
 
     def postpone(self, table: TableInfo, now_ms: int) -> None:

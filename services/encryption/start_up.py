@@ -17,7 +17,7 @@ RETRY_S_MAX: Final = 10.0
 
 
 async def apply_settings(cluster: Cluster) -> None:
-    """Return when the catalog encrypts all tables, if the settings say so. The nodes then convert existing tables."""
+    """If the settings require it, retry until the catalog encrypts all tables. The nodes then convert existing ones."""
     pause_s = RETRY_S_MIN
     while cluster.services.must_start_encryption:
         try:

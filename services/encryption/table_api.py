@@ -1,4 +1,4 @@
-"""CreateTable and UpdateTable when they need the root key or a KMS. The core operations hand these calls over."""
+"""Handles CreateTable and UpdateTable calls that need the root key or a KMS, which the core operations hand over."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from wire import catalog_pb2 as pb
 
 
 async def create_table(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Raises what CreateTable does, the KMS's errors, and ServiceUnavailable if the KMS does not respond."""
+    """Create an encrypted table. Also raises the KMS's errors, or ServiceUnavailable if the KMS does not respond."""
     wanted, creation = parse_create_table(request), confirmed_call(call.region)
     encryption = await encryption_of_new_table(cluster, call.region, wanted.name, wanted.key_id)
     authorize_new_key(cluster, call.caller, wanted.key_id, encryption.key.arn, wanted.name)
@@ -43,7 +43,7 @@ async def create_table(cluster: Cluster, call: Call, request: Json) -> Json:
 
 
 async def update_encryption(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Encrypt a table, or change its key. Raises what UpdateTable does, and the same errors of the KMS."""
+    """Encrypt a table, or change its key. Raises the errors of UpdateTable and of the KMS."""
     specification = request["SSESpecification"]
     table, key_id = find_any(cluster.services, call, request["TableName"]), requested_key(specification)
     check_key_change(table, key_id)
@@ -62,14 +62,14 @@ async def update_encryption(cluster: Cluster, call: Call, request: Json) -> Json
         await change_same_table(cluster, table, plan)
         await check_again(cluster, table.table_id)
     changed = cluster.copy.tables.by_id.get(table.table_id, table)
-    # Like the service's, the response shows the change as in progress, and still names a key that is being removed.
+    # As in DynamoDB, the response shows the change as in progress, and still names a key that is being removed.
     shown = replace(changed, key=changed.key or table.key, encryption=pb.ENCRYPTION_STARTING)
     counts = cluster.services.table_counts.known(table.table_id)
     return {"TableDescription": describe(shown, cluster.clock.wall_ms(), counts=counts)}
 
 
 def check_key_change(table: TableInfo, key_id: str) -> None:
-    """Raises the service's error if a table cannot change to this key, or to the AWS owned key if it is empty."""
+    """Raise DynamoDB's error if the table cannot change to `key_id`. An empty id means the AWS owned key."""
     if not table.is_active:
         raise still_in_use(table.state, table.name)
     if table.key is None:

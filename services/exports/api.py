@@ -1,7 +1,6 @@
-"""ExportTableToPointInTime, DescribeExport and ListExports; services.exports does the work.
+"""The operations ExportTableToPointInTime, DescribeExport and ListExports.
 
-Invariant: an ExportDescription is its job's `spec["asked"]`, which has every default filled in, and
-`progress["outcome"]`.
+Invariant: an ExportDescription is its job's `spec["asked"]`, with all defaults filled in, plus `progress["outcome"]`.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from topology.settings.cluster import DAY_MS
 
 EXPORTS_RUNNING_MAX: Final = 300
 PERIOD_MS_MAX: Final = DAY_MS
-# With what follows it, the name of an object has 1,024 bytes at most.
+# Leaves space for the rest of an object name, which can have at most 1,024 bytes.
 PREFIX_BYTES_MAX: Final = 948
 TOKEN_BYTES_MAX: Final = 1024
 PERIOD: Final = "IncrementalExportSpecification"
@@ -32,13 +31,12 @@ _DEFAULTS: Final = {"ExportFormat": "DYNAMODB_JSON", "ExportType": "FULL_EXPORT"
 
 
 async def export_table(cluster: Cluster, call: Call, request: Json) -> Json:
-    """ExportTableToPointInTime."""
     check_bucket(request, cluster.copy.level)
     _check_destination(request)
     _check_type(request)
     region, _ = split_table_name(request["TableArn"], call.region)
     claim = TokenClaim.of(request, region, cluster.clock.wall_ms(), "ExportConflictException", owner_of(call))
-    # A repeat is answered also when its table or its time is gone by now.
+    # A retry gets the original export, even if the table or the export time is no longer available.
     job = claim.existing_job(await cluster.jobs.all_of(EXPORT))
     if job is None:
         job = await claim.add(cluster.jobs, await _new_job(cluster, call, request, claim), _check_quota)
@@ -115,12 +113,12 @@ async def _new_job(cluster: Cluster, call: Call, request: Json, claim: TokenClai
 
 
 def _period(given: Json, window: RecoveryWindow, period_ms_min: int) -> tuple[Json, Json]:
-    """The description's member, and the job's source."""
+    """Return the description's IncrementalExportSpecification, and the job's source, for an incremental export."""
     from_ms, to_ms = _time_ms(given, "ExportFromTime", 0), _time_ms(given, "ExportToTime", window.latest_ms + 1)
     if not max(period_ms_min, 1) <= to_ms - from_ms <= PERIOD_MS_MAX:
         text = f"ExportToTime must be between {period_ms_min / 1000:g} seconds and 24 hours after ExportFromTime"
         raise DynamoError("InvalidExportTimeException", text)
-    # A source counts its last millisecond and not its first, a period the other way round.
+    # A source covers the times (since, time], whereas an export period covers [from, to).
     since_ms = from_ms if from_ms == window.earliest_ms else from_ms - 1
     times = {"ExportFromTime": from_ms / 1000, "ExportToTime": to_ms / 1000}
     return {PERIOD: {"ExportViewType": "NEW_AND_OLD_IMAGES", **given, **times}}, _source(window, to_ms - 1, since_ms)

@@ -1,7 +1,7 @@
-"""The FilterSpecification of an export. Pure.
+"""Parses and applies the FilterSpecification of an export. Pure.
 
-Read by the router to refuse it, and by the worker to apply it. Invariant: with a key condition it is judged as a Query
-is, without one as a Scan.
+The router validates it and the worker applies it. Invariant: it is evaluated like a Query if it has a key condition,
+and like a Scan otherwise.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ from router.operations.parameters import ParameterNames
 from router.operations.range_request import RangeRequest
 from runtime.json_type import Json
 
-# It is part of the job's item.
+# The filter is stored in the job's item, which limits its size.
 FILTER_BYTES_MAX: Final = 64 << 10
 _PARAMETERS: Final = ParameterNames(("ProjectionExpression", "FilterExpression", "KeyConditionExpression"), ())
 
 
 class ExportFilter:
-    """Which items are exported, and what of them."""
+    """Selects the items and attributes to export."""
 
     def __init__(self, specification: Json, key_schema: KeySchema) -> None:
-        """Raises ValidationException."""
+        """Parse the specification. Raises ValidationException."""
         encoded = orjson.dumps(specification)
         if len(encoded) > FILTER_BYTES_MAX:
             raise validation(f"FilterSpecification must not be larger than {FILTER_BYTES_MAX} bytes in Trizone")
         _PARAMETERS.check_combination(specification)
-        # A copy: values are made canonical in place.
+        # Parse a copy, because values are canonicalized in place.
         self._read = read = RangeRequest(orjson.loads(encoded), is_query=False)
         read.read_expressions(len(encoded))
         self._bindings = Bindings(read.names, read.values)
@@ -53,11 +53,11 @@ class ExportFilter:
                 check_key_paths(expression.paths, read.names, key_schema, ())
 
     def accepts(self, record: bytes) -> bool:
-        """Whether the FilterExpression holds."""
+        """Whether the record matches the FilterExpression."""
         condition = self._read.filter
         return condition is None or matches(condition, decode_item(record_json(record)), self._bindings)
 
     def image(self, record: bytes) -> Item:
-        """What the ProjectionExpression leaves."""
+        """Decode the record and apply the ProjectionExpression."""
         item, projection = decode_item(record_json(record)), self._read.projection
         return item if projection is None else project(projection, item, self._bindings)

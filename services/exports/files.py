@@ -1,6 +1,6 @@
-"""Lines cut into compressed data files, in short steps.
+"""Splits an export's lines into compressed data files, in short steps.
 
-Invariant: where a file ends depends on its lines alone, so every worker writes the same files.
+Invariant: file boundaries depend only on the lines, so every worker writes the same files.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _LEVEL: Final = 3
 
 
 class Step(NamedTuple):
-    """How far the current file is; `data` is empty until it is whole."""
+    """The progress within the current data file. `data` is empty until the file is complete."""
 
     key: bytes
     items: int
@@ -29,7 +29,7 @@ class Step(NamedTuple):
 
 
 def steps_of(lines: Iterator[Line], text_bytes_max: int = FILE_TEXT_BYTES_MAX) -> Iterator[Step]:
-    """One file at least. A thread cannot be cancelled, so there are steps between the ends of files too."""
+    """Compress lines into one or more files. Also yields within a file, because a thread cannot be cancelled."""
     line, key = next(lines, None), b""
     while True:
         packer, packed = zlib.compressobj(_LEVEL, wbits=_GZIP_BITS), BytesIO()

@@ -1,7 +1,7 @@
-"""The job of an export: `_started`, data files, manifests.
+"""The job of an export. It writes the `_started` marker, then the data files, then the manifests.
 
-Invariants: progress names only files that are stored; an object that is written twice has the same bytes, so a deposed
-worker does no harm; an export is COMPLETED only behind its summary.
+Invariants: the progress lists only files that are stored. An object that is written twice has the same bytes, so a
+deposed worker is harmless. An export is COMPLETED only after its summary is written.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from services.jobs.buckets import bucket_options
 from services.jobs.context import Context
 from services.jobs.leases import Lease
 
-# Their list is part of the job's item.
+# The list of files is stored in the job's item, which limits its length.
 FILES_MAX: Final = 8000
-# Nobody can cancel an export, and it keeps old objects in the archive.
+# A stalled export fails after this long, because it cannot be cancelled and keeps old archive objects from expiring.
 STALLED_MS_MAX: Final = 3_600_000
 
 
@@ -34,7 +34,7 @@ class _TooLarge(Exception):
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """Go on from the saved progress until there is an outcome."""
+    """Continue the export from its saved progress until it completes or fails."""
     progress = lease.job.progress
     if "outcome" in progress:
         return
@@ -70,7 +70,7 @@ class _Export:
         self._files: list[tuple[int, str]] = self._progress.setdefault("files", [])
 
     async def write(self) -> None:
-        """All that is still missing, unless the worker stops."""
+        """Write the remaining data files and the manifests. Returns early if the worker is stopping."""
         bucket, progress = await self._offload(self._bucket), self._progress
         if "ended_s" not in progress:
             await self._put(bucket, self._layout.started, b"")
@@ -90,8 +90,8 @@ class _Export:
         progress.update(outcome=outcome, done=1.0, files=[])
 
     async def fail(self, code: str, message: str) -> None:
-        """End without data files: who reads a folder and no manifest would take a part for the whole."""
-        # Saved first, or a successor would count on files that are gone.
+        """Fail the export and delete its data files, which a reader could otherwise mistake for a complete export."""
+        # Save before deleting, or the next lease holder would rely on files that are gone.
         count, self._files[:] = len(self._files), []
         outcome = {"ExportStatus": "FAILED", "EndTime": self._now_s(), "FailureCode": code, "FailureMessage": message}
         self._progress.update(outcome=outcome, failure=message)
@@ -132,5 +132,5 @@ class _Export:
         await self._offload(bucket.put, name, data)
 
     def _now_s(self) -> float:
-        # The start is by another machine's clock.
+        # StartTime comes from another machine's clock, which may be ahead.
         return max(float(self._description["StartTime"]), self._context.clock.wall_ms() / 1000)

@@ -1,4 +1,4 @@
-"""Names and manifests of an export's objects, as the service has them. Pure.
+"""The object names and manifests of an export, in DynamoDB's layout. Pure.
 
 Source: the developer guide, "DynamoDB table export output format". Its `.checksum` files are `.md5` in real exports.
 """
@@ -17,7 +17,6 @@ from services.jobs.buckets import sse_algorithm
 
 
 def checksum(data: bytes) -> str:
-    """MD5 in base64."""
     return b64encode(md5(data, usedforsecurity=False).digest()).decode()
 
 
@@ -26,7 +25,7 @@ def _instant(seconds: float) -> str:
 
 
 class Layout:
-    """That of the export with the description `description`."""
+    """The object names and manifests of one export, derived from its ExportDescription."""
 
     def __init__(self, description: Json) -> None:
         self._description = description
@@ -40,13 +39,13 @@ class Layout:
         self._list = f"{self._folder}/manifest-files.json"
 
     def data_file(self, number: int) -> str:
-        """The name looks random and is not: a file that is written again replaces itself."""
+        """Return a data file's name. It looks random but is deterministic, so a rewritten file replaces itself."""
         digest = md5(f"{self._folder}/{number}".encode(), usedforsecurity=False).digest()
         ending = "ion" if self._description["ExportFormat"] == "ION" else "json"
         return f"{self._data_folder}/{b32encode(digest).decode().rstrip('=').lower()}.{ending}.gz"
 
     def manifests(self, files: Sequence[tuple[int, str]], outcome: Json) -> dict[str, bytes]:
-        """By name, from each file's items and checksum. The summary is the last: readers begin when it appears."""
+        """Return the manifest objects by name. The summary comes last, because readers start when it appears."""
         entries = [
             {
                 "itemCount": items,
@@ -79,7 +78,7 @@ class Layout:
             **times,
             "s3Bucket": description["S3Bucket"],
             "s3Prefix": description.get("S3Prefix"),
-            # What the service writes when nothing was asked for.
+            # DynamoDB reports AES256 if the request specified no algorithm.
             "s3SseAlgorithm": sse_algorithm(description) or "AES256",
             "s3SseKmsKeyId": description.get("S3SseKmsKeyId"),
             "manifestFilesS3Key": self._list,

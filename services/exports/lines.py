@@ -1,6 +1,6 @@
-"""The lines of an export's data files, from the archive's view of a table.
+"""Generates the lines of an export's data files from a replay of the archive.
 
-Invariant: the same export gives the same lines in the same order, from whichever key it goes on.
+Invariant: an export always produces the same lines in the same order, regardless of the key at which it resumes.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ _Row = TypeVar("_Row", tuple[bytes, bytes], tuple[bytes, int, bytes, bytes])
 
 
 class Source(Protocol):
-    """What an export needs of services.archive.replay.Replay."""
+    """The part of services.archive.replay.Replay that an export uses."""
 
     def items(self, after: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Key and record."""
+        """Yield the key and record of each item after the key `after`."""
         ...
 
     def differences(self, after: bytes) -> Iterator[tuple[bytes, int, bytes, bytes]]:
-        """Key, microsecond of the last write, old and new record."""
+        """Yield (key, last write time in microseconds, old record, new record) for each changed item."""
         ...
 
 
 class Line(NamedTuple):
-    """An item that was read. One that the filter drops has no text."""
+    """The output for one item. `text` is empty if the filter drops the item."""
 
     key: bytes
     read_bytes: int
@@ -43,10 +43,10 @@ class Line(NamedTuple):
 
 
 class Lines:
-    """Those of the export with the description `description`."""
+    """Formats items as the lines of one export, according to its ExportDescription."""
 
     def __init__(self, description: Json, key_schema: KeySchema, key_range: KeyRange | None = None) -> None:
-        """`key_range` is that of the filter's key condition, if the table has a hash key that `key_schema` lacks."""
+        """`key_range` overrides the filter's own range, which is wrong if `key_schema` lacks the table's hash key."""
         self._key_schema = key_schema
         self._filter = ExportFilter(description.get("FilterSpecification", {}), key_schema)
         self._keys = key_range or self._filter.keys
@@ -54,7 +54,7 @@ class Lines:
         self._view = description.get("IncrementalExportSpecification", {}).get("ExportViewType")
 
     def read(self, source: Source, after: bytes) -> Iterator[Line]:
-        """All behind a key. Blocks as the source does."""
+        """Yield the lines of all items after the key `after`. Blocks while the source reads."""
         after, accepts = after or self._keys.start[:-1], self._filter.accepts
         if self._view is None:
             for key, record in self._in_range(source.items(after)):
@@ -79,7 +79,7 @@ class Lines:
         metadata = {"Metadata": {"WriteTimestampMicros": {"N": str(time_us)}}}
         records = {"OldImage": old if self._view == "NEW_AND_OLD_IMAGES" else b"", "NewImage": new}
         images = {name: _by_name(self._filter.image(record)) for name, record in records.items() if record}
-        # The orders are the service's.
+        # The members are in the same order as in DynamoDB's exports, which differs between the formats.
         if self._is_ion:
             return _ion_line("Record", {name: {"M": part} for name, part in (keys | metadata | images).items()})
         return orjson.dumps(metadata | keys | images) + b"\n"

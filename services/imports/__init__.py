@@ -1,1 +1,1 @@
-"""Items from files in a bucket: ImportTable into a new table, bulk puts into one that is there."""
+"""Loads items from files in a bucket: ImportTable into a new table, and bulk puts into an existing one."""

@@ -1,6 +1,6 @@
-"""ImportTable, DescribeImport and ListImports; services.imports.job does the work.
+"""The operations ImportTable, DescribeImport and ListImports.
 
-Invariant: a description is its job's `spec["asked"]`, the counts of its progress, and `progress["outcome"]`.
+Invariant: a description consists of its job's `spec["asked"]`, the counts in its progress, and `progress["outcome"]`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from services.jobs.table_requests import picked
 from topology.base.job_kinds import IMPORT
 
 RUNNING_MAX: Final = 50
-# It is kept in the job's item.
+# The request is stored in the job's item, which limits its size.
 REQUEST_BYTES_MAX: Final = 128 * 1024
 _COUNTS: Final = {
     "ProcessedSizeBytes": "read_bytes",
@@ -66,7 +66,7 @@ async def list_imports(cluster: Cluster, call: Call, request: Json) -> Json:
 
 
 def check_request(cluster: Cluster, request: Json, *buckets: Json) -> None:
-    """Refuse what neither an import nor a bulk put can do; `buckets` are the members that name one."""
+    """Run the validation that imports and bulk puts share. `buckets` are the request members that name a bucket."""
     for bucket in buckets:
         check_bucket(bucket, cluster.copy.level)
     sizes = {name: len(orjson.dumps(member)) for name, member in request.items()}
@@ -76,7 +76,7 @@ def check_request(cluster: Cluster, request: Json, *buckets: Json) -> None:
 
 
 def check_quota(others: list[Job], what: str) -> None:
-    """Raises LimitExceededException."""
+    """Raise LimitExceededException if too many of the other jobs are still in progress."""
     if sum("outcome" not in job.progress for job in others) >= RUNNING_MAX:
         raise limit_exceeded(f"At most {RUNNING_MAX} {what} can be in progress at once")
 
@@ -113,7 +113,7 @@ async def _begin(cluster: Cluster, call: Call, request: Json, claim: TokenClaim)
     try:
         await create_loading_table(cluster, call, parameters, job, uuid)
     except DynamoError as error:
-        # A repeat of this request may have been faster.
+        # A concurrent retry of this request may have created the table first.
         if error.code == "ResourceInUseException":
             await cluster.confirm()
             if existing_job := claim.existing_job(await _imports(cluster)):

@@ -1,7 +1,7 @@
-"""The objects below a prefix as batches of items and faults, from any saved position on. Blocking.
+"""Reads the objects under a prefix as batches of items and faults, resuming from any saved position. Blocking.
 
-Invariants: an object is read twice, first for its checksum, for damage to a compressed file may show only behind the
-wrong items that it makes; a position holds only for the bytes that it was counted in.
+Invariants: each object is read twice, first for its checksum, because damage to a compressed file may be detected only
+after it has produced wrong items. A position is valid only for the exact bytes in which it was counted.
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ from services.imports.text import SKIPPED_BYTES_MAX, Unreadable
 OBJECTS_MAX: Final = 50_000
 _STEP_BYTES: Final = 1 << 20
 _STEP_RECORDS: Final = 1000
-# A file of this many steps is verified faster than anything could be learned by parsing it.
+# Parsing ahead starts only after this many steps, because a smaller file is quick to verify in full.
 _STEPS_BEFORE_PARSING: Final = 2 * SKIPPED_BYTES_MAX // _STEP_BYTES
 _PARSE_AHEAD_RECORDS: Final = 64
-# In place of the MD5 of an object that is not read to its end.
+# Used instead of the MD5 of an object that is not read to its end.
 _UNVERIFIED: Final = "unverified"
-# The pass for the checksum counts as one tenth of the work on an object.
+# In the reported progress, the checksum pass counts as one tenth of the work on an object.
 _VERIFICATION_DIVISOR: Final = 10
-# Folders, what file managers leave, the reports of these very jobs, and what an export writes beside its data.
+# Names to skip: folders, Finder files, the reports of imports and bulk puts, and the metadata files of exports.
 _NO_DATA: Final = re.compile(
     r"/$|(?:^|/)(?:\.DS_Store$|AWSDynamoDB/(?:Import/|BulkOperation/|[^/]+/(?:_started|manifest-[a-z]+\.\w+)$))"
 )
 
 
 class ImportFailed(Exception):
-    """The job cannot go on: FailureCode and FailureMessage."""
+    """An import or a bulk put cannot continue. Carries the FailureCode and FailureMessage."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -46,16 +46,16 @@ class ImportFailed(Exception):
 
 
 class Stopped(Exception):
-    """The job is asked to pause."""
+    """The worker has asked the job to stop, so that it can be resumed later."""
 
 
 def modified_error(what: str) -> ImportFailed:
-    """The failure for input that did not hold still."""
+    """Return the error for input that changed while it was being read."""
     return ImportFailed("ObjectModifiedInS3DuringImport", f"{what} changed while the input was being read")
 
 
 class Position(NamedTuple):
-    """So many objects are done, and so many records of the next, whose MD5 is `etag`."""
+    """The number of finished objects, and the number of finished records in the next object, whose MD5 is `etag`."""
 
     objects: int = 0
     records: int = 0
@@ -64,36 +64,36 @@ class Position(NamedTuple):
 
 @dataclass(slots=True)
 class Batch:
-    """Records of one object that follow each other from `start` on."""
+    """Consecutive records of one object, beginning at `start`."""
 
     name: str
     start: Position
     records: list[Put | InputFault] = field(default_factory=list)
-    # As stored, of all objects so far.
+    # The stored (compressed) bytes read so far, across all objects.
     read_bytes: int = 0
     is_last: bool = False
 
     @property
     def end(self) -> Position:
-        """Where the next begins."""
+        """The position at which the next batch starts."""
         objects, records, etag = self.start
         return Position(objects + 1) if self.is_last else Position(objects, records + len(self.records), etag)
 
     @property
     def faults(self) -> list[tuple[int, InputFault]]:
-        """Each with its index in the object."""
+        """The batch's faults, each with its record index in the object."""
         return [
             (index, one) for index, one in enumerate(self.records, self.start.records) if isinstance(one, InputFault)
         ]
 
 
 def list_input(store: ObjectStore, prefix: str) -> tuple[list[ObjectInfo], str]:
-    """The objects to read, sorted by name, and a digest of that list. Raises Failed."""
+    """Return the objects to read, sorted by name, and a digest of that list. Raises ImportFailed."""
     objects = sorted(islice((one for one in store.list(prefix) if not _NO_DATA.search(one.name)), OBJECTS_MAX + 1))
     if len(objects) > OBJECTS_MAX:
         raise ImportFailed("S3ObjectsCountLimitExceeded", f"More than {OBJECTS_MAX} objects begin with {prefix!r}")
     for one in objects:
-        # A file whose name is not UTF-8 could stand in no report.
+        # A file name that is not valid UTF-8 could not be written to a report.
         check_name(one.name)
     return objects, hashlib.sha256(ascii([tuple(one) for one in objects]).encode()).hexdigest()
 
@@ -103,7 +103,7 @@ def _progress_bytes(verified_bytes: int, parsed_bytes: int) -> int:
 
 
 class _ObservedStream:
-    """A stream that shows what is read of it."""
+    """Wraps a stream, and passes the data of every read to a callback."""
 
     def __init__(self, stream: IO[bytes], on_read: Callable[[bytes], None]) -> None:
         self._stream, self._on_read = stream, on_read
@@ -128,7 +128,7 @@ class _Tally:
 
 @dataclass(frozen=True, slots=True)
 class Batcher:
-    """A batch ends with the record that reaches one of the two limits."""
+    """Splits objects into batches. A batch ends with the record that reaches `records_max` or `bytes_max`."""
 
     store: ObjectStore
     reader: FileReader
@@ -138,9 +138,9 @@ class Batcher:
     is_stopped: Callable[[], bool]
 
     def batches(self, objects: list[ObjectInfo], start: Position) -> Iterator[Batch | int]:
-        """During long work it also yields `read_bytes`, which shows progress and lets the thread serve others.
+        """Yield the batches from `start` on. Raises ImportFailed, Stopped and StoreUnavailable.
 
-        Raises Failed, Stopped, StoreUnavailable.
+        During long reads, also yield the number of bytes read, which reports progress and frees the thread.
         """
         before_bytes = sum(one.size_bytes for one in objects[: start.objects])
         for name, size_bytes in objects[start.objects :]:
@@ -176,7 +176,7 @@ class Batcher:
                 if isinstance(one, Put):
                     size_bytes += len(one.key) + len(one.record) + len(one.condition)
                 elif read_bytes > shown_bytes:
-                    # Each fault may stand for many megabytes.
+                    # Report progress, because each fault may have skipped many megabytes.
                     yield (shown_bytes := read_bytes)
             if etag != _UNVERIFIED and not content.read(1) and tally.md5.hexdigest() != etag:
                 raise modified_error(name)
@@ -199,7 +199,7 @@ class Batcher:
         return tally.md5.hexdigest()
 
     def _parse_ahead(self, name: str) -> Generator[bool]:
-        """Parses a few records for each step of `_verify`, and yields whether one of them ends the file.
+        """Parse a few records for each step of `_verify`, and yield whether one of them ends the file.
 
         Otherwise a small file that unpacks to one endless line would be read to its end just for the checksum.
         """
@@ -217,6 +217,6 @@ class Batcher:
                 yield watched
 
     def _check_stopped(self, _data: bytes) -> None:
-        # Nobody can cancel a thread, and a line may have no end.
+        # Checked on every read, because a thread cannot be cancelled and a line may be endless.
         if self.is_stopped():
             raise Stopped

@@ -1,7 +1,7 @@
 """The job of StartBulkPutItems.
 
-Invariants: only the batch behind the saved position can be written twice, and `in_doubt` is saved before it may be; an
-operation ends behind its manifest, or says that there is none.
+Invariants: only the batch after the saved position can be written twice, and `in_doubt` is saved before that can
+happen. An operation ends only after its manifest is written, or else reports that the manifest is not available.
 """
 
 from __future__ import annotations
@@ -27,21 +27,21 @@ from services.jobs.leases import Lease
 from services.jobs.table import Job
 from services.jobs.waiting import wait_for_event
 
-# Together about the least MaxWriteRequestUnits.
+# With these limits, a batch costs about as many write units as the smallest allowed MaxWriteRequestUnits.
 BATCH_RECORDS_MAX: Final = 512
 BATCH_BYTES_MAX: Final = 1 << 19
 _CANCELLED: Final = ("CANCELLED", "RequestCancelled", "The bulk operation was cancelled")
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """Go on from the saved progress until there is an outcome."""
+    """Continue the bulk put from its saved progress until it has an outcome or is stopped."""
     if "outcome" not in lease.job.progress:
         with suppress(Stopped):
             await _BulkPut(context, lease).run()
 
 
 def is_cancelled(context: Context, job: Job) -> bool:
-    """By CancelBulkOperation, or by the deletion of its table."""
+    """Whether CancelBulkOperation was called, or the table was deleted."""
     return "is_cancelled" in job.spec or is_table_deleted(context, job.spec["asked"]["TableDetails"][0]["TableId"])
 
 
@@ -56,7 +56,7 @@ class _BulkPut:
         self._in_doubt: bool = self._progress.get("in_doubt", False)
 
     async def run(self) -> None:
-        """Raises Stopped."""
+        """Write the items and the manifest, and record the outcome. Raises Stopped."""
         cluster, intake = self._context.cluster, self._intake
         is_cancelled, target = self._is_cancelled, self._description["OutputS3Configuration"]
         open_output = partial(cluster.stores.bucket, target["S3Bucket"], bucket_options(target), create=True)
@@ -90,7 +90,7 @@ class _BulkPut:
         progress["in_doubt"] = True
         try:
             await self._lease.save()
-            # Indexes may come and go meanwhile: PutItem judges their keys.
+            # Indexes may be added or removed during the job, so their keys are left for PutItem to validate.
             rules = ItemRules(target_table(self._context, self._lease.job.spec).key_schema, (), CONDITION_MEMBERS)
             reader = FileReader(self._description["InputS3Configuration"]["InputFormat"], rules)
             intake.begin(source, reader, BATCH_RECORDS_MAX, BATCH_BYTES_MAX)

@@ -1,6 +1,6 @@
-"""StartBulkPutItems, DescribeBulkOperation, ListBulkOperations, CancelBulkOperation; services.imports.bulk works.
+"""The operations StartBulkPutItems, DescribeBulkOperation, ListBulkOperations and CancelBulkOperation.
 
-Invariants: a table has one operation at a time; CANCELLED is said by the worker, when it writes no more.
+Invariants: a table has one bulk operation at a time. The worker sets CANCELLED only after it has stopped writing.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from services.jobs.table_requests import picked
 from topology.base.job_kinds import BULK_PUT
 
 PAGE_JOBS: Final = 10
-# With what follows it, the name of a report has 1,024 bytes at most.
+# Leaves space for the rest of a report's name, which can have at most 1,024 bytes.
 OUTPUT_PREFIX_BYTES_MAX: Final = 900
 _ARN: Final = re.compile(r"arn:[^:]+:dynamodb:[^:]*:[^:]*:bulk-operation/([0-9]{14}-[0-9a-z]{8})")
 _COUNTS: Final = {"ProcessedItemCount": "processed", "ProcessedInputBytes": "read_bytes", "FailedItemCount": "errors"}
@@ -60,7 +60,7 @@ async def cancel_bulk_operation(cluster: Cluster, _call: Call, request: Json) ->
     if "outcome" in job.progress:
         raise validation(f"The bulk operation cannot be cancelled: it is {job.progress['status']}")
     if "is_cancelled" not in job.spec:
-        # Only another cancellation can come between.
+        # A conflict can be ignored, because only another cancellation changes the revision.
         await cluster.jobs.revise(job, job.spec | {"is_cancelled": True}, is_active=True)
     return {"BulkOperationArn": request["BulkOperationArn"], "BulkOperationStatus": "CANCELLING"}
 

@@ -1,6 +1,6 @@
-"""The reports and the manifest of a bulk put, in the service's layout.
+"""Writes the reports and the manifest of a bulk put, in DynamoDB's layout.
 
-Invariant: files are numbered by the saved progress, so a batch that is done again replaces its own.
+Invariant: files are numbered from the saved progress, so a retried batch overwrites its own files.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from services.jobs.cluster import Cluster
 from services.jobs.leases import Lease
 
 FILE_BYTES_MAX: Final = 4 << 20
-# Rows of the manifest wait in the job's item, which has room for few, and then in parts beside the manifest.
+# Manifest rows collect in the job's item, whose size is limited. Every PART_ROWS rows move to a part in the bucket.
 PART_ROWS: Final = 50
 _FOLDERS: Final = {"ERROR": "errors", "CONDITION_CHECK_FAILURE": "condition-check-failures"}
 
@@ -43,12 +43,11 @@ class BulkOutput:
         self._files: dict[str, int] = dict.fromkeys(self._lines, 0) | self._progress.get("files", {})
 
     async def probe(self) -> None:
-        """Raise now, before any item is written, if nothing can be stored."""
+        """Test that the output bucket is writable, so that the job can fail before it writes any item."""
         await self._put(f"{self._root}/_started", b"")
         await self._remove(f"{self._root}/_started")
 
     async def add_condition_failure(self, batch: Batch, number: int, put: Put, old_json: bytes) -> None:
-        """Report a record of the batch whose condition was false."""
         fault = InputFault(put.place, "The conditional request failed")
         images = {"newImage": record_json(put.record), "oldImage": old_json}
         row = report_row(self._source, batch.name, batch.start.records + number, fault)
@@ -56,7 +55,7 @@ class BulkOutput:
         await self._add("CONDITION_CHECK_FAILURE", [row])
 
     async def close_batch(self, batch: Batch) -> Json:
-        """Store all that is to be said of it; what that changes in the progress."""
+        """Write the batch's reports, and return the updates for the job's progress."""
         await self._add("ERROR", error_rows(self._source, batch))
         for kind in self._lines:
             await self._flush(kind)
@@ -74,12 +73,12 @@ class BulkOutput:
     async def write_manifest(
         self, objects: Sequence[ObjectInfo], position: Position, *, is_position_exact: bool
     ) -> None:
-        """`is_position_exact`: nothing behind the position has been written."""
+        """Write the manifest. `is_position_exact` means that no record after `position` can have been written."""
         data = await self._offload(self._manifest, objects, position, is_position_exact)
         await self._put(f"{self._root}/manifest-files.json", data)
 
     async def remove_parts(self, position: Position) -> None:
-        """When the manifest will not be written again."""
+        """Delete the manifest's parts. Call this only when the manifest will not be written again."""
         for number in range(position.objects // PART_ROWS):
             await self._remove(self._part(number))
 
@@ -117,6 +116,6 @@ class BulkOutput:
         await self._offload(self._bucket.put, name, data)
 
     async def _remove(self, name: str) -> None:
-        # The right to write is enough for an output bucket.
+        # Best effort, because an output bucket only has to grant write permission.
         with suppress(StoreUnavailable):
             await self._offload(self._bucket.delete, name)

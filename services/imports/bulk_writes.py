@@ -1,6 +1,6 @@
-"""A batch of a bulk put as ordinary PutItem calls.
+"""Writes a batch of a bulk put with ordinary PutItem calls.
 
-Invariant: records of one key are written in the order of the file, all others at once.
+Invariant: records with the same key are written in file order. Different keys are written concurrently.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from services.jobs.context import Context
 from services.jobs.leases import Lease
 from topology.catalog.tables import TableInfo
 
-# By PerformanceTier. Each may be answered with an item of 400 KB.
+# The limit for each PerformanceTier. It bounds memory, because each response may contain an item of 400 KB.
 WRITES_IN_FLIGHT_MAX: Final = {"STANDARD": 32, "ACCELERATED": 128}
 RETRY_S_MIN: Final = 0.05
 RETRY_S_MAX: Final = 2.0
@@ -33,7 +33,7 @@ _FATAL: Final = ("ResourceNotFoundException", "ItemCollectionSizeLimitExceededEx
 
 
 def target_table(context: Context, spec: Json) -> TableInfo:
-    """The job's table, and no later one of its name. Raises Failed."""
+    """Return the job's table. Raises ImportFailed if it was deleted or recreated, or if its KMS key is unusable."""
     table = context.copy.tables.by_name.get(split_table_name(spec["table_arn"], ""))
     if table is None or not table.is_active or table.uuid != spec["asked"]["TableDetails"][0]["TableId"]:
         raise ImportFailed("DynamoDBResourceNotFoundException", "The table was deleted during the bulk operation")
@@ -43,11 +43,11 @@ def target_table(context: Context, spec: Json) -> TableInfo:
 
 
 class BatchWriter:
-    """Records that are refused become faults of the batch. `is_retry`: some may have been written before."""
+    """Writes one batch, turning rejected records into faults. With `is_retry`, some may already have been written."""
 
     def __init__(self, context: Context, lease: Lease, output: BulkOutput, batch: Batch, *, is_retry: bool) -> None:
         self.written = 0
-        # By "Table", or by the kind of an index, a slash and its name.
+        # Consumed write units, keyed by "Table" or by "<kind of index>/<index name>".
         self.units: Counter[str] = Counter()
         self._context = context
         self._lease = lease
@@ -61,7 +61,7 @@ class BatchWriter:
         self._chains = iter(by_key.values())
 
     async def write(self) -> None:
-        """Raises Failed, and Stopped if writes are not taken."""
+        """Write all records. Raises ImportFailed, or Stopped if the job is stopped while a write keeps failing."""
         try:
             async with asyncio.TaskGroup() as group:
                 for _ in range(WRITES_IN_FLIGHT_MAX[self._lease.job.spec["asked"]["PerformanceTier"]]):
@@ -107,7 +107,7 @@ class BatchWriter:
                 **orjson.loads(put.condition),
             )
         except DynamoError as error:
-            # Its traceback would keep the item in it until the collector comes.
+            # The traceback would keep the item in memory until the next garbage collection.
             return error.with_traceback(None)
         consumed = response["ConsumedCapacity"]
         self.written += 1

@@ -1,6 +1,6 @@
-"""Whether a record is an item of a table. Pure.
+"""Validates a parsed record as an item of a table. Pure.
 
-Invariant: an item is refused exactly if PutItem would refuse it; the words also name the attribute.
+Invariant: an item is rejected exactly if PutItem would reject it. The message also names the attribute.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _UNTYPED: Final = 'expected a DynamoDB JSON value such as {"S":"text"}, {"N":"1.
 
 
 class Put(NamedTuple):
-    """An item that fits: its key (dynamo.keys), its record (dynamo.records), and the JSON of its condition."""
+    """A valid item: its key (dynamo.keys), its record (dynamo.records), and the JSON of its condition."""
 
     place: Place
     key: bytes
@@ -34,14 +34,14 @@ class Put(NamedTuple):
 
 
 class ItemRules(NamedTuple):
-    """Those of one table; `members` may stand beside Item."""
+    """The validation rules of one table. `members` are the fields that a record may have besides Item."""
 
     schema: KeySchema
     indexes: Sequence[IndexDefinition] = ()
     members: Sequence[str] = ()
 
     def check(self, entry: Entry) -> Put | InputFault:
-        """The item is made canonical in place."""
+        """Return the entry as a Put, or a fault if it is invalid. Canonicalizes the item in place."""
         others = dict(entry.members)
         raw = others.pop("Item", None)
         if "Record" in others or (isinstance(raw, dict) and _is_change(raw)):
@@ -51,7 +51,7 @@ class ItemRules(NamedTuple):
         if unknown := [name for name in others if name not in self.members]:
             return entry.fault(f"unexpected field {unknown[0]!r}; expected only {', '.join(['Item', *self.members])}")
         try:
-            # Whatever orjson returns holds on to kilobytes.
+            # Use a constant if there is no condition, because every result of orjson.dumps holds kilobytes.
             return self._check_item(entry, raw, orjson.dumps(others) if others else b"{}")
         except (UnicodeEncodeError, orjson.JSONEncodeError) as error:
             return entry.fault(f"the record cannot be stored: {error}")

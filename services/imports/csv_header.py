@@ -1,7 +1,7 @@
 """Finds the header and the delimiter of a CSV file.
 
-Invariant: neither is guessed from looks. The header is the row that names the table's keys, the delimiter what makes it
-so.
+Invariant: neither is guessed from appearance. The header is the row that names the table's keys, and the delimiter is
+the one that splits the row into those names.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from services.imports.text import Unreadable
 
 HEAD_LINES_MAX: Final = 100
 HEAD_CHARACTERS_MAX: Final = 1 << 19
-# Of a header with quoted line breaks, behind its first line.
+# How far a header with quoted line breaks may extend beyond its first line.
 _FURTHER_CHARACTERS_MAX: Final = 1 << 14
-# The API's other two are common in titles, so they have to be asked for.
+# The API also allows colon and space, but they are common in title lines and must be specified explicitly.
 _USUAL_DELIMITERS: Final = ",;\t|"
 _ALL_DELIMITERS: Final = _USUAL_DELIMITERS + ": "
 _LINE: Final = re.compile(r"[^\r\n\ufeff][^\r\n]*")
@@ -27,7 +27,7 @@ _EXCEL_HINT: Final = re.compile(r"sep=([,;:|\t ])(?=[\r\n])")
 
 
 class Header(NamedTuple):
-    """A column without a name has "". `start` and `end` are offsets in the text."""
+    """The header of a CSV file. An unnamed column has the name "". `start` and `end` are offsets in the text."""
 
     names: list[str]
     dialect: Dialect
@@ -36,7 +36,7 @@ class Header(NamedTuple):
 
 
 def find_header(head: str, keys: Sequence[str], delimiter: str, names: Sequence[str]) -> Header:
-    """That of a text which begins with `head`; `delimiter` and `names` as the request has them. Raises Unreadable."""
+    """Find the header in the start of a file, given the request's Delimiter and HeaderList. Raises Unreadable."""
     hint = _EXCEL_HINT.match(head)
     delimiters = delimiter or (hint[1] if hint else _USUAL_DELIMITERS)
     if names:
@@ -49,12 +49,12 @@ def find_header(head: str, keys: Sequence[str], delimiter: str, names: Sequence[
     found = list(_candidates(head, keys, delimiters))
     if not found:
         raise _missing(head, keys)
-    # A title may be the very name of the key.
+    # Prefer a line with several names, because a title line may consist of just the key's name.
     return next((one for one in found if sum(map(bool, one.names)) > 1), found[0])
 
 
 def rows_above(head: str, header: Header) -> Iterator[tuple[Place, str]]:
-    """The lines above the header that fill all its columns: no titles, so they may be data."""
+    """Yield the lines above the header that fill all of its columns, and may therefore be data rather than titles."""
     width = max(2, sum(map(bool, header.names)))
     for line in _lines(head[: header.start]):
         if sum(map(bool, header.dialect.split(line[0]).fields)) == width:

@@ -1,6 +1,7 @@
-"""Items from CSV: keys of the table and its indexes have their types, all else is text, an empty field is no attribute.
+"""Reads items from CSV. Table and index keys have their declared types, and all other values are strings.
 
-Invariant: a row whose fields cannot be matched with the header one by one is a fault, for its values may have shifted.
+An empty field yields no attribute. Invariant: a row that does not match the header field by field is a fault, because
+its values may have shifted.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from services.imports.csv_header import HEAD_CHARACTERS_MAX, Header, find_header
 from services.imports.entries import Entry, InputFault, Place
 from services.imports.text import Text, Unreadable
 
-# Files that were joined have byte-order marks within; DOS ends a file with Ctrl-Z.
+# Concatenated files can contain byte-order marks in the middle, and DOS files end with Ctrl-Z.
 _ROW_START: Final = re.compile(r"[^\r\n\ufeff\x1a]")
 _MAYBE_THOUSANDS: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}\.[0-9]{3}")
 _TOTAL: Final = re.compile(r"[\s\",;|]*(?:(?:grand )?totals?|sum|summe|gesamt):?\"?[,;|\t][\W0-9]*", re.IGNORECASE)
@@ -22,7 +23,7 @@ _TAIL_CHARACTERS: Final = 1024
 
 
 class CsvOptions(NamedTuple):
-    """The names of the table's keys, AttributeDefinitions, Delimiter, HeaderList, and columns that must exist."""
+    """How to read a CSV file: the key names, AttributeDefinitions, Delimiter, HeaderList, and required columns."""
 
     keys: Sequence[str]
     types: Mapping[str, str]
@@ -32,7 +33,7 @@ class CsvOptions(NamedTuple):
 
 
 def read_csv(text: Text, options: CsvOptions) -> Iterator[Entry | InputFault]:
-    """One for each row that is not empty. Raises Unreadable."""
+    """Yield an entry or a fault for each non-empty row. Raises Unreadable."""
     head = text.peek(HEAD_CHARACTERS_MAX)
     if len(head) < HEAD_CHARACTERS_MAX and not head.strip():
         return
@@ -97,16 +98,16 @@ class _Columns:
         self._names = header.names
         self._types = [options.types.get(name, "S") for name in header.names]
         self._fields_min = max(column for column, name in enumerate(header.names, 1) if name)
-        # Spreadsheets write semicolons where the comma is the decimal mark.
+        # Spreadsheets use semicolons in locales where the comma is the decimal mark and the period groups thousands.
         self._is_period_ambiguous = header.dialect.delimiter == ";" and not options.delimiter
 
     def is_data(self, fields: list[str]) -> bool:
-        """Neither empty nor the header once more."""
+        """Whether a row is neither empty nor a repetition of the header."""
         stripped = list(map(str.strip, fields))
         return any(stripped) and (stripped != self._names or len(fields) == 1)
 
     def entry(self, line: int, fields: list[str], row: str) -> Entry | InputFault:
-        """The item of a row."""
+        """Convert a row into an item, or into a fault if it does not match the header."""
         count, wanted = len(fields), len(self._names)
         if not self._fields_min <= count <= wanted:
             advice = "quote values that contain the delimiter" if count > wanted else "empty fields must be included"

@@ -1,6 +1,6 @@
-"""The rows of a CSV text (RFC 4180, with any line end).
+"""Splits CSV text into rows (RFC 4180, with any line ending).
 
-The module `csv` would neither tell the field of a fault nor go on behind a quote that is never closed.
+The standard `csv` module neither reports which field is malformed nor recovers from an unclosed quote.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _UNCLOSED: Final = "a quoted field does not end with a closing quote (a quote in
 
 
 class Row(NamedTuple):
-    """`length` is in characters, without the line end. A broken one has the fields before its broken quote."""
+    """A CSV row. `length` counts characters without the line end. A broken row has the fields before its bad quote."""
 
     fields: list[str]
     length: int
@@ -23,7 +23,7 @@ class Row(NamedTuple):
 
 
 class Dialect:
-    """In a padded one, spaces around a field are not a part of it."""
+    """Splits rows at one delimiter. With `is_padded`, spaces around a field are ignored."""
 
     def __init__(self, delimiter: str, *, is_padded: bool = False) -> None:
         self.delimiter = delimiter
@@ -32,7 +32,7 @@ class Dialect:
         self._field = re.compile(rf'{gap}(?:"((?:[^"]++|"")*+)("?){gap}|([^{end}\r\n]*+))')
 
     def split(self, window: str) -> Row:
-        """The row that `window` begins with; if it is as long as that, more of it may follow."""
+        """Parse the row at the start of `window`. If the row fills the whole window, it may be incomplete."""
         line = window.partition("\n")[0].partition("\r")[0]
         if '"' not in line and not self._padding:
             return Row(line.split(self.delimiter), len(line))
@@ -51,7 +51,7 @@ class Dialect:
             at += 1
 
     def take_row(self, text: Text) -> tuple[list[str], str] | InputFault:
-        """The next row's fields and its text. Of a broken row one line is passed."""
+        """Consume the next row, and return its fields and its text. For a broken row, skip only one line."""
         line = text.place.line
         for window, is_all in text.windows():
             row = self.split(window)

@@ -1,4 +1,4 @@
-"""What the readers of all formats give: records and faults, each with its place in the file."""
+"""The types that the readers of all formats yield: entries and faults, each with its location in the file."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ BINARY_MARK: Final = b"\xe0\x01\x00\xea"
 
 
 class Place(NamedTuple):
-    """From 1. A column counts characters, in CSV fields. Binary Ion has the line 0, and its columns count bytes."""
+    """A 1-based file location. Columns count characters, or fields in CSV. Binary Ion uses line 0 and counts bytes."""
 
     line: int = 1
     column: int = 1
@@ -21,7 +21,7 @@ class Place(NamedTuple):
         return f"line {self.line}, column {self.column}" if self.line else f"byte {self.column}"
 
     def after(self, text: str) -> Place:
-        """Where `text` ends if it begins here."""
+        """Return the location just after `text`, given that `text` starts at this location."""
         last = max(text.rfind("\n"), text.rfind("\r"))
         if last < 0:
             return Place(self.line, self.column + len(text))
@@ -29,7 +29,7 @@ class Place(NamedTuple):
 
 
 class InputFault(NamedTuple):
-    """Why a piece of a file is no item."""
+    """A part of an input file that is not a valid item, with the reason."""
 
     place: Place
     reason: str
@@ -38,7 +38,7 @@ class InputFault(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """A record as it was read: `Item` in DynamoDB JSON and what stood beside it, not yet validated."""
+    """A parsed record that has not been validated yet: `Item` in DynamoDB JSON, and any other top-level fields."""
 
     place: Place
     members: dict[str, Any]
@@ -46,7 +46,7 @@ class Entry(NamedTuple):
     header: Sequence[str] = ()
 
     def fault(self, reason: str, attribute: str | None = None) -> InputFault:
-        """Its refusal, which points at the attribute if that can be told."""
+        """Return a fault for this entry, located at `attribute` if its position can be determined."""
         if attribute is None:
             return InputFault(self.place, reason, self.text)
         place = self.place
@@ -60,6 +60,6 @@ class Entry(NamedTuple):
 
 
 def excerpt(text: str) -> str:
-    """The beginning of a text, fit for JSON whatever was not decoded in it."""
+    """Truncate a text for a report, and replace undecodable bytes so that it can be written as JSON."""
     more = "..." if len(text) > EXCERPT_CHARACTERS_MAX else ""
     return text[:EXCERPT_CHARACTERS_MAX].rstrip("\r\n").encode(errors="replace").decode() + more

@@ -1,4 +1,4 @@
-"""One file, whatever its compression and format, as items and faults. Blocking."""
+"""Reads one file of any supported compression and format as items and faults. Blocking."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from services.imports.json_items import read_json
 from services.imports.text import SKIPPED_BYTES_MAX, Encoding, NoRecordEnd, Text, Unreadable
 
 DECOMPRESSION_ERRORS: Final = (EOFError, gzip.BadGzipFile, zlib.error, zstd.ZstdError)
-# Zstandard may begin with a frame that is to be skipped.
+# A Zstandard file may start with a skippable frame.
 _COMPRESSED: Final = re.compile(rb"(?P<GZIP>\x1f\x8b)|(?P<ZSTD>\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18)")
 _UNSUPPORTED_FORMATS: Final = {
     b"PK\x03\x04": "a ZIP archive or an Excel workbook",
@@ -29,7 +29,7 @@ _UNSUPPORTED_FORMATS: Final = {
 
 
 def unpacked(stored: io.BufferedReader, compression: str) -> IO[bytes]:
-    """The content, whose reads may raise DAMAGE. Without `compression` the file tells. Raises Unreadable."""
+    """Return a decompressing stream. If `compression` is empty, it is detected from the file. Raises Unreadable."""
     head = stored.peek(len(BINARY_MARK))
     found = mark.lastgroup if (mark := _COMPRESSED.match(head)) else "NONE"
     if head and compression not in ("", found):
@@ -40,7 +40,7 @@ def unpacked(stored: io.BufferedReader, compression: str) -> IO[bytes]:
 
 
 class Metered(io.BufferedIOBase):
-    """Counts the bytes since the last record, so that no reader can skip over gigabytes in search of the next."""
+    """Counts the bytes read since the last record, so that no parser can skip gigabytes in search of the next one."""
 
     def __init__(self, content: IO[bytes]) -> None:
         self.bytes_left = SKIPPED_BYTES_MAX
@@ -55,7 +55,7 @@ class Metered(io.BufferedIOBase):
 
 
 class FileReader(NamedTuple):
-    """How the files of one job are read."""
+    """Parses and validates the files of one job."""
 
     input_format: str
     rules: ItemRules
@@ -63,7 +63,7 @@ class FileReader(NamedTuple):
     encoding: Encoding = Encoding()
 
     def read(self, content: IO[bytes]) -> Iterator[Put | InputFault]:
-        """One for each record; the same ones whenever the same bytes are read."""
+        """Yield a Put or a fault for each record. The same bytes always produce the same results."""
         metered = Metered(content)
         for entry in self._entries(cast("IO[bytes]", metered)):
             metered.bytes_left = SKIPPED_BYTES_MAX
@@ -74,7 +74,7 @@ class FileReader(NamedTuple):
         head = content.read(len(BINARY_MARK))
         try:
             if self.input_format == "ION" and head == BINARY_MARK:
-                # Only Ion files pay for loading the library.
+                # Imported lazily, so that only Ion imports pay for loading the library.
                 from services.imports.ion_items import read_ion_binary
 
                 yield from read_ion_binary(content)

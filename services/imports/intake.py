@@ -1,6 +1,6 @@
-"""What the two jobs share: their input as batches, their progress, and the failures of buckets.
+"""The code that imports and bulk puts share: reading input in batches, tracking progress, and bucket errors.
 
-Invariant: the position and all counts move together, behind a batch's writes and reports, so nothing is counted twice.
+Invariant: the position and all counts advance together, after a batch's writes and reports, so nothing counts twice.
 """
 
 from __future__ import annotations
@@ -24,10 +24,12 @@ STALLED_MS_MAX: Final = 3_600_000
 
 
 class Intake:
-    """`source` has S3Bucket, and may have S3KeyPrefix and InputCompressionType."""
+    """Reads a job's input and tracks its progress. `source` has S3Bucket, maybe S3KeyPrefix and
+    InputCompressionType.
+    """
 
     def __init__(self, context: Context, lease: Lease, source: Json, check_table: Callable[[], object]) -> None:
-        """`check_table` raises once the job's table is deleted."""
+        """`check_table` must raise once the job's table has been deleted."""
         self._check_table = check_table
         self.objects: list[ObjectInfo] = []
         self._context = context
@@ -38,12 +40,12 @@ class Intake:
 
     @property
     def position(self) -> Position:
-        """Behind what is counted."""
+        """The position after the last batch that was counted."""
         return Position(*self._progress.get("position", ()))
 
     @contextmanager
     def guarded(self) -> Iterator[None]:
-        """Around all work with buckets: raises Failed for what waiting will not mend, and ends the reading."""
+        """Convert permanent bucket errors in the block into ImportFailed, and stop reading when the block ends."""
         try:
             yield
         except BucketMissing as error:
@@ -61,7 +63,7 @@ class Intake:
             self._batches = None
 
     async def interruptibly(self, work: Awaitable[T]) -> T:
-        """Await slow work on a bucket. Gives it up when the job is asked to stop (Stopped) or its table is deleted."""
+        """Await slow work on a bucket. Cancel it if the job is asked to stop (Stopped) or its table is deleted."""
 
         def check() -> None:
             if self._lease.stopping.is_set():
@@ -71,7 +73,7 @@ class Intake:
         return await await_checking(work, check)
 
     async def open(self) -> ObjectStore:
-        """List the input; its bucket."""
+        """List the input objects, and return their bucket."""
         return await self.interruptibly(self._open())
 
     async def _open(self) -> ObjectStore:
@@ -85,16 +87,16 @@ class Intake:
         return bucket
 
     def begin(self, bucket: ObjectStore, reader: FileReader, records_max: int, bytes_max: int) -> None:
-        """Read from the saved position on."""
+        """Start reading at the saved position."""
         compression = self._source.get("InputCompressionType", "")
-        # Saved, for a position holds only in the encoding that it was counted in.
+        # Save the encoding, because a position is valid only in the encoding in which it was counted.
         encoding = self._progress.setdefault("encoding", self._context.settings.s3.import_encoding)
         reader = reader._replace(encoding=Encoding(encoding))
         batcher = Batcher(bucket, reader, compression, records_max, bytes_max, self._is_stopped)
         self._batches = batcher.batches(self.objects, self.position)
 
     async def next_batch(self) -> Batch | None:
-        """None at the end. Raises Stopped."""
+        """Return the next batch, or None at the end of the input. Raises Stopped."""
         return await self.interruptibly(self._next_batch())
 
     async def _next_batch(self) -> Batch | None:
@@ -109,12 +111,12 @@ class Intake:
 
     def _update_progress(self, read_bytes: int) -> None:
         progress = self._progress
-        # A job that continues after a restart reads its current object again from the start.
+        # A resumed job rereads its current object from the start, but the reported progress must not go back.
         progress["read_bytes"] = max(read_bytes, progress.get("read_bytes", 0))
         progress["done"] = min(1.0, progress["read_bytes"] / max(1, progress["total_bytes"]))
 
     async def count(self, batch: Batch, written: int, **changes: object) -> None:
-        """Pass a batch, together with the job's own `changes` of its progress."""
+        """Advance past a finished batch, and save the progress together with the job's own `changes`."""
         progress, faults = self._progress, batch.faults
         for name, more in (("processed", len(batch.records)), ("errors", len(faults)), ("items", written)):
             progress[name] = progress.get(name, 0) + more
@@ -127,8 +129,8 @@ class Intake:
         await self._lease.save()
 
     async def end(self, status: str, code: str = "", message: str = "") -> None:
-        """Let the description tell the outcome."""
-        # The start is by another machine's clock.
+        """Save the job's final status and outcome."""
+        # StartTime comes from another machine's clock, which may be ahead.
         ended_s = max(self._lease.job.spec["asked"]["StartTime"], self._context.clock.wall_ms() / 1000)
         failure = {"FailureCode": code, "FailureMessage": message} if code else {}
         self._progress.update(status=status, outcome={"EndTime": ended_s, **failure}, failure=message)

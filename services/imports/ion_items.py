@@ -1,6 +1,7 @@
-"""Records of Amazon Ion, text and binary.
+"""Reads records from text and binary Amazon Ion.
 
-Invariant: the library gets pieces of bounded size that were cut here, so a bad record has a place and costs no other.
+Invariant: this module cuts the input into pieces of bounded size before the Ion library parses them. A bad record
+therefore has a known location, and does not affect other records.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from services.imports.text import TOO_LONG, NoRecordEnd, Text, Unreadable
 VALUE_BYTES_MAX: Final = 3 * ITEM_BYTES_MAX // 2
 _GROUP_BYTES: Final = 1 << 16
 _LENGTH_BYTES_MAX: Final = 9
-# Of a binary value's first byte: types in the high half, lengths in the low one.
+# The first byte of a binary value has the type in its high four bits, and the length in its low four bits.
 _PADDING, _BOOL, _STRUCT, _ANNOTATED = 0, 1, 13, 14
 _LENGTH_FOLLOWS, _NULL = 14, 15
 _SYMBOL_TABLE: Final = re.compile(rb"(?:\xee[\0-\x7f]*[\x80-\xff]|[\xe3-\xed])[\x81-\xff]\x83")
@@ -36,13 +37,13 @@ _TOKEN: Final = re.compile(
     re.DOTALL | re.VERBOSE,
 )
 _UNCLOSED: Final = "not valid Ion: this record has an unclosed quote or brace"
-# The last two would cost the parser time or memory without bound.
+# S-expressions and huge numbers could cost the parser unbounded time or memory.
 _REFUSALS: Final = {"next": _UNCLOSED, "sexp": "DynamoDB has no type for an Ion sexp", "huge": "a number is too long"}
 _LEFT_OVER: Final = re.compile(r"[ \t]*[,}]")
 
 
 def read_ion_text(text: Text) -> Iterator[Entry | InputFault]:
-    """One for each record. Raises Unreadable."""
+    """Yield an entry or a fault for each record of text Ion. Raises Unreadable."""
     while True:
         text.skip_to(_CONTENT)
         if not text.peek(1):
@@ -80,10 +81,10 @@ def _take_text(text: Text) -> Entry | InputFault | None:
 
 
 def _struct_end(window: str) -> tuple[int, str]:
-    """How far the struct goes that `window` begins with, and why it is none."""
+    """Return the end offset of the struct at the start of `window`, and the reason if the struct is invalid."""
     depth = 0
     for count, token in enumerate(one for one in _TOKEN.finditer(window) if one.lastgroup):
-        # Parsed, a value takes a hundred times the room of its text.
+        # A parsed value takes about a hundred times as much memory as its text.
         if count > ITEM_BYTES_MAX:
             return token.start(), "the record has more values than an item of 400 KB can hold"
         if token.lastgroup in _REFUSALS:
@@ -96,9 +97,9 @@ def _struct_end(window: str) -> tuple[int, str]:
 
 
 def read_ion_binary(stream: IO[bytes]) -> Iterator[Entry | InputFault]:
-    """One for each record behind the mark, which has been read. Raises Unreadable."""
+    """Yield an entry or a fault for each record. BINARY_MARK must already have been read. Raises Unreadable."""
     symbols = BINARY_MARK
-    # Parsed together, or a large table of symbols would be parsed again for each.
+    # Records are parsed in groups, so that a large symbol table is not parsed again for every record.
     group: list[tuple[Place, bytes]] = []
     for place, value in _binary_values(stream):
         is_record = isinstance(value, bytes) and value != BINARY_MARK and not _SYMBOL_TABLE.match(value)
@@ -150,7 +151,7 @@ def _binary_values(stream: IO[bytes]) -> Iterator[tuple[Place, bytes | InputFaul
 
 
 def _binary_head(head: bytes, stream: IO[bytes]) -> tuple[bytes, int]:
-    """The type and length of a value as they were written, and how many bytes follow."""
+    """Read the rest of a value's header. Return the header's raw bytes, and the number of bytes that follow it."""
     kind, length = divmod(head[0], 16)
     if (kind, length) == (_ANNOTATED, 0):
         return head, len(BINARY_MARK) - 1

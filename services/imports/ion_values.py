@@ -1,6 +1,6 @@
-"""The one user of amazon.ion: Ion values as records of DynamoDB JSON.
+"""Converts Ion values into records of DynamoDB JSON. This is the only module that uses amazon.ion.
 
-Invariant: a value for which DynamoDB has no type is a fault, and is not turned into something similar.
+Invariant: a value for which DynamoDB has no type is a fault, and is never converted into a similar type.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ from services.imports.entries import Entry, InputFault, Place
 
 _SETS: Final = {f"$dynamodb_{kind}": kind for kind in ("SS", "NS", "BS")}
 _BARE_TYPES: Final = {str: "STRING", bool: "BOOL", int: "INT", float: "FLOAT", Decimal: "DECIMAL", bytes: "BLOB"}
-# The library's C parser takes the field name "$4" for the symbol number 4. The one in Python is right, and slow.
+# The library's C parser misreads the field name "$4" as symbol number 4. The Python parser is correct, but slow.
 _MISREAD_NAME: Final = re.compile(r"""(?:"|''')\$[0-9]+(?:"|''')\s*:""")
 _EXPLAINED_CHARACTERS_MAX: Final = 4096
-# Far beyond any number of DynamoDB; the digits of a huge one would take minutes.
+# Far larger than any DynamoDB number. Converting a huge integer to decimal digits would take minutes.
 _INTEGER_BITS_MAX: Final = 1024
 _BUFFER_BYTES_MIN: Final = 4096
 
 
 class NotIon(Exception):
-    """`offset` is where that shows, or 0."""
+    """The input is not valid Ion. `offset` is the position of the error, or 0 if it is unknown."""
 
     def __init__(self, reason: str, offset: int = 0) -> None:
         super().__init__(f"not valid Ion: {reason}")
@@ -41,9 +41,9 @@ class _InvalidValue(Exception):
 
 
 def parse_binary(data: bytes) -> list[Any]:
-    """All values. Raises NotIon."""
+    """Parse all top-level values of binary Ion. Raises NotIon."""
     try:
-        # One wrong byte in a table of symbols keeps the C parser in a loop for ever, and with it the whole worker.
+        # Avoid the C parser: one wrong byte in a symbol table makes it loop forever, which hangs the whole worker.
         return list(simpleion.load_python(io.BytesIO(data), single_value=False))
     except Exception as error:
         raise NotIon(str(error)) from error
@@ -54,19 +54,19 @@ def _parse_in_c(data: bytes) -> list[Any]:
     try:
         return list(simpleion.loads(data, single_value=False, text_buffer_size_limit=size, value_model=model))
     except Exception as error:
-        # Bad input also comes out as errors of decimal, datetime and codecs.
+        # Invalid input can also raise errors from the decimal, datetime and codecs modules.
         raise NotIon(str(error).strip().removeprefix("IERR_").replace("_", " ").lower()) from error
 
 
 def parse_text(text: str) -> list[Any]:
-    """All values. Raises NotIon."""
+    """Parse all top-level values of text Ion. Raises NotIon."""
     refusal = None
-    # Without its C parser the library must be given text: it would take the bytes of UTF-8 for characters.
+    # Without its C parser, the library needs a string, because it would treat each UTF-8 byte as a character.
     if simpleion.c_ext and not _MISREAD_NAME.search(text):
         try:
             return _parse_in_c(text.encode())
         except NotIon as error:
-            # Only the parser in Python tells the place.
+            # Only the slow Python parser reports the error's position, so short texts are parsed again with it.
             if len(text) > _EXPLAINED_CHARACTERS_MAX:
                 raise
             refusal = error
@@ -83,7 +83,7 @@ def parse_text(text: str) -> list[Any]:
 
 
 def entry_of(value: Any, place: Place, text: str = "") -> Entry | InputFault:
-    """The record that a top-level value is."""
+    """Convert a top-level Ion value into an entry, or into a fault if DynamoDB cannot represent it."""
     entry = Entry(place, {}, text)
     try:
         for name, member in _fields(value):

@@ -1,7 +1,7 @@
 """The job of ImportTable.
 
-Invariants: the table becomes ACTIVE behind its last item; one that got errors and no item, or whose input failed, is
-gone before the import says FAILED; that verdict is saved before the table is touched.
+Invariants: the table becomes ACTIVE only after its last item is written. If the input fails, or has errors and no valid
+item, the failure is saved first, then the table is deleted, and only then does the import report FAILED.
 """
 
 from __future__ import annotations
@@ -26,20 +26,20 @@ from topology.catalog.tables import TableInfo
 
 BATCH_RECORDS_MAX: Final = 2000
 BATCH_BYTES_MAX: Final = 1 << 20
-# A large file of the wrong format must not fill the disk with complaints.
+# A large file in the wrong format must not fill the disk with error reports.
 LISTED_ERRORS_MAX: Final = 1_000_000
 _INVALID_ITEMS: Final = "ItemValidationError"
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """Go on from the saved progress until there is an outcome."""
+    """Continue the import from its saved progress until it has an outcome or is stopped."""
     if "outcome" not in lease.job.progress:
         with suppress(Stopped):
             await _Import(context, lease).run()
 
 
 def is_cancelled(context: Context, job: Job) -> bool:
-    """DeleteTable cancels an import."""
+    """Whether the target table was deleted, which cancels an import."""
     return is_table_deleted(context, job.spec["asked"]["TableId"])
 
 
@@ -57,7 +57,7 @@ class _Import:
         )
 
     async def run(self) -> None:
-        """Raises Stopped."""
+        """Load the table, or delete it if the import has failed or was cancelled. Raises Stopped."""
         progress = self._progress
         if "verdict" not in progress:
             try:
@@ -104,7 +104,7 @@ class _Import:
         return FileReader(self._description["InputFormat"], ItemRules(table.key_schema, table.indexes), csv)
 
     async def _report(self, bucket: ObjectStore, batch: Batch) -> Json:
-        """Write the batch's error file; what that changes in the progress."""
+        """Write the batch's error file, and return the updates for the job's progress."""
         rows, number = error_rows(self._bucket_name, batch), self._progress.get("error_files", 0)
         if not rows or self._progress.get("errors", 0) >= LISTED_ERRORS_MAX:
             return {}
@@ -115,11 +115,11 @@ class _Import:
                 await self._cluster.offload(bucket.put, name, json_lines(rows))
                 return {"error_files": number + 1}
             except StoreUnavailable:
-                # An import needs no right to write where it reads.
+                # The source bucket may be read-only. If the first file fails, all error files go to the archive.
                 if number:
                     raise
         if self._loader.table().encryption:
-            # The file is for people to read, so it is not encrypted. Causes and excerpts would quote the items.
+            # The error file is not encrypted, because users read it. Omit messages and excerpts, which quote items.
             rows = [{"itemLocation": row["itemLocation"]} for row in rows]
         await self._cluster.offload(self._cluster.stores.archive.put, name, json_lines(rows))
         return {"error_files": number + 1, "errors_in_archive": True}

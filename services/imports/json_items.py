@@ -1,6 +1,6 @@
-"""Records of DynamoDB JSON: one a line, indented, in an array, or as the `Items` of a saved Scan.
+"""Reads records of DynamoDB JSON: one per line, indented, in an array, or as the `Items` of a saved Scan.
 
-Invariant: whatever is passed over, other than punctuation between records, is told in a fault.
+Invariant: any skipped text, other than punctuation between records, is reported as a fault.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ _SCAN_COUNTS: Final = r'(?:"(?:Count|ScannedCount|ConsumedCapacity)"\s*:\s*\w+\s
 _ARRAY: Final = re.compile(r"\[(?=\s*[{\]])")
 _ARRAY_OR_SCAN: Final = re.compile(rf'{_ARRAY.pattern}|\{{\s*{_SCAN_COUNTS}"Items"\s*:\s*\[')
 _NO_RECORD: Final = 'not DynamoDB JSON; expected a record such as {"Item":{"id":{"S":"a"}}}'
-# A brace too many would part an item from its further attributes, or from its condition.
+# Detects an extra closing brace, which would separate an item from its remaining attributes or its condition.
 _LEFT_OVER: Final = re.compile(r'[ \t]*\}|\s*,\s*"')
-# What follows a record, and a token that the window has cut, are within so many characters.
+# The lookahead that suffices to check the text after a record, and to recognize a token that the window cut off.
 _AHEAD_CHARACTERS: Final = 256
 _INDENT_MAX: Final = 64
 
@@ -33,12 +33,12 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return members
 
 
-# Unlike orjson it tells where a value ends, and shows names that come twice.
+# Unlike orjson, this decoder reports where a value ends and can detect duplicate names.
 _DECODER: Final = json.JSONDecoder(object_pairs_hook=_unique, parse_int=float)
 
 
 def read_json(text: Text) -> Iterator[Entry | InputFault]:
-    """One for each record. Raises Unreadable."""
+    """Yield an entry or a fault for each record. Raises Unreadable."""
     for entry, is_scanned in read_objects(text, _DECODER, _NO_RECORD):
         if isinstance(entry, Entry) and (is_scanned or "Item" not in entry.members):
             entry = entry._replace(members={"Item": entry.members})
@@ -48,7 +48,7 @@ def read_json(text: Text) -> Iterator[Entry | InputFault]:
 def read_objects(
     text: Text, decoder: json.JSONDecoder, no_object: str, *, opens_scans: bool = True
 ) -> Iterator[tuple[Entry | InputFault, bool]]:
-    """Each object as it is written, and whether it is one of the `Items` of a Scan. Raises Unreadable.
+    """Yield each JSON object unchanged, with whether it is one of the `Items` of a Scan. Raises Unreadable.
 
     `no_object` is the reason given for other text. Without `opens_scans`, a saved Scan is a single object.
     """
@@ -80,7 +80,7 @@ def read_objects(
 
 
 def _take_object(text: Text, decoder: json.JSONDecoder, begun: str = "") -> Entry | InputFault:
-    """`begun` stands for the part of it that has been passed."""
+    """Consume one JSON object. `begun` substitutes for the start of the object if that was already consumed."""
     for window, is_all in text.windows():
         safe_end = len(window) + 1 if is_all else len(window) - _AHEAD_CHARACTERS
         try:
@@ -107,7 +107,7 @@ def _take_object(text: Text, decoder: json.JSONDecoder, begun: str = "") -> Entr
 def _malformed(text: Text, window: str, at: int, message: str) -> InputFault:
     if undecoded := text.undecoded(window[: at + 1]):
         return _broken(text, window[: undecoded[0]], undecoded[1])
-    # The parser misses the end of a record only in the next one, which is not to blame.
+    # The parser notices an unterminated record only inside the next record, so move the fault back.
     if cut := re.search(r"[\r\n](?:\{|\Z)", window[: at + 1]):
         return _broken(text, window[: cut.start()].rstrip(), "not valid JSON: a quote or a bracket is not closed")
     return _broken(text, window[:at], f"not valid JSON: {message.removesuffix(' at').removesuffix(' starting')}")

@@ -1,7 +1,6 @@
-"""A text of any length, read through a window that knows its line and column.
+"""Reads a text of any length through a sliding window, and tracks the line and column.
 
-Invariants: little more than one record is held, whatever the text; bytes that cannot be decoded spoil only their
-record.
+Invariants: little more than one record is held in memory. Undecodable bytes invalidate only their own record.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from typing import IO, Final, NamedTuple
 from runtime.texts import codec_name, encoding_of, undecoded_reason
 from services.imports.entries import EXCERPT_CHARACTERS_MAX, InputFault, Place
 
-# The largest item takes 3 million as DynamoDB JSON, as a list of booleans.
+# The largest item, a list of booleans, takes 3 million characters as DynamoDB JSON.
 RECORD_CHARACTERS_MAX: Final = 1 << 22
 TOO_LONG: Final = f"the record does not end within {RECORD_CHARACTERS_MAX} characters; the maximum item size is 400 KB"
 # Reading continues after a record that is too long, but only if it ends within this many bytes.
@@ -26,14 +25,14 @@ _READ_BYTES: Final = 1 << 16
 _MATCH_CHARACTERS_MAX: Final = 256
 # These decoders fail without a byte-order mark. Windows writes little-endian.
 _WITHOUT_MARK: Final = {"utf-16": "utf-16-le", "utf-32": "utf-32-le"}
-# Behind a record without end, reading goes on in its second line. A file of nothing else would take quadratic time.
+# After an unterminated record, reading resumes at its second line. This limit keeps that from taking quadratic time.
 _SCANS_PER_CHARACTER_MAX: Final = 32
 _UNDECODED_FIRST: Final = 0xDC00
 _UNDECODED: Final = re.compile(r"[\udc00-\udcff]")
 
 
 def _mark_undecoded(error: UnicodeError) -> tuple[str, int]:
-    # As surrogateescape, which gives up on the bytes below 0x80 that broken UTF-16 has.
+    # Like surrogateescape, but also handles bytes below 0x80, which occur in broken UTF-16.
     assert isinstance(error, UnicodeDecodeError)
     return chr(_UNDECODED_FIRST + error.object[error.start]), error.end
 
@@ -42,7 +41,7 @@ codecs.register_error("trizone_mark", _mark_undecoded)
 
 
 class Unreadable(Exception):
-    """Nothing more can be had of a file."""
+    """The rest of a file cannot be read."""
 
     def __init__(self, place: Place, reason: str) -> None:
         super().__init__(reason)
@@ -58,20 +57,20 @@ class NoRecordEnd(Exception):
 
 
 class Encoding(NamedTuple):
-    """The encoding of files that are not Unicode, if the user named one, and the option or setting that names it."""
+    """The encoding that the user specified for non-Unicode files, if any, and the option or setting that sets it."""
 
     name: str = ""
     option: str = "s3.import_encoding"
 
 
 class Text:
-    """`head` is what has been read of `stream` already, four bytes at least. Line ends stay as they are."""
+    """A decoded stream with unchanged line ends. `head` is the part of `stream` already read, at least four bytes."""
 
     def __init__(self, head: bytes, stream: IO[bytes], named: Encoding) -> None:
         self.place = Place()
         detected, mark_bytes = encoding_of(head)
         self._option = named.option
-        # A UTF-8 file must not be garbled because an encoding was named for other files. Its first accents decide.
+        # An encoding meant for other files must not garble a UTF-8 file. The first non-ASCII bytes decide.
         self._may_be_utf8 = bool(named.name) and (detected, mark_bytes) == ("utf-8", 0)
         self._use(codec_name(named.name) if self._may_be_utf8 else detected)
         self._stream = stream
@@ -95,7 +94,7 @@ class Text:
         return self._decoder.decode(data, self._has_ended)
 
     def peek(self, count: int) -> str:
-        """The next characters; fewer only at the end."""
+        """Return the next `count` characters without consuming them. Returns fewer only at the end of the text."""
         while len(self._buffer) - self._at < count and not self._has_ended:
             data = self._stream.read(max(_READ_BYTES, count // 4))
             self._has_ended = not data
@@ -103,7 +102,7 @@ class Text:
         return self._buffer[self._at : self._at + count]
 
     def windows(self) -> Iterator[tuple[str, bool]]:
-        """Ever more of what comes next, up to a record's limit, and whether that is all. Raises Unreadable."""
+        """Yield growing lookaheads up to the record limit, each with whether it reaches the end. Raises Unreadable."""
         for count in _WINDOWS:
             window = self.peek(count)
             self._scan_budget -= max(0, len(window) - _WINDOWS[0])
@@ -112,9 +111,9 @@ class Text:
             yield window, len(window) < count
 
     def take(self, count: int) -> str:
-        """Pass characters."""
+        """Consume and return the next `count` characters."""
         taken = self.peek(count + 1)
-        # Taken apart, CR and LF would count as two lines.
+        # Keep CR and LF together, or they would count as two lines.
         if taken[count - 1 :] != "\r\n":
             taken = taken[:count]
         self._at += len(taken)
@@ -123,7 +122,7 @@ class Text:
         return taken
 
     def skip_to(self, pattern: re.Pattern[str]) -> str:
-        """Pass all before the next match, which is a short one, or to the end; the beginning of what was passed."""
+        """Skip to the next match of `pattern` (a short one) or to the end. Return the start of the skipped text."""
         passed = ""
         while self.peek(2 * _MATCH_CHARACTERS_MAX):
             found = pattern.search(self._buffer, self._at)
@@ -136,12 +135,12 @@ class Text:
         return passed
 
     def skip_broken(self, place: Place, reason: str, next_record: re.Pattern[str]) -> InputFault:
-        """Pass a record whose end is not known."""
+        """Skip a malformed record up to the next match of `next_record`, and return a fault for it."""
         passed = self.take(1) + self.skip_to(next_record)
         return InputFault(place, f"{reason}; skipped up to {self.place}", passed)
 
     def undecoded(self, piece: str) -> tuple[int, str] | None:
-        """Where a piece of this text has a byte of another encoding, and the words for it."""
+        """Return the offset of the first undecodable byte in `piece` and an error message, or None if there is none."""
         if piece.isascii() or not (found := _UNDECODED.search(piece)):
             return None
         reason = undecoded_reason(self._encoding, ord(found[0]) - _UNDECODED_FIRST)
