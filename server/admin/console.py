@@ -227,7 +227,7 @@ class RouterConsole:
         # A retired node is expected to be down.
         done = {node: why for node, why in done.items() if not (why and node in retired)}
         log.warning("console_fault", request=request, refused={node: why for node, why in done.items() if why})
-        self._feed.hurry()
+        self._feed.refresh_now()
         return Reply(orjson.dumps({"nodes": done}))
 
     def close(self) -> None:

@@ -75,7 +75,7 @@ class Feed:
             if self._viewers == 1:
                 # The snapshot that was taken for the previous viewer may be stale.
                 self._latest = b""
-                self.hurry()
+                self.refresh_now()
             # Deliver the latest snapshot immediately if it is current.
             seen = self._number - bool(self._latest)
         try:
@@ -95,7 +95,7 @@ class Feed:
             self._changed.wait_for(lambda: self._is_closed or self._number != seen, limits.KEEPALIVE_S)
             return self._number, self._latest
 
-    def hurry(self) -> None:
+    def refresh_now(self) -> None:
         """Take the next snapshot immediately, for example after a fault was injected."""
         with self._changed:
             self._is_urgent = True
