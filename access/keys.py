@@ -115,7 +115,7 @@ def is_ever_set(key: str) -> bool:
 
 
 def iso_time(wall_ms: int) -> str:
-    """A time in whole seconds, as IAM and STS write it."""
+    """A time in whole seconds, as IAM, STS and Lambda write it: `2020-07-30T17:05:00Z`."""
     return f"{datetime.fromtimestamp(wall_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 

@@ -9,7 +9,7 @@ import typer
 
 from cli.console import note, say
 from cli.options import DataOption, JsonOption, SettingOption
-from local.base.errors import EXIT_USAGE, CommandError, unknown_name
+from local.base.errors import unknown_name, usage_error
 from local.base.invocation import TRIZONE
 from local.clients.throttling import State, Throttler
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
@@ -66,15 +66,11 @@ def throttle(
         typer.echo(json.dumps(reports.get("") or {"regions": reports}, indent=2))
 
 
-def _usage(message: str, hint: str) -> CommandError:
-    return CommandError(message, hint=hint, exit_code=EXIT_USAGE)
-
-
 def parse_words(words: list[str], *, has_left: bool, is_setting: bool) -> tuple[State | None, str | None]:
     """The state to set, or None to show the switches, and the table. Raises CommandError."""
     if is_setting:
         if words or has_left:
-            raise _usage("--setting applies to all tables, and takes no other arguments", "pass only --setting")
+            raise usage_error("--setting applies to all tables, and takes no other arguments", "pass only --setting")
         return "default", None
     if has_left and len(words) == 1 and words != ["on"]:
         # This is also how to name a table that is called "off". No table can be called "on".
@@ -83,9 +79,9 @@ def parse_words(words: list[str], *, has_left: bool, is_setting: bool) -> tuple[
         return None, None
     if len(words) > 2 or words[0] not in _STATES:
         hint = f"use `{TRIZONE} throttle on|off [TABLE]`, or `{TRIZONE} throttle TABLE --left UNITS`"
-        raise _usage(f"expected on or off and at most one table, not {' '.join(words)!r}", hint)
+        raise usage_error(f"expected on or off and at most one table, not {' '.join(words)!r}", hint)
     if has_left and words[0] == "off":
-        raise _usage("--left turns throttling on, so it cannot be combined with off", "omit one of them")
+        raise usage_error("--left turns throttling on, so it cannot be combined with off", "omit one of them")
     return _STATES[words[0]], words[1] if len(words) == 2 else None
 
 
@@ -94,11 +90,11 @@ def check_budget(table: str | None, left: float | None, *, frozen: bool, index: 
     example = f"for example: {TRIZONE} throttle Orders --left 10 --frozen"
     if left is None:
         if frozen or index is not None:
-            raise _usage(f"{'--frozen' if frozen else '--index'} requires --left", example)
+            raise usage_error(f"{'--frozen' if frozen else '--index'} requires --left", example)
     elif not 0 <= left <= LEFT_UNITS_MAX:
-        raise _usage(f"--left must be a number from 0 to {LEFT_UNITS_MAX}, not {left:g}", example)
+        raise usage_error(f"--left must be a number from 0 to {LEFT_UNITS_MAX}, not {left:g}", example)
     elif table is None:
-        raise _usage("--left requires a table", example)
+        raise usage_error("--left requires a table", example)
 
 
 def _clusters(root: ClusterFolder, region: str, table: str | None, *, is_change: bool) -> dict[str, ClusterFolder]:
@@ -110,9 +106,9 @@ def _clusters(root: ClusterFolder, region: str, table: str | None, *, is_change:
         return regions if table is None and not region else {name: regions[name]}
     known = root.settings().regions
     if any(other.name == region for other in known.others):
-        raise _usage(f"region {region} is served by another cluster", "pass that cluster's directory as --data")
+        raise usage_error(f"region {region} is served by another cluster", "pass that cluster's directory as --data")
     if is_change and table is None and region and not (known.others and region == known.own):
-        raise _usage("this cluster has one switch for all of its regions", "name a table, or omit --region")
+        raise usage_error("this cluster has one switch for all of its regions", "name a table, or omit --region")
     return {"": root}
 
 

@@ -15,7 +15,7 @@ from access.documents import FILE_BYTES_MAX
 from access.keys import clock_keys, route_keys
 from access.policy import Kind, Policy, load_policy, warnings_of
 from cli.console import note
-from local.base.errors import EXIT_USAGE, CommandError
+from local.base.errors import usage_error
 from topology.settings.yaml_lines import InvalidFile
 
 _Loaded = TypeVar("_Loaded")
@@ -25,10 +25,6 @@ ContextOption = Annotated[
     list[str] | None,
     typer.Option("--context", metavar="KEY=VALUE", help="Condition key of the request. Repeat it for more values."),
 ]
-
-
-def usage_error(message: str, hint: str) -> CommandError:
-    return CommandError(message, hint=hint, exit_code=EXIT_USAGE)
 
 
 def read_file(path: Path, load: Callable[[bytes, str], _Loaded]) -> _Loaded:

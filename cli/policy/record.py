@@ -19,10 +19,10 @@ from access.callers import Context, Need, Principal
 from access.least_privilege import compare, policy_for, relocate, to_terraform
 from cli.console import note, say
 from cli.options import DataOption
-from cli.policy.inputs import ContextOption, default_context, parse_context, usage_error, user_with_policies
+from cli.policy.inputs import ContextOption, default_context, parse_context, user_with_policies
 from cli.policy.recorder import Recorded, Recorder, run_program
 from dynamo.arns import use_account
-from local.base.errors import EXIT_FAILED, CommandError
+from local.base.errors import EXIT_FAILED, CommandError, usage_error
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.clock import SystemClock
 from runtime.texts import printable

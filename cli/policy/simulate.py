@@ -25,12 +25,11 @@ from cli.policy.inputs import (
     principal_tags,
     read_file,
     read_policy,
-    usage_error,
     user_with_policies,
     warn_about,
 )
 from dynamo.arns import canonical_arn, table_arn, use_account
-from local.base.errors import EXIT_FAILED, unknown_name
+from local.base.errors import EXIT_FAILED, unknown_name, usage_error
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.start.options import checked_account
 from router.http.authorization import DEFAULT_REGION

@@ -17,10 +17,10 @@ from cli.console import note, out, say, show
 from cli.options import DataOption, JsonOption, run_by_default
 from cli.tail import LOOK_INTERVAL_S
 from cli.triggers.admin import TriggerOperator
-from cli.triggers.definitions import FunctionOptions, new_destination, new_function, wrong
+from cli.triggers.definitions import FunctionOptions, new_destination, new_function
 from cli.triggers.logs import TriggerLog, printable
 from dynamo.filters import compile_pattern
-from local.base.errors import CommandError
+from local.base.errors import CommandError, usage_error
 from local.base.invocation import TRIZONE
 from local.base.processes import wait_for_end
 from local.base.signals import StopRequests
@@ -90,7 +90,7 @@ def add(
     """
     operator = TriggerOperator(ClusterFolder(data))
     if tumbling and lanes > 1:
-        raise wrong("a tumbling window requires a single lane", "omit --lanes or --tumbling-window")
+        raise usage_error("a tumbling window requires a single lane", "omit --lanes or --tumbling-window")
     defined = new_function(operator, function, FunctionOptions(name, timeout, root, python, tuple(env or ()), role))
     destination = new_destination(operator, on_failure)
     request: Json = {
@@ -241,7 +241,7 @@ def _filter(pattern: str) -> Json:
     try:
         compile_pattern(pattern)
     except ValueError as error:
-        raise wrong(f"--filter: {error}", """use a pattern such as '{"eventName": ["INSERT"]}'""") from error
+        raise usage_error(f"--filter: {error}", """use a pattern such as '{"eventName": ["INSERT"]}'""") from error
     return {"Pattern": pattern}
 
 
@@ -256,7 +256,7 @@ def _check_import(operator: TriggerOperator, function: FunctionSettings, region:
     hint = "fix the function, or add it anyway with --no-check"
     if "ModuleNotFoundError" in failure.reason or "ImportError" in failure.reason:
         hint = "set --root to the project directory, or --python to an interpreter that has the required packages"
-    raise wrong(printable(failure.reason), hint)
+    raise usage_error(printable(failure.reason), hint)
 
 
 def _age(age_ms: int) -> str:

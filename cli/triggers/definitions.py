@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 from pydantic import ValidationError
 
 from cli.triggers.admin import TriggerOperator
-from local.base.errors import EXIT_USAGE, CommandError
+from local.base.errors import usage_error
 from local.base.invocation import TRIZONE
 from services.triggers.names import Named
 from topology.settings.error_messages import reason_of
@@ -39,11 +39,6 @@ class FunctionOptions:
     role: str = ""
 
 
-def wrong(text: str, hint: str) -> CommandError:
-    """A usage error."""
-    return CommandError(text, hint=hint, exit_code=EXIT_USAGE)
-
-
 def new_function(operator: TriggerOperator, given: str, options: FunctionOptions) -> FunctionSettings | None:
     """The function to register; None if `given` is the name of a known function."""
     if ":" not in given and not given.endswith(".py"):
@@ -51,11 +46,11 @@ def new_function(operator: TriggerOperator, given: str, options: FunctionOptions
             operator.names.function(given)
         except LookupError as error:
             if not all(handler_in(given)):
-                raise wrong(str(error), _NOTATIONS) from error
+                raise usage_error(str(error), _NOTATIONS) from error
         else:
             if options != FunctionOptions():
                 hint = "omit --name, --timeout, --root, --python, --env and --role"
-                raise wrong(f"function {given} is already configured", hint)
+                raise usage_error(f"function {given} is already configured", hint)
             return None
     fields, natural_name = _located(given, options.root)
     name = options.name or re.sub(r"[^A-Za-z0-9_]+", "-", natural_name).strip("-")[:64] or "function"
@@ -73,7 +68,9 @@ def new_function(operator: TriggerOperator, given: str, options: FunctionOptions
             is_same_file = not options.root and Path(handler_in(wanted.target)[0]).is_absolute()
             if is_same_file and known == wanted.model_copy(update={"root": known.root}):
                 return known
-            raise wrong(f"function {name} already exists with different settings", "choose another name with --name")
+            raise usage_error(
+                f"function {name} already exists with different settings", "choose another name with --name"
+            )
     return wanted
 
 
@@ -93,28 +90,30 @@ def _checked(kind: type[Named], **fields: Any) -> Named:
         first = error.errors()[0]
         # A whole mapping is not repeated: it may hold secrets.
         subject = f"{first['input']!r} " if isinstance(first["input"], str) else ""
-        raise wrong(subject + reason_of(first), f"see `{TRIZONE} trigger add --help`") from error
+        raise usage_error(subject + reason_of(first), f"see `{TRIZONE} trigger add --help`") from error
 
 
 def _located(given: str, root: str) -> tuple[dict[str, Any], str]:
     """The target and root as absolute paths, and a name that suits the function."""
     if root and not Path(root).is_dir():
-        raise wrong(f"--root: directory {root} not found", "specify the root directory for the function's imports")
+        raise usage_error(
+            f"--root: directory {root} not found", "specify the root directory for the function's imports"
+        )
     root = root and os.path.abspath(root)
     if is_url(given):
         named = re.search(r"/functions/([^/]+)/invocations", given)
         return {"target": given, "root": root}, named[1] if named else urlsplit(given).netloc
     if "://" in given:
-        raise wrong(f"invalid URL {given!r}", "use a URL such as http://127.0.0.1:9000")
+        raise usage_error(f"invalid URL {given!r}", "use a URL such as http://127.0.0.1:9000")
     source, handler = handler_in(f"{given}:handler" if given.endswith(".py") else given)
     if not source:
         hint = _NOTATIONS + ("; for a module in another directory, add --root" if given.startswith(("/", ".")) else "")
-        raise wrong(f"{given!r} does not name a handler", hint)
+        raise usage_error(f"{given!r} does not name a handler", hint)
     here = Path.cwd()
     if given.endswith((".py", f".py:{handler}")):
         path = Path(source).absolute()
         if not path.is_file():
-            raise wrong(f"file {path} not found", _NOTATIONS)
+            raise usage_error(f"file {path} not found", _NOTATIONS)
         is_below = not Path(source).is_absolute() and here in path.parent.parents and ".." not in path.parts
         if not root and is_below and not (here / "__init__.py").exists():
             root = str(here)
@@ -129,7 +128,9 @@ def _interpreter(given: str) -> str:
         return ""
     found = shutil.which(Path(given, "bin", "python") if Path(given).is_dir() else given)
     if found is None:
-        raise wrong(f"--python: interpreter {given} not found", "specify a Python executable or a virtual environment")
+        raise usage_error(
+            f"--python: interpreter {given} not found", "specify a Python executable or a virtual environment"
+        )
     # Symbolic links are kept: that is how an interpreter finds its virtual environment.
     return os.path.abspath(found)
 
@@ -139,7 +140,7 @@ def _variables(given: tuple[str, ...]) -> dict[str, str]:
     for entry in given:
         name, has_value, value = entry.partition("=")
         if not has_value and name not in os.environ:
-            raise wrong(
+            raise usage_error(
                 f"--env: {name!r} has no value and is not set in this shell", "specify a value, such as --env STAGE=dev"
             )
         variables[name] = value if has_value else os.environ[name]

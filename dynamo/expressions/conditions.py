@@ -61,7 +61,7 @@ class _Level:
     def add(self, node: ConditionNode, *, grouped: bool) -> None:
         """Append a term to the current AND."""
         self.group_only = grouped and self.is_empty()
-        self.terms.append(_negation(node) if self.negated else node)
+        self.terms.append(negation(node) if self.negated else node)
         self.negated = self.prefixed = False
 
     def end_alternative(self) -> None:
@@ -229,7 +229,7 @@ class ConditionParser(Parser):
         self._calls_taken = len(self.calls)
 
 
-def _negation(node: ConditionNode) -> ConditionNode:
+def negation(node: ConditionNode) -> ConditionNode:
     """Negate `node`. Two NOTs cancel out, so a chain of them does not deepen the tree."""
     return node.part if isinstance(node, Not) else Not(node)
 

@@ -7,6 +7,7 @@ checked later, by dynamo.expressions.
 from __future__ import annotations
 
 from dynamo.errors import validation
+from dynamo.expressions.conditions import negation
 from dynamo.expressions.error_texts import operand_count
 from dynamo.expressions.nodes import (
     And,
@@ -15,7 +16,6 @@ from dynamo.expressions.nodes import (
     Comparison,
     ConditionNode,
     In,
-    Not,
     Operand,
     Or,
     Path,
@@ -95,7 +95,7 @@ class ConditionCompiler:
                 message = "The arguments to AND/OR must be Expressions"
                 return _joined(operator, [self._condition(operand, message) for operand in operands])
             case tree.Operation("not", (operand,)):
-                return _negated(self._condition(operand, "The argument to NOT must be a Type or Expression"))
+                return negation(self._condition(operand, "The argument to NOT must be a Type or Expression"))
             case tree.Operation("between", (subject, low, high)):
                 return Between(self.operand(subject), self.operand(low), self.operand(high))
             case tree.Operation("in", (subject, candidates)):
@@ -128,7 +128,7 @@ class ConditionCompiler:
             )
         condition = self._condition(left, "")
         equal = self._equals(condition, right)
-        return equal if operator == "=" else _negated(equal)
+        return equal if operator == "=" else negation(equal)
 
     def _equals(self, condition: ConditionNode, other: tree.Expression) -> ConditionNode:
         if not is_literal(other):
@@ -139,20 +139,20 @@ class ConditionCompiler:
             second = self._condition(other, "")
             return _joined(
                 "or",
-                [_joined("and", [condition, second]), _joined("and", [_negated(condition), _negated(second)])],
+                [_joined("and", [condition, second]), _joined("and", [negation(condition), negation(second)])],
             )
         if isinstance(other, tree.Literal) and other.kind == "BOOL":
-            return condition if other.text == "true" else _negated(condition)
+            return condition if other.text == "true" else negation(condition)
         operand = self.operand(other)
         if is_literal(other):
             # A condition never equals a literal of another type, so the result is always false.
-            return _joined("and", [condition, _negated(condition)])
+            return _joined("and", [condition, negation(condition)])
         true, false = self.value({"BOOL": True}), self.value({"BOOL": False})
         return _joined(
             "or",
             [
                 _joined("and", [condition, Comparison("=", operand, true)]),
-                _joined("and", [_negated(condition), Comparison("=", operand, false)]),
+                _joined("and", [negation(condition), Comparison("=", operand, false)]),
             ],
         )
 
@@ -187,10 +187,6 @@ def _is_condition(expression: tree.Expression) -> bool:
         case tree.Call(name):
             return name in _FUNCTIONS
     return False
-
-
-def _negated(node: ConditionNode) -> ConditionNode:
-    return node.part if isinstance(node, Not) else Not(node)
 
 
 def _joined(operator: str, parts: list[ConditionNode]) -> ConditionNode:

@@ -34,6 +34,10 @@ class InterruptedByUser(Exception):
     """The user asked the command to end while it was waiting."""
 
 
+def usage_error(message: str, hint: str) -> CommandError:
+    return CommandError(message, hint=hint, exit_code=EXIT_USAGE)
+
+
 def unknown_name(kind: str, given: str, known: Collection[str]) -> CommandError:
     """The usage error for a node, AZ, region or other name that the cluster does not have."""
     text = f"{kind} {given!r} not found in this cluster{did_you_mean(given, known)}"

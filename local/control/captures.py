@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from local.base.errors import EXIT_USAGE, CommandError
+from local.base.errors import usage_error
 from local.control.cluster import ControlledCluster
 from local.reset.capture import Contents, read_contents
 from local.reset.changes import Position, position_of
@@ -42,7 +42,7 @@ class Captures:
         key = id(seed), region, *(one if isinstance(one, str) else id_of(one) for one in layers)
         whole = [one for one in layers if not isinstance(one, str)]
         if key not in self._seeds and len(whole) < len(layers):
-            raise _refusal("the cluster does not have these layers", "send the layers instead of their ids")
+            raise usage_error("the cluster does not have these layers", "send the layers instead of their ids")
         entry = self._seeds.pop(key, None) or (seed, applied(seed or _NO_SEED, self._actual(region), whole))
         self._seeds[key] = entry
         if len(self._seeds) > SEEDS_CACHED_MAX:
@@ -67,17 +67,17 @@ class Captures:
     def capture(self, region: str, faults: frozenset[int]) -> Json:
         """The layer since `watch`."""
         if not self._position:
-            raise _refusal("there is nothing to capture", "call watch first")
+            raise usage_error("there is nothing to capture", "call watch first")
         if faults - self._faults:
-            raise _refusal("a fault cannot outlast a test", "inject it in a test, or in a fixture of function scope")
+            raise usage_error("a fault cannot outlast a test", "inject it in a test, or in a fixture of function scope")
         layer = Layer()
         if (position := self._positions()) != self._position or not (all(position) or faults):
             if self._contents is None:
-                raise _refusal("tables cannot be captured during a fault", "set the fixture up before the fault")
+                raise usage_error("tables cannot be captured during a fault", "set the fixture up before the fault")
             before, after = self._contents, self._read(self._actual(region), {})
             if others := sorted(after.others - before.others):
                 hint = "create that in a test, or in a fixture of function scope"
-                raise _refusal(f"a reset cannot restore {', '.join(others)}", hint)
+                raise usage_error(f"a reset cannot restore {', '.join(others)}", hint)
             layer = difference(before.tables, after.tables, self._since_s)
             self._position, self._contents, self._since_s = position, after, SystemClock().wall_ms() / 1000
         return {"id": id_of(layer), "layer": [change.model_dump(mode="json") for change in layer]}
@@ -91,7 +91,3 @@ class Captures:
     def _read(self, region: str, known: Mapping[Place, Items]) -> Contents:
         self._settle()
         return read_contents({cluster.folder: cluster.api() for cluster in self._clusters}, region, known)
-
-
-def _refusal(message: str, hint: str) -> CommandError:
-    return CommandError(message, hint=hint, exit_code=EXIT_USAGE)

@@ -11,7 +11,7 @@ from hashlib import sha256
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from local.base.errors import EXIT_USAGE, CommandError
+from local.base.errors import usage_error
 from local.seed.files import FILES_MAX, find_files
 from local.seed.inputs import version_of
 from local.seed.model import Seed
@@ -44,9 +44,9 @@ def store(seed: Sequence[str | Upload], directory: Path, *, takes_paths: bool) -
     """The seed's source, after its uploads have been written below `directory`. Raises CommandError."""
     uploads = {number: _unpacked(one) for number, one in enumerate(seed) if not isinstance(one, str)}
     if len(uploads) < len(seed) and not takes_paths:
-        raise _refusal("this cluster does not read seeds from paths", "send the files' names and content")
+        raise usage_error("this cluster does not read seeds from paths", "send the files' names and content")
     if sum(len(files) for _, files in uploads.values()) > FILES_MAX:
-        raise _refusal(f"a seed can have at most {FILES_MAX} files", "specify a smaller directory")
+        raise usage_error(f"a seed can have at most {FILES_MAX} files", "specify a smaller directory")
     home = directory.absolute() / sha256(json.dumps(seed).encode()).hexdigest()[:16]
     if uploads and not home.exists():
         # An upload that fails must not be taken for a complete one by the next request.
@@ -67,14 +67,14 @@ def _unpacked(upload: Upload) -> tuple[list[str], dict[str, str]]:
         return [str(_relative(path))], files
     files = {name: content for name, content in upload.items() if isinstance(content, str)}
     if len(files) < len(upload):
-        raise _refusal("the content of a seed's file must be a string", "send the content in Base64")
+        raise usage_error("the content of a seed's file must be a string", "send the content in Base64")
     return sorted({_relative(name).parts[0] for name in files}), files
 
 
 def _relative(name: str) -> PurePosixPath:
     relative = PurePosixPath(name)
     if relative.is_absolute() or ".." in relative.parts or not relative.parts or "\0" in name:
-        raise _refusal(f"the seed's file name {name!r} must be a relative path without ..", "")
+        raise usage_error(f"the seed's file name {name!r} must be a relative path without ..", "")
     return relative
 
 
@@ -98,15 +98,13 @@ def keep_only(paths: Sequence[Path], directory: Path) -> None:
 
 def _write(upload: Mapping[str, str], directory: Path) -> None:
     if not upload:
-        raise _refusal("an element of the seed has no files", "check that the directory contains seed files")
+        raise usage_error("an element of the seed has no files", "check that the directory contains seed files")
     for name, content in upload.items():
         relative = _relative(name)
         try:
             (directory / relative).parent.mkdir(parents=True, exist_ok=True)
             (directory / relative).write_bytes(b64decode(content, validate=True))
         except (ValueError, FileExistsError, IsADirectoryError, NotADirectoryError) as error:
-            raise _refusal(f"cannot store the seed's file {name!r}: {error}", "send its content in Base64") from error
-
-
-def _refusal(message: str, hint: str) -> CommandError:
-    return CommandError(message, hint=hint, exit_code=EXIT_USAGE)
+            raise usage_error(
+                f"cannot store the seed's file {name!r}: {error}", "send its content in Base64"
+            ) from error

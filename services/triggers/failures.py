@@ -8,11 +8,11 @@ from __future__ import annotations
 import asyncio
 import uuid
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from pathlib import Path
 
 import orjson
 
+from access.keys import iso_time
 from runtime.files import write_atomically
 from runtime.json_type import Json
 from services.jobs.table import Job
@@ -53,17 +53,12 @@ def _write(path: Path, message: Json) -> None:
     write_atomically(path, orjson.dumps(message).decode() + "\n", mode=0o600)
 
 
-def utc_time(at_ms: int) -> str:
-    """As Lambda writes times: `2020-07-30T17:05:00Z`."""
-    return f"{datetime.fromtimestamp(at_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
-
-
 def _message(job: Job, discarded: Discarded, now_ms: int) -> Json:
     first, last = discarded.records[0], discarded.records[-1]
     response = {"statusCode": 200, "executedVersion": "$LATEST", "functionError": "Unhandled"}
     return {
         "version": "1.0",
-        "timestamp": utc_time(now_ms),
+        "timestamp": iso_time(now_ms),
         "requestContext": {
             "requestId": str(uuid.uuid4()),
             "functionArn": job.spec["FunctionArn"],
@@ -75,8 +70,8 @@ def _message(job: Job, discarded: Discarded, now_ms: int) -> Json:
             "shardId": discarded.shard_id,
             "startSequenceNumber": str(first.number),
             "endSequenceNumber": str(last.number),
-            "approximateArrivalOfFirstRecord": utc_time(first.written_ms),
-            "approximateArrivalOfLastRecord": utc_time(last.written_ms),
+            "approximateArrivalOfFirstRecord": iso_time(first.written_ms),
+            "approximateArrivalOfLastRecord": iso_time(last.written_ms),
             "batchSize": 0 if discarded.event else len(discarded.records),
             "streamArn": job.spec["EventSourceArn"],
         },

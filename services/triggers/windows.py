@@ -16,12 +16,13 @@ from typing import Final
 
 import orjson
 
+from access.keys import iso_time
 from dynamo.errors import DynamoError
 from runtime.clock import Clock
 from runtime.json_type import Json
 from services.jobs.table import Job
 from services.triggers.batches import DeliveryFailure, DeliveryPolicy, Record, pause_s, reported_failure
-from services.triggers.failures import Discarded, utc_time
+from services.triggers.failures import Discarded
 from services.triggers.status import TriggerStatus
 from services.triggers.window_states import WindowStates
 
@@ -165,7 +166,7 @@ class ShardWindow:
                 self._postpone(f"cannot notify the failure destination: {error}")
                 return
             windows.status.finished(self)
-            windows.status.error(f"the window from {utc_time(window.start_ms)} was discarded: {self._last_reason}")
+            windows.status.error(f"the window from {iso_time(window.start_ms)} was discarded: {self._last_reason}")
         else:
             result = await windows.invoke(event)
             windows.status.fields["calls"] += 1
@@ -212,7 +213,7 @@ class ShardWindow:
         return orjson.dumps(
             {
                 "Records": [orjson.Fragment(record.body) for record in batch],
-                "window": {"start": utc_time(window.start_ms), "end": utc_time(window.end_ms)},
+                "window": {"start": iso_time(window.start_ms), "end": iso_time(window.end_ms)},
                 "state": orjson.Fragment(self._state),
                 "shardId": self._shard_id,
                 "eventSourceARN": self._windows.job.spec["EventSourceArn"],
