@@ -47,7 +47,7 @@ def limited(knobs: Knobs) -> Iterator[None]:
             (copying, "OBJECT_BYTES"): knobs.object_bytes,
             (shipping, "RUN_BYTES"): 4 * knobs.object_bytes,
             (raw_pages, "PAGE_ITEMS_MAX"): 3,
-            (trimming, "AWAY_BYTES_MAX"): knobs.object_bytes,
+            (trimming, "UNREACHABLE_BYTES_MAX"): knobs.object_bytes,
             (receipts, "ENTRIES_MAX"): 4,
             (chain, "MERGED_RUNS"): 3,
         }

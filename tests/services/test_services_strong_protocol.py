@@ -73,7 +73,7 @@ async def disturb(world: World, until_s: float) -> None:
         world.mishap_rate = rng.choice((0, 0.01, 0.05))
         world.cut = rng.sample([{0, 1}, {0, 2}, {1, 2}], rng.randrange(3))
         if rng.random() < 0.3:
-            seat = rng.choice(world.replica_seats)
+            seat = rng.choice(world.replica_members)
             world.routers[seat][0] = world.process(seat)
         await asyncio.sleep(rng.uniform(0.1, 5))
     world.mishap_rate, world.cut = 0, []
@@ -81,11 +81,11 @@ async def disturb(world: World, until_s: float) -> None:
 
 async def disturbed_run(world: World) -> dict[bytes, str]:
     clients, until_s = Clients(world), world.clock.now_s + 60
-    for seat in world.replica_seats:
+    for seat in world.replica_members:
         world.start(world.keep(seat))
-    await asyncio.gather(disturb(world, until_s), *[clients.work(seat, until_s) for seat in world.replica_seats * 3])
+    await asyncio.gather(disturb(world, until_s), *[clients.work(seat, until_s) for seat in world.replica_members * 3])
     await asyncio.sleep(10)
-    *survivors, lost = world.rng.sample(world.replica_seats, len(world.replica_seats))
+    *survivors, lost = world.rng.sample(world.replica_members, len(world.replica_members))
     world.lose(lost)
     for seat in survivors:
         assert await append(world, seat, b"last") == "OK"
@@ -185,7 +185,7 @@ def test_a_strong_read_settles_the_last_entry_without_its_proposer_and_outbids_n
 @pytest.mark.slow
 def test_a_replica_that_was_away_for_long_catches_up(has_witness: bool) -> None:
     async def scenario() -> None:
-        for seat in world.replica_seats:
+        for seat in world.replica_members:
             world.start(world.keep(seat))
         world.lose(1)
         for key in KEYS:
@@ -227,7 +227,7 @@ def test_a_replica_looks_seldom_at_a_journal_that_nobody_writes() -> None:
     looks: list[pb.JournalReply] = []
 
     async def follow() -> None:
-        looks.append(await roles.quorum.ask(1, pb.JournalRequest()))
+        looks.append(await roles.quorum.call(1, pb.JournalRequest()))
 
     async def looks_a_second(after_s: float) -> int:
         await asyncio.sleep(after_s)

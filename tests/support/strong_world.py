@@ -37,7 +37,7 @@ class World:
 
     def __init__(self, seed: int = 0, *, has_witness: bool = False) -> None:
         self.rng, self.clock = random.Random(seed), ManualClock()
-        self.replica_seats = [0, 1] if has_witness else [0, 1, 2]
+        self.replica_members = [0, 1] if has_witness else [0, 1, 2]
         self.rows: list[dict[str, bytes]] = [{}, {}, {}]
         # By seat and key, the version and the item.
         self.items: list[dict[bytes, tuple[bytes, bytes]]] = [{}, {}, {}]
@@ -52,10 +52,10 @@ class World:
         self._numbers = count(1)
         self._errors: list[BaseException] = []
         self.loop = VirtualLoop(self._later, self.clock, self._errors.append)
-        self.routers = [[self.process(seat), self.process(seat)] for seat in self.replica_seats]
+        self.routers = [[self.process(seat), self.process(seat)] for seat in self.replica_members]
         for seat in range(3):
             self.answer(seat, pb.JournalRequest(open=True))
-        for seat in self.replica_seats:
+        for seat in self.replica_members:
             self.answer(seat, pb.JournalRequest(news=pb.JournalHead(applied_slot=BASE_SLOT)))
 
     def _later(self, delay_s: float, action: Callable[[], None]) -> None:
@@ -157,14 +157,14 @@ class World:
                 await roles.learner.save()
             heads = deepcopy(roles.quorum.heads)
             heads[seat].size_bytes = 1 << 40
-            news = pb.JournalHead(trimmed_slot=slot_to_trim(heads, self.replica_seats, ()))
+            news = pb.JournalHead(trimmed_slot=slot_to_trim(heads, self.replica_members, ()))
             roles.quorum.broadcast(pb.JournalRequest(news=news))
 
 
 class _Site:
     def __init__(self, world: World, seat: int) -> None:
-        self._world, self.seat, self.rng = world, seat, world.rng
-        self.replica_seats: Sequence[int] = world.replica_seats
+        self._world, self.own_index, self.rng = world, seat, world.rng
+        self.replica_members: Sequence[int] = world.replica_members
 
     def now_s(self) -> float:
         return self._world.clock.now_s
@@ -181,23 +181,23 @@ class _Site:
 
         if self._world.seconds_per_mib:
             await asyncio.sleep(self._world.seconds_per_mib * size_bytes / (1 << 20))
-        return await self._world.call(self.seat, seat, serve)
+        return await self._world.call(self.own_index, seat, serve)
 
-    async def ask(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
+    async def call(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
         return await self._at(seat, lambda: self._world.answer(seat, request), request.accept.size_bytes)
 
     async def submit(self, seat: int, submission: pb.Submission) -> pb.SubmissionReply:
         proposer = self._world.routers[seat][self._world.has_mishap()].proposer
         timeout_s = submission.patience_ms / 1000 + 0.25
         try:
-            return await self._world.call(self.seat, seat, lambda: proposer.serve(submission), timeout_s)
+            return await self._world.call(self.own_index, seat, lambda: proposer.serve(submission), timeout_s)
         except DynamoError:
             return pb.SubmissionReply(results=[data_pb2.Result(status=data_pb2.UNKNOWN)] * len(submission.writes))
 
     async def try_writes(self, writes: Sequence[data_pb2.Operation]) -> dict[int, pb.TriedWrite]:
         world, size_bytes = self._world, sum(len(one.item) for one in writes)
         items = await self._at(
-            self.seat, lambda: {one.key: world.item(self.seat, one.key) for one in writes}, size_bytes
+            self.own_index, lambda: {one.key: world.item(self.own_index, one.key) for one in writes}, size_bytes
         )
         tried = {}
         for write in writes[: len(writes) if world.seconds_per_mib else self.rng.choice((1, len(writes), len(writes)))]:
@@ -207,7 +207,7 @@ class _Site:
         return tried
 
     async def merge(self, rows: data_pb2.VersionedRows) -> None:
-        await self._at(self.seat, lambda: self._world.merge(self.seat, rows), rows.ByteSize())
+        await self._at(self.own_index, lambda: self._world.merge(self.own_index, rows), rows.ByteSize())
 
     async def copy_page(self, seat: int, request: pb.CopyRequest) -> pb.CopyPage:
         items = await self._at(seat, self._world.items[seat].copy)

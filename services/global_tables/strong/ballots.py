@@ -12,12 +12,12 @@ from topology.base.journals import BASE_SLOT
 from wire import journal_pb2 as pb
 
 
-async def win_ballot(quorum: Quorum, seat: int, *, seals: bool = False) -> tuple[int, pb.JournalEntry | None]:
+async def win_ballot(quorum: Quorum, member_index: int, *, seals: bool = False) -> tuple[int, pb.JournalEntry | None]:
     """Run Paxos phase 1 with a new ballot, and get the journal's last entry chosen under that ballot.
 
     Returns the ballot and that entry, which is None if the journal is empty.
     """
-    ballot = (quorum.ballot // MEMBER_COUNT + 1) * MEMBER_COUNT + seat
+    ballot = (quorum.ballot // MEMBER_COUNT + 1) * MEMBER_COUNT + member_index
     promises = await quorum.majority(pb.JournalRequest(prepare=ballot, seals=seals))
     last_slot = max(promise.head.last.slot for promise in promises)
     if last_slot == BASE_SLOT:

@@ -66,8 +66,10 @@ class ClusterSite:
         self._tasks = tasks
         self._own_id = table.global_table.own_id
         self._members = ordered_members(table.global_table)
-        self.seat = [member.id for member in self._members].index(self._own_id)
-        self.replica_seats: Sequence[int] = [seat for seat, one in enumerate(self._members) if not one.is_witness]
+        self.own_index = [member.id for member in self._members].index(self._own_id)
+        self.replica_members: Sequence[int] = [
+            member_index for member_index, one in enumerate(self._members) if not one.is_witness
+        ]
         self.rng = rng
 
     def _current(self) -> TableInfo:
@@ -91,15 +93,15 @@ class ClusterSite:
     def start(self, work: Coroutine[Any, Any, None]) -> None:
         self._tasks.start(f"journal:{self._table.table_id}", work)
 
-    async def ask(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
-        if seat != self.seat:
-            return await call_acceptor(self._cluster, self._table.region, self._members[seat], request)
+    async def call(self, member_index: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
+        if member_index != self.own_index:
+            return await call_acceptor(self._cluster, self._table.region, self._members[member_index], request)
         body = serialize_for(request, self._own_id)
         return pb.JournalReply.FromString(await call_local_acceptor(self._cluster, self._own_id, body, issued_at))
 
-    async def submit(self, seat: int, submission: pb.Submission) -> pb.SubmissionReply:
+    async def submit(self, member_index: int, submission: pb.Submission) -> pb.SubmissionReply:
         """Send a submission to a member's proposer. A failed call yields UNKNOWN or UNAVAILABLE results."""
-        member = self._members[seat]
+        member = self._members[member_index]
         submission.table_name, submission.receiver_id = self._table.name, member.id
         try:
             table = self._current()
@@ -146,8 +148,8 @@ class ClusterSite:
     async def merge(self, rows: data_pb2.VersionedRows) -> None:
         await merge(self._cluster, self._current(), rows)
 
-    async def copy_page(self, seat: int, request: pb.CopyRequest) -> pb.CopyPage:
-        member = self._members[seat]
+    async def copy_page(self, member_index: int, request: pb.CopyRequest) -> pb.CopyPage:
+        member = self._members[member_index]
         request.table_name, request.receiver_id = self._table.name, member.id
         body = request.SerializeToString()
         return pb.CopyPage.FromString(await self._cluster.regions.call(self._table.region, member.region, COPY, body))

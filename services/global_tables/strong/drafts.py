@@ -88,9 +88,9 @@ class Draft:
         return len(tried)
 
     def _record(self, write: data_pb2.Operation, result: data_pb2.Result) -> None:
-        seat = self._origins[write.request_id]
+        member_index = self._origins[write.request_id]
         self._entry.request_ids.append(write.request_id)
-        self._entry.issued_at[seat] = max(self._entry.issued_at[seat], write.issued_at)
+        self._entry.issued_at[member_index] = max(self._entry.issued_at[member_index], write.issued_at)
         self._body.verdicts.append(result)
         self.results[write.request_id] = result
 

@@ -47,7 +47,7 @@ class _Write:
     deadline_s: float
     ended: Callable[[WriteOutcome], None]
     in_doubt: bool = False
-    has_verdict: bool = False
+    has_result: bool = False
 
     def give_up(self, failure: Failure) -> None:
         self.ended(Failure.UNKNOWN if self.in_doubt else failure)
@@ -69,7 +69,7 @@ class _Write:
             case data_pb2.OVERLOADED:
                 self.give_up(Failure.OVERLOADED)
             case _:
-                self.has_verdict = True
+                self.has_result = True
                 self.ended(result)
         return True
 
@@ -150,7 +150,7 @@ class Forwarder:
                 self._add_carrier(lane)
                 await self._carry(batch)
                 # A refusal is quick, but it means that the proposer's queue is too long already.
-                is_served = any(write.has_verdict for write in batch)
+                is_served = any(write.has_result for write in batch)
                 seconds = self._site.now_s() - began_s if is_served else max(lane.carry_s, self._site.timeout_s())
                 lane.carry_s += (seconds - lane.carry_s) / lane.carriers_max
         finally:
@@ -175,9 +175,9 @@ class Forwarder:
         ):
             return writes
         while writes := self._drop_expired(writes):
-            issued_at = max(quorum.heads[site.seat].base_time, *(write.operation.issued_at for write in writes))
+            issued_at = max(quorum.heads[site.own_index].base_time, *(write.operation.issued_at for write in writes))
             try:
-                head = (await quorum.ask(site.seat, pb.JournalRequest(), issued_at)).head
+                head = (await quorum.call(site.own_index, pb.JournalRequest(), issued_at)).head
             except DynamoError:
                 head = pb.JournalHead()
             if head.applied_slot:
@@ -199,8 +199,11 @@ class Forwarder:
         """
         site, rival = self._site, failed_ballot % MEMBER_COUNT
         if not failed_ballot or self._preempted.setdefault(rival, failed_ballot) >= failed_ballot:
-            return site.seat
-        return next((seat for seat in site.replica_seats if seat not in (site.seat, rival)), site.seat)
+            return site.own_index
+        return next(
+            (member_index for member_index in site.replica_members if member_index not in (site.own_index, rival)),
+            site.own_index,
+        )
 
     async def _carry(self, writes: list[_Write]) -> None:
         site, quorum = self._site, self._quorum
@@ -216,21 +219,21 @@ class Forwarder:
                 time_left_ms = math.ceil(1000 * (writes[0].deadline_s - site.now_s()))
             ballot = quorum.ballot
             failed_ballot = ballot if ballot % MEMBER_COUNT == failed_member else 0
-            seat = self._successor(ballot) if ballot == failed_ballot else ballot % MEMBER_COUNT
+            member_index = self._successor(ballot) if ballot == failed_ballot else ballot % MEMBER_COUNT
             submission = pb.Submission(
-                origin_seat=site.seat,
+                origin_seat=site.own_index,
                 writes=[write.operation for write in writes],
                 after_slot=after_slot,
                 failed_ballot=failed_ballot,
                 time_left_ms=max(0, time_left_ms),
                 patience_ms=int(1000 * max(RETRY_S, min(site.timeout_s(), writes[-1].deadline_s - site.now_s()))),
             )
-            reply = await site.submit(seat, submission)
+            reply = await site.submit(member_index, submission)
             quorum.observe(reply.ballot, reply.chosen)
             left = [
                 write for write, result in zip(writes, reply.results, strict=True) if not write.handle_result(result)
             ]
-            if not reply.is_serving and seat != site.seat:
+            if not reply.is_serving and member_index != site.own_index:
                 failed_member = ballot % MEMBER_COUNT
                 if failed_ballot:
                     self._preempted[failed_member] = failed_ballot

@@ -27,7 +27,7 @@ async def close_journal(cluster: Cluster, source_region: str, member: catalog_pb
 async def has_base(cluster: Cluster, table: TableInfo) -> bool:
     """Whether the local replica has the base: the data that the table held when it became global."""
     roles = roles_of(cluster, table)
-    return (await roles.quorum.ask(roles.site.seat, pb.JournalRequest())).head.applied_slot >= BASE_SLOT
+    return (await roles.quorum.call(roles.site.own_index, pb.JournalRequest())).head.applied_slot >= BASE_SLOT
 
 
 async def try_to_catch_up(cluster: Cluster, table: TableInfo) -> None:

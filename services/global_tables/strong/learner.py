@@ -33,7 +33,7 @@ class Learner:
     @property
     def applied_slot(self) -> int:
         """The highest slot that the local replica is known to have applied."""
-        return max(self._applied_slot, self._quorum.heads[self._site.seat].applied_slot)
+        return max(self._applied_slot, self._quorum.heads[self._site.own_index].applied_slot)
 
     async def apply(self, entries: Sequence[pb.JournalEntry]) -> None:
         """Merge chosen entries into the replica. They must follow the applied slot without a gap."""
@@ -53,7 +53,7 @@ class Learner:
             async with self._lock:
                 if self.applied_slot + 1 < slot:
                     # Refresh the applied slot, because another process may have applied these entries.
-                    await self._quorum.ask(self._site.seat, pb.JournalRequest())
+                    await self._quorum.call(self._site.own_index, pb.JournalRequest())
                 if self.applied_slot < slot:
                     await self.step()
 
@@ -61,7 +61,7 @@ class Learner:
         """Apply one page of entries. At least one chosen entry must be unapplied. Raises Trimmed."""
         after_slot, chosen = self.applied_slot, self._quorum.chosen
         read = pb.JournalRead(after_slot=after_slot, until_slot=chosen.slot, with_bodies=True)
-        own = await self._quorum.ask(self._site.seat, pb.JournalRequest(read=read))
+        own = await self._quorum.call(self._site.own_index, pb.JournalRequest(read=read))
         entries = []
         for slot, entry in enumerate(own.entries, after_slot + 1):
             # Earlier entries of the chosen entry's ballot are chosen too. Entries of other ballots need a majority
@@ -75,7 +75,11 @@ class Learner:
         """Copy the items of a replica that has applied all trimmed entries. Raises Trimmed if there is none."""
         heads = self._quorum.heads
         needed_slot = max(self.applied_slot + 1, *(head.trimmed_slot for head in heads))
-        sources = [seat for seat in self._site.replica_seats if heads[seat].applied_slot >= needed_slot]
+        sources = [
+            member_index
+            for member_index in self._site.replica_members
+            if heads[member_index].applied_slot >= needed_slot
+        ]
         if not sources:
             raise Trimmed
         # Choose at random, because the most advanced replica may have failed since it last reported.
@@ -103,4 +107,4 @@ class Learner:
     async def save(self, *, is_complete: bool = False) -> None:
         """Store the applied slot in the local acceptor, which reports it to the other members."""
         news = pb.JournalHead(applied_slot=self.applied_slot, is_complete=is_complete)
-        await self._quorum.ask(self._site.seat, pb.JournalRequest(news=news))
+        await self._quorum.call(self._site.own_index, pb.JournalRequest(news=news))

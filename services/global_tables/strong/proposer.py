@@ -135,15 +135,15 @@ class Proposer:
 
         No region loses the same key twice in a row. Otherwise a closer region could monopolize an item.
         """
-        seat = new.submission.origin_seat
-        others = [one.keys for one in (*self._taken, *self._waiting) if one.submission.origin_seat != seat]
+        member_index = new.submission.origin_seat
+        others = [one.keys for one in (*self._taken, *self._waiting) if one.submission.origin_seat != member_index]
         met = {key for keys in others for key in keys & new.keys}
         for key in sorted(new.keys):
-            if (seat, key) in self._losses:
-                del self._losses[seat, key]
+            if (member_index, key) in self._losses:
+                del self._losses[member_index, key]
             elif key in met:
                 new.contested_keys.add(key)
-                self._losses[seat, key] = None
+                self._losses[member_index, key] = None
         new.keys -= new.contested_keys
         while len(self._losses) > LOSSES_MAX:
             del self._losses[next(iter(self._losses))]
@@ -186,7 +186,7 @@ class Proposer:
 
     def _resign(self, reason: str, since_s: float) -> None:
         if self._ballot:
-            log.info("journal_proposer_ended", seat=self._site.seat, ballot=self._ballot, reason=reason)
+            log.info("journal_proposer_ended", seat=self._site.own_index, ballot=self._ballot, reason=reason)
         self._ballot, self._receipts = 0, Receipts()
         # Back off at random. Two regions that can reach only the third would otherwise preempt each other forever.
         pause_s = min(RETRY_S + RIVAL_ROUND_TRIPS * self._quorum.round_trip_s, self._site.timeout_s() / 2)
@@ -194,7 +194,7 @@ class Proposer:
 
     def _may_take_over(self) -> bool:
         ballot = self._quorum.ballot
-        is_own = ballot % MEMBER_COUNT == self._site.seat
+        is_own = ballot % MEMBER_COUNT == self._site.own_index
         return any(is_own or one.submission.failed_ballot >= ballot for one in self._waiting)
 
     async def _take_over(self) -> bool:
@@ -208,7 +208,7 @@ class Proposer:
         await self._learner.catch_up(quorum.chosen.slot)
         if not self._may_take_over():
             return False
-        ballot, last = await win_ballot(quorum, site.seat)
+        ballot, last = await win_ballot(quorum, site.own_index)
         receipts = Receipts(last.forgotten if last else None)
         while last and receipts.last_slot < last.slot:
             for entry in await quorum.read(receipts.last_slot, last.slot, with_bodies=False):
@@ -218,7 +218,7 @@ class Proposer:
         receipts.evict(site.now_s())
         await self._learner.catch_up(receipts.last_slot)
         self._ballot, self._receipts, self._served_s = ballot, receipts, site.now_s()
-        log.info("journal_proposer_began", seat=site.seat, ballot=ballot, slot=receipts.last_slot)
+        log.info("journal_proposer_began", seat=site.own_index, ballot=ballot, slot=receipts.last_slot)
         return True
 
     def _draft(self) -> Draft:

@@ -59,11 +59,11 @@ class Quorum:
         if chosen.slot > self.chosen.slot:
             self.chosen = pb.SlotBallot(slot=chosen.slot, ballot=chosen.ballot)
 
-    async def ask(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
-        reply = await self._site.ask(seat, request, issued_at)
+    async def call(self, member_index: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
+        reply = await self._site.call(member_index, request, issued_at)
         if not reply.head.is_open:
             raise service_unavailable("The journal of the table is not open")
-        head = self.heads[seat] = reply.head
+        head = self.heads[member_index] = reply.head
         self.observe(head.promised, head.chosen)
         if sum(other.last == head.last for other in self.heads) >= MAJORITY:
             self.observe(0, head.last)
@@ -72,25 +72,25 @@ class Quorum:
     def broadcast(self, request: pb.JournalRequest) -> asyncio.Queue[pb.JournalReply | None]:
         """Send a request to all acceptors. The queue receives each reply, or None for a failure or a refusal."""
         replies: asyncio.Queue[pb.JournalReply | None] = asyncio.Queue(MEMBER_COUNT)
-        for seat in range(MEMBER_COUNT):
-            self._site.start(self._deliver(seat, request, replies))
+        for member_index in range(MEMBER_COUNT):
+            self._site.start(self._deliver(member_index, request, replies))
         return replies
 
     async def _deliver(
-        self, seat: int, request: pb.JournalRequest, replies: asyncio.Queue[pb.JournalReply | None]
+        self, member_index: int, request: pb.JournalRequest, replies: asyncio.Queue[pb.JournalReply | None]
     ) -> None:
-        if self._in_flight_bytes[seat] >= IN_FLIGHT_BYTES_MAX:
+        if self._in_flight_bytes[member_index] >= IN_FLIGHT_BYTES_MAX:
             replies.put_nowait(None)
             return
         size_bytes = CALL_BYTES + request.accept.size_bytes
-        self._in_flight_bytes[seat] += size_bytes
+        self._in_flight_bytes[member_index] += size_bytes
         try:
-            reply = await self.ask(seat, request)
+            reply = await self.call(member_index, request)
             replies.put_nowait(None if reply.is_refused else reply)
         except DynamoError:
             replies.put_nowait(None)
         finally:
-            self._in_flight_bytes[seat] -= size_bytes
+            self._in_flight_bytes[member_index] -= size_bytes
 
     async def majority(self, request: pb.JournalRequest) -> list[pb.JournalReply]:
         """Send a request to all acceptors, and return the first two replies that are not refusals."""

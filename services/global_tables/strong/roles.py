@@ -25,11 +25,11 @@ class Roles:
 
     async def seal(self) -> None:
         """Seal the journal, and wait until this replica has applied all of it. Idempotent. Raises DynamoError."""
-        if (await self.quorum.ask(self.site.seat, pb.JournalRequest())).head.is_complete:
+        if (await self.quorum.call(self.site.own_index, pb.JournalRequest())).head.is_complete:
             return
         # Catch up before sealing, so that writes can continue while this replica is far behind.
         await self.quorum.majority(pb.JournalRequest())
         await self.learner.catch_up(self.quorum.chosen.slot)
-        await win_ballot(self.quorum, self.site.seat, seals=True)
+        await win_ballot(self.quorum, self.site.own_index, seals=True)
         await self.learner.catch_up(self.quorum.chosen.slot)
         await self.learner.save(is_complete=True)

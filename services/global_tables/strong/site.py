@@ -29,9 +29,9 @@ RETRY_S: Final = 0.05
 class Site(Protocol):
     """The environment of one replica of one table. Each coroutine returns in bounded time or raises DynamoError."""
 
-    seat: int
+    own_index: int
     # The indexes of the members that are not witnesses.
-    replica_seats: Sequence[int]
+    replica_members: Sequence[int]
     rng: random.Random
 
     def now_s(self) -> float:
@@ -46,11 +46,11 @@ class Site(Protocol):
         """Run `work` in a background task."""
         ...
 
-    async def ask(self, seat: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
+    async def call(self, member_index: int, request: pb.JournalRequest, issued_at: int = 0) -> pb.JournalReply:
         """Call a member's acceptor. A call to the local acceptor also advances the cluster's time past `issued_at`."""
         ...
 
-    async def submit(self, seat: int, submission: pb.Submission) -> pb.SubmissionReply:
+    async def submit(self, member_index: int, submission: pb.Submission) -> pb.SubmissionReply:
         """Call a member's proposer. Never raises: a failed call yields UNKNOWN or UNAVAILABLE results."""
         ...
 
@@ -65,6 +65,6 @@ class Site(Protocol):
         """Merge rows into the local replica, in order."""
         ...
 
-    async def copy_page(self, seat: int, request: pb.CopyRequest) -> pb.CopyPage:
+    async def copy_page(self, member_index: int, request: pb.CopyRequest) -> pb.CopyPage:
         """Read a page of another replica's items, as of the time of the call or later."""
         ...
