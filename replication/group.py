@@ -49,7 +49,7 @@ class ReplicationSettings:
     shares_cores: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class ReplicaParts:
     """What one replica is made of and what it is given of the world."""
 
@@ -62,6 +62,10 @@ class ReplicaParts:
     monotonic: Callable[[], float]
     randomness: random.Random
     settings: ReplicationSettings
+
+    def use_settings(self, settings: ReplicationSettings) -> None:
+        """Change the sizes of the log and of the append window. All other settings must stay the same."""
+        self.settings = settings
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,8 +1,7 @@
-"""What replicas of one group say to each other, and the bytes it becomes.
+"""The messages between the replicas of a group, and their encoding.
 
-Made by replication.raft.leader and its bases and by snapshot, carried by replication.transport. Invariant: a message is
-complete in itself and carries its term, so that a stale one can always be told (the engine's own acknowledgements carry
-none).
+Invariant: every message of a group carries its term, so that a stale one can be recognized. pysyncobj's own
+acknowledgements carry none.
 """
 
 from __future__ import annotations
@@ -11,150 +10,184 @@ import enum
 import struct
 import zlib
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from replication.membership import Membership, from_wire, to_wire
 from wire import partition_messages, replication_pb2
 from wire.partition_messages import PartitionMessage
 
-# One log entry as the engine keeps it: payload, index, term. Payload's first byte is the engine's command type, so no
-# payload is empty.
+# Payload, index and term. The payload is never empty, because its first byte is pysyncobj's command type.
 LogEntry = tuple[bytes, int, int]
 
 
 class Kind(enum.IntEnum):
-    """Message kinds; the numbers are the wire format and never change meaning."""
+    """The kinds of messages. Their numbers are part of the wire format.
 
-    # Entries after (index, log_term). `flag`: none, it only tells of a commit, and wants no answer.
+    Numbers 11 and 12 are retired. 16, 17, 30 and 31 belong to wire.partition_messages.
+    """
+
+    # The entries that follow (`index`, `log_term`).
     APPEND = 1
-    HEARTBEAT = 2  # no position: the follower is behind the leader's log
-    # `flag` on the next two: of a replica that is being rebuilt, good for flow control and to be counted for nothing.
-    # Durable and equal to the leader's log up to `index`. `sequence` 1: routers read from this replica.
+    # Sent instead of an append to a follower whose next entry has been truncated.
+    HEARTBEAT = 2
+    # The log is synced and matches the leader's up to `index`.
     APPEND_OK = 3
-    APPEND_REJECTED = 4  # no entry (index, log_term) here; `sequence` is the hint where to go on
-    STALE_TERM = 5  # the sender's term is newer
-    VOTE_REQUEST = 6  # `flag`: forced by a leadership transfer; `sequence`: a number of this candidacy
-    VOTE_GRANTED = 7  # `sequence`: of the candidacy that asked; `index`: the nonce of one that is being rebuilt
-    PRE_VOTE_REQUEST = 8  # `flag`: asks one that cannot vote, too, for a LOG_SURVEY_RESPONSE
+    # The log has no matching entry at `index`. If `index` is 0, this only shows that the follower is alive.
+    APPEND_REJECTED = 4
+    # The request had an earlier term than `term`.
+    STALE_TERM = 5
+    # In both requests, (`index`, `log_term`) is the end of the candidate's log.
+    VOTE_REQUEST = 6
+    VOTE_GRANTED = 7
+    PRE_VOTE_REQUEST = 8
     PRE_VOTE_GRANTED = 9
+    # A leadership transfer, and its refusal by a replica that may not lead or is about to stop.
     TIMEOUT_NOW = 10
-    # 11 and 12 were the read rounds of one group.
-    # Of the state at (index, log_term); `sequence` counts chunks, `flag` marks the last, with the `membership` there.
+    TIMEOUT_NOW_REFUSED = 15
+    # Part of the state as of (`index`, `log_term`). The last chunk carries the `membership` at that index.
     SNAPSHOT_CHUNK = 13
-    TIMEOUT_NOW_REFUSED = 15  # the invited replica is about to stop
-    SNAPSHOT_ACK = 14  # `sequence`: chunks received in order; `flag` false: start again
-    # 16 and 17 are said between partitions (wire.partition_messages).
-    # A replica that lost its disk (replication.log.marks).
-    REBUILD_REQUEST = 18  # to the leader; `sequence`: the nonce of the life that asks
-    REBUILD_CHECK = 19  # from the leader to every other member; `sequence`: the round
-    REBUILD_CHECK_OK = 20  # the member follows this leader in this term
-    # A replica that the catalog names no more, to those that it names.
+    SNAPSHOT_ACK = 14
+    # A replica that lost its disk sends a request. The leader checks its leadership with every other voter, and then
+    # sends a grant: the rebuild ends when the log reaches `index` and `commit_index` is applied.
+    REBUILD_REQUEST = 18
+    REBUILD_CHECK = 19
+    REBUILD_CHECK_OK = 20
+    REBUILD_GRANTED = 21
+    # A replica that the catalog no longer lists asks whether it is still a member. `index` is the leader's commit
+    # index.
     MEMBER_QUERY = 22
-    NOT_A_MEMBER = 23  # of a leader: by its log, of which `index` is committed
-    REBUILD_GRANTED = 21  # `sequence`: the nonce; whole when the log reaches `index` and `commit_index` is applied
-    # Of many groups at once, beside their own messages (replication.batching.heartbeats).
-    HEARTBEATS = 24  # `chunk`: the groups, each with what an APPEND without entries would say
-    HEARTBEATS_OK = 25  # `chunk`: those of them that follow the sender, in the same form
-    # The same for strong reads (replication.batching.read_rounds).
-    READ_ROUNDS = 26  # `chunk`: the groups, each with its term and the number of its round
-    READ_ROUNDS_CONFIRMED = 27  # `chunk`: those of them that follow the sender, in the same form
-    # And for appends of one new entry (replication.batching.appends).
-    APPENDS = 28  # `chunk`: the groups, each with what its APPEND would say; `payloads`: the entries
-    APPENDS_OK = 29  # `chunk`: those that have them durable, each with what its APPEND_OK would say
-    # Where no majority remembers what it acknowledged (replication.raft.recovery).
-    LOG_SURVEY_RESPONSE = (
-        32  # newest entry (`index`, `log_term`); `sequence`: a census.LogCondition; `flag`: it is a voter
+    NOT_A_MEMBER = 23
+    # Messages for many groups at once (replication.batching). `chunk` has one fixed-size record per group.
+    HEARTBEATS = 24
+    HEARTBEATS_OK = 25
+    READ_ROUNDS = 26
+    READ_ROUNDS_CONFIRMED = 27
+    APPENDS = 28
+    APPENDS_OK = 29
+    # Recovery from quorum loss. (`index`, `log_term`) is the newest entry that the responding replica knows it had.
+    LOG_SURVEY_RESPONSE = 32
+    # Like VOTE_REQUEST, but the candidate needs the vote of every voter.
+    RECOVERY_VOTE_REQUEST = 33
+
+
+# The messages that are accepted only from members.
+RESPONSES: Final = frozenset(
+    (
+        *(Kind.APPEND_OK, Kind.APPEND_REJECTED, Kind.STALE_TERM, Kind.SNAPSHOT_ACK),
+        *(Kind.VOTE_GRANTED, Kind.PRE_VOTE_GRANTED, Kind.TIMEOUT_NOW_REFUSED, Kind.LOG_SURVEY_RESPONSE),
+        *(Kind.REBUILD_REQUEST, Kind.REBUILD_CHECK_OK),
     )
-    RECOVERY_VOTE_REQUEST = 33  # as VOTE_REQUEST, and counts only if every voter grants it
-
-
-# Of APPENDS: group, term (of the entry, too), index and term of the entry before it, commit index.
+)
+# The wire format has one `flag` and one `sequence` for all kinds. These tables name the field that each one carries.
+FLAG_FIELDS: Final = {
+    Kind.APPEND: "is_commit_only",
+    Kind.APPEND_OK: "is_rebuilding",
+    Kind.APPEND_REJECTED: "is_rebuilding",
+    Kind.VOTE_REQUEST: "is_transfer",
+    Kind.PRE_VOTE_REQUEST: "is_survey",
+    Kind.SNAPSHOT_CHUNK: "is_last_chunk",
+    Kind.SNAPSHOT_ACK: "is_accepted",
+    Kind.LOG_SURVEY_RESPONSE: "is_voter",
+}
+SEQUENCE_FIELDS: Final = {
+    Kind.APPEND_OK: "serves_reads",
+    Kind.APPEND_REJECTED: "retry_index",
+    Kind.VOTE_REQUEST: "candidacy",
+    Kind.VOTE_GRANTED: "candidacy",
+    Kind.RECOVERY_VOTE_REQUEST: "candidacy",
+    Kind.SNAPSHOT_CHUNK: "chunk_number",
+    Kind.SNAPSHOT_ACK: "chunk_number",
+    Kind.REBUILD_REQUEST: "nonce",
+    Kind.REBUILD_GRANTED: "nonce",
+    Kind.REBUILD_CHECK: "check_round",
+    Kind.REBUILD_CHECK_OK: "check_round",
+    Kind.LOG_SURVEY_RESPONSE: "log_condition",
+}
+# A record of APPENDS: group, term (also the entry's), index and term of the previous entry, commit index.
 SHARED_APPEND: Final = struct.Struct("<IQQQQ")
-# Of APPENDS_OK: group, term, index, and whether routers read from the replica.
+# A record of APPENDS_OK: group, term, index, and whether the replica serves reads.
 SHARED_ACKNOWLEDGEMENT: Final = struct.Struct("<IQQ?")
 
 
+@dataclass(slots=True, repr=False)
 class Message:
-    """One Raft message of one group. Unused fields are zero; see Kind for which are used."""
+    """One Raft message. Fields that its kind does not use keep their defaults, and are not sent."""
 
-    __slots__ = (
-        "chunk",
-        "commit_index",
-        "entries",
-        "flag",
-        "index",
-        "kind",
-        "log_term",
-        "membership",
-        "payloads",
-        "sent_at",
-        "sequence",
-        "term",
-    )
-
-    def __init__(
-        self,
-        kind: Kind,
-        term: int,
-        *,
-        index: int = 0,
-        log_term: int = 0,
-        commit_index: int = 0,
-        sequence: int = 0,
-        flag: bool = False,
-        sent_at: float = 0.0,
-        entries: Sequence[LogEntry] = (),
-        chunk: bytes = b"",
-        membership: Membership | None = None,
-        payloads: Sequence[bytes] = (),
-    ) -> None:
-        self.kind = kind
-        self.term = term
-        self.index = index
-        self.log_term = log_term
-        self.commit_index = commit_index
-        self.sequence = sequence
-        self.flag = flag
-        self.sent_at = sent_at
-        self.entries = entries
-        self.chunk = chunk
-        self.membership = membership
-        self.payloads = payloads
+    kind: Kind
+    term: int
+    index: int = 0
+    log_term: int = 0
+    commit_index: int = 0
+    # The leader's monotonic time when it sent the request. Followers echo it, and leases start from it.
+    sent_at: float = 0.0
+    entries: Sequence[LogEntry] = ()
+    chunk: bytes = b""
+    membership: Membership | None = None
+    # The entries of APPENDS, one for each record in `chunk`.
+    payloads: Sequence[bytes] = ()
+    # The append only announces a commit, and needs no response.
+    is_commit_only: bool = False
+    # The follower is being rebuilt, so its response is good only for flow control.
+    is_rebuilding: bool = False
+    # Routers read from the follower.
+    serves_reads: bool = False
+    # The index from which the leader should send after a rejection.
+    retry_index: int = 0
+    # The leader has asked for this election, so leader stickiness does not apply.
+    is_transfer: bool = False
+    # Identifies the campaign that a vote is for.
+    candidacy: int = 0
+    # The pre-vote request asks for a LOG_SURVEY_RESPONSE, even from a replica that cannot vote.
+    is_survey: bool = False
+    is_voter: bool = False
+    # A value of replication.raft.log_survey.LogCondition.
+    log_condition: int = 0
+    # The number of this chunk, from 0. In an acknowledgement, the number of the next chunk expected.
+    chunk_number: int = 0
+    is_last_chunk: bool = False
+    # False if the follower needs the snapshot from its start again.
+    is_accepted: bool = False
+    # Identifies one rebuild of a replica. In a vote, it is 0 if the voter is intact, and is sent in place of `index`.
+    nonce: int = 0
+    check_round: int = 0
 
     def __repr__(self) -> str:
+        names = [fields[self.kind] for fields in (SEQUENCE_FIELDS, FLAG_FIELDS) if self.kind in fields]
+        specific = "".join([f" {name}={getattr(self, name)}" for name in names])
         return (
             f"{self.kind.name}(term={self.term} index={self.index} log_term={self.log_term} "
-            f"commit={self.commit_index} seq={self.sequence} flag={self.flag} entries={len(self.entries)})"
+            f"commit={self.commit_index}{specific} entries={len(self.entries)})"
         )
 
 
-# What travels on the streams between nodes.
 PeerMessage = Message | PartitionMessage
 
 
 def encode_into(frame: replication_pb2.PeerFrame, group: int, message: PeerMessage) -> int:
-    """Append `message` of `group` to a frame that is about to leave; returns how many bytes it carries for others."""
+    """Add a message of `group` to an outgoing frame. Returns the size of its payloads."""
     if isinstance(message, PartitionMessage):
         partition_messages.encode_into(frame, group, message)
         return len(message.body)
-    entries = message.entries
+    kind, entries = message.kind, message.entries
+    flag_field, sequence_field = FLAG_FIELDS.get(kind), SEQUENCE_FIELDS.get(kind)
     size = len(message.chunk)
     target = frame.messages.add(
         group=group,
-        kind=message.kind,
+        kind=kind,
         term=message.term,
-        index=message.index,
+        index=message.nonce if kind is Kind.VOTE_GRANTED else message.index,
         log_term=message.log_term,
         commit_index=message.commit_index,
-        sequence=message.sequence,
-        flag=message.flag,
+        sequence=int(getattr(message, sequence_field)) if sequence_field else 0,
+        flag=getattr(message, flag_field) if flag_field else False,
         sent_at=message.sent_at,
     )
     if entries:
         payloads = [entry[0] for entry in entries]
         target.payloads.extend(payloads)
         size += sum(map(len, payloads))
-        # Terms never fall along a log: when the ends agree with the message, all between do.
+        # Terms never decrease along a log, so checking the first and the last entry is enough.
         if entries[0][2] != message.term or entries[-1][2] != message.term:
             target.entry_terms.extend([entry[2] for entry in entries])
     if message.chunk:
@@ -169,11 +202,11 @@ def encode_into(frame: replication_pb2.PeerFrame, group: int, message: PeerMessa
 
 
 class CorruptMessage(Exception):
-    """A message that contradicts itself; the stream it came on is to be closed."""
+    """A message is inconsistent. The stream that delivered it must be closed."""
 
 
 class UnknownKind(Exception):
-    """A message of a newer program; to be left out, for its sender must do without an answer."""
+    """A message is from a newer version of Trizone. It is skipped, and its sender must cope without a response."""
 
 
 _WITH_CHUNK: Final = frozenset(
@@ -192,24 +225,18 @@ _KINDS: Final = {int(kind): kind for kind in Kind}
 
 
 def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
-    """Read one message of a received frame.
-
-    Raises UnknownKind, and CorruptMessage when a chunk's checksum, an entry list or a snapshot's end is inconsistent.
-    """
+    """Decode one message of a received frame. Raises UnknownKind or CorruptMessage."""
     term = source.term
     kind = _KINDS.get(source.kind)
     if kind is None:
-        return _decode_other(source)
-    message = Message(
-        kind,
-        term,
-        index=source.index,
-        log_term=source.log_term,
-        commit_index=source.commit_index,
-        sequence=source.sequence,
-        flag=source.flag,
-        sent_at=source.sent_at,
-    )
+        return _decode_partition_message(source)
+    message = Message(kind, term, source.index, source.log_term, source.commit_index, source.sent_at)
+    if kind in FLAG_FIELDS:
+        setattr(message, FLAG_FIELDS[kind], source.flag)
+    if kind in SEQUENCE_FIELDS:
+        setattr(message, SEQUENCE_FIELDS[kind], source.sequence == 1 if kind is Kind.APPEND_OK else source.sequence)
+    if kind is Kind.VOTE_GRANTED:
+        message.nonce, message.index = source.index, 0
     payloads = source.payloads[:]
     if payloads and kind is Kind.APPENDS:
         message.payloads = payloads
@@ -228,7 +255,7 @@ def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
             raise CorruptMessage(f"checksum mismatch in the chunk of a {kind.name} message")
         if kind in _SHARED:
             _check_shared(message)
-    if kind is Kind.SNAPSHOT_CHUNK and message.flag:
+    if kind is Kind.SNAPSHOT_CHUNK and message.is_last_chunk:
         if not source.HasField("membership"):
             raise CorruptMessage("the snapshot does not list the members of its group")
         message.membership = from_wire(source.membership)
@@ -236,16 +263,16 @@ def decode(source: replication_pb2.RaftMessage) -> PeerMessage:
 
 
 def _check_shared(message: Message) -> None:
-    """Refuse what nobody could take apart: beyond this point it would stop the process, not the stream."""
+    """Reject truncated records now. Later, they would stop the process instead of closing the stream."""
     if message.kind is Kind.APPENDS_OK:
-        is_whole = len(message.chunk) % SHARED_ACKNOWLEDGEMENT.size == 0
+        is_complete = len(message.chunk) % SHARED_ACKNOWLEDGEMENT.size == 0
     else:
-        is_whole = len(message.chunk) == len(message.payloads) * SHARED_APPEND.size and all(message.payloads)
-    if not is_whole:
+        is_complete = len(message.chunk) == len(message.payloads) * SHARED_APPEND.size and all(message.payloads)
+    if not is_complete:
         raise CorruptMessage(f"an {message.kind.name} message has an incomplete record for a group")
 
 
-def _decode_other(source: replication_pb2.RaftMessage) -> PartitionMessage:
+def _decode_partition_message(source: replication_pb2.RaftMessage) -> PartitionMessage:
     try:
         message = partition_messages.decode(source)
     except ValueError as error:

@@ -32,7 +32,9 @@ class AimedFaults:
         if event != cluster.knobs.aimed_at or draw.random() >= _PROBABILITY:
             return
         group = process.host.replicas.groups.get(fields["partition"])
-        peers = [one for one in (group.peer_ids if group is not None else cluster.machines) if one in cluster.machines]
+        peers = [
+            one for one in (group.members.peers if group is not None else cluster.machines) if one in cluster.machines
+        ]
         victim = cluster.machines[draw.choice(peers)] if peers and draw.random() < 0.5 else process.machine
         self._armed = process, draw.randint(1, _TURNS_MAX), victim
 

@@ -131,7 +131,7 @@ class Checks:
             self._vote(group_id, message.term, source, target)
         elif message.kind is Kind.VOTE_REQUEST:
             self._vote(group_id, message.term, source, source)
-        elif message.kind is Kind.SNAPSHOT_CHUNK and message.flag:
+        elif message.kind is Kind.SNAPSHOT_CHUNK and message.is_last_chunk:
             self.snapshots += 1
         elif message.kind is Kind.READ_ROUNDS_CONFIRMED and message.sent_at:
             self.leases.promised(source, target, message.sent_at)
@@ -191,7 +191,7 @@ class Checks:
         self.majorities.synced(node_id, log_ends(host.replicas.groups))
 
         def watch_replica(replica: Replica) -> None:
-            replica.group.before_apply = partial(self._check_applied, replica.group)
+            replica.group.engine.observe_applies(partial(self._check_applied, replica.group))
             if not self.may_have_lost:
                 self.ranges.opened(node_id, replica)
 
@@ -205,7 +205,7 @@ class Checks:
         node_id, group_id, checksum = group.self_id, group.group_id, (group.journal.term_at(index), zlib.crc32(payload))
         # After a recovery, a cut follower applies its old log, committed or not, to make a last-resort copy of a child
         # (decision 0042). It discards its own state in the same turn, and a copy that has the split is preferred.
-        if group.journal.has_lost_tail and group.role == FOLLOWER and group.term - checksum[0] >= TERMS_SKIPPED:
+        if group.journal.has_lost_tail and group.engine.role == FOLLOWER and group.term - checksum[0] >= TERMS_SKIPPED:
             return
         agreed = self._applied.get((group_id, index))
         # A recovery may apply a stale entry in the place of one that its voters have forgotten.
@@ -257,7 +257,7 @@ class Checks:
         for group_id, partition in host.replicas.items():
             replica = partition.group
             journal = replica.journal
-            marks = (replica.applied_index, replica.commit_index, journal.last_index, replica.term, replica.role)
+            marks = (replica.applied_index, replica.commit_index, journal.last_index, replica.term, replica.engine.role)
             seen = self._seen.get((node_id, group_id))
             if seen is None or seen.replica is not replica:
                 seen = self._seen[node_id, group_id] = _Seen(replica)

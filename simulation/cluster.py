@@ -171,9 +171,9 @@ class Cluster:
         for group_id in (partition.id for partition in catalog.partitions):
             holders = [host for host in hosts if group_id in host.replicas]
             replicas = [host.group(group_id) for host in holders]
-            if any(replica.rebuild is not None for replica in replicas):
+            if any(replica.journal.is_rebuilding for replica in replicas):
                 return f"a replica of group {group_id} is being rebuilt"
-            if any(replica._receiver.is_active for replica in replicas):
+            if any(replica.follower.snapshot.is_active for replica in replicas):
                 return f"a replica of group {group_id} has a partial snapshot"
             if sum(replica.is_ready_leader for replica in replicas) != 1:
                 return f"group {group_id} has not one leader"

@@ -373,7 +373,7 @@ class Faults:
         if process is None or not process.host.replicas:
             return
         group_id = self._randomness.choice(list(process.host.replicas))
-        peers = process.host.group(group_id).peer_ids
+        peers = process.host.group(group_id).members.peers
         target = self._randomness.choice((None, *(peer for peer in self._nodes if peer in peers)))
         process.post(lambda: process.host.start_transfer(group_id, target))
         if self._randomness.random() < 0.5:

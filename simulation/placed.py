@@ -91,7 +91,7 @@ def unrest_of_replicas(catalog: catalog_pb2.Catalog, hosts: dict[str, NodeHost])
         for node_id in holding:
             replica = hosts[node_id].group(partition.id)
             membership = replica.membership
-            if sorted(membership.voters) != placed or membership.learners or not replica.is_membership_committed:
+            if sorted(membership.voters) != placed or membership.learners or not replica.members.is_committed:
                 return f"group {partition.id} on {node_id} has the members {membership}, and the catalog says {placed}"
     return unrest_of_ranges(catalog, hosts)
 

@@ -56,7 +56,7 @@ class _Event:
 # By event, the situations that it shows. None: always.
 _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
     "partition_split": {
-        "a child born marked": lambda event: event.child.rebuild,
+        "a child born marked": lambda event: event.child.journal.is_rebuilding,
         "a child born cut": lambda event: event.child.journal.has_lost_tail,
         "a child that inherits its leader": lambda event: event.group.is_leader,
         "a split of a child": lambda event: event.is_child,
@@ -85,7 +85,7 @@ _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
         "a recovery of the catalog": lambda event: event["partition"] == CATALOG_PARTITION,
         "a recovery of a child": lambda event: event.is_child,
         "a recovery during a move": lambda event: len(event.group.membership.members) != REPLICAS,
-        "a recovery after a move": lambda event: event.group.known_membership.index > 1,
+        "a recovery after a move": lambda event: event.group.recovery.known_membership.index > 1,
     },
     "store_rewritten": {"a store rewritten with a new key": None},
     "snapshot_chunk": {
@@ -98,7 +98,9 @@ _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
         "a vote from an empty child": lambda event: (
             event.is_child and event.group.journal.last_index == FIRST_POSITION[0]
         ),
-        "a vote from a lost disk": lambda event: event.group.rebuild and not event.group.journal.has_lost_tail,
+        "a vote from a lost disk": lambda event: (
+            event.group.journal.is_rebuilding and not event.group.journal.has_lost_tail
+        ),
     },
     "rebuild_request": {
         "a replica that returns to a node": lambda event: event.group.journal.previous_replica_reached(1)

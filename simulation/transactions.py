@@ -182,7 +182,9 @@ def _can_commit(leader: Process, group_id: int, machines: Mapping[str, Machine],
     voters, behind = group.membership.voters, group.snapshot_progress()
     present = (machines[voter] for voter in voters if voter in machines and voter not in behind)
     running = [machine.process for machine in present if machine.process is not None]
-    whole = [one for one in running if group_id in one.host.replicas and one.host.group(group_id).rebuild is None]
+    whole = [
+        one for one in running if group_id in one.host.replicas and not one.host.group(group_id).journal.is_rebuilding
+    ]
     return 2 * sum(_can_talk([leader, one], network) for one in whole) > len(voters)
 
 

@@ -76,7 +76,7 @@ class ReplicaDaemon:
         for group_id in self._host.replicas.unplaced:
             partition = partition_of(catalog, group_id)
             if partition is not None:
-                self._host.group(group_id).query_membership(partition.replicas)
+                self._host.group(group_id).members.query_membership(partition.replicas)
 
     def _advance(self, replica: Replica, partition: catalog_pb2.Partition, now: float) -> bool:
         """Take the partition's next step if possible. Return True if its members already match the catalog."""
@@ -86,7 +86,7 @@ class ReplicaDaemon:
         move = leadership.move
         if move.since is None:
             move.since = now
-        if not group.is_membership_committed or self._confirmed_at() <= move.since:
+        if not group.members.is_committed or self._confirmed_at() <= move.since:
             return False
         return self._step(move, group, partition, now)
 
@@ -94,7 +94,7 @@ class ReplicaDaemon:
         catalog, own_id = self._host.catalog or catalog_pb2.Catalog(), self._host.settings.node_id
         present = {node.id for node in catalog.nodes if not node.lost}
         lost = set(group.membership.voters) - present if present else set()
-        step = next_step(group.membership, partition, own_id, group.is_nearly_caught_up, lost, group.is_rebuilding)
+        step = next_step(group.membership, partition, own_id, group.is_nearly_caught_up, lost, group.is_peer_rebuilding)
         reason: str | None = None
         if isinstance(step, Wait):
             reason = f"{step.learner} has not caught up"

@@ -257,10 +257,12 @@ class TableDaemon:
         if group is None:
             return None
         if group.is_ready_leader:
-            return settled(group.membership, partition, is_committed=group.is_membership_committed)
+            return settled(group.membership, partition, is_committed=group.members.is_committed)
         # The other voters may be waiting for a node that has left. Only the catalog can correct their membership.
-        if group.leader_id is None and (group.rebuild is not None or group.membership is group.known_membership):
-            return missing_from_catalog(group.known_membership, partition)
+        if group.leader_id is None and (
+            group.journal.is_rebuilding or group.membership is group.recovery.known_membership
+        ):
+            return missing_from_catalog(group.recovery.known_membership, partition)
         return None
 
     def _disk_report(self) -> data_pb2.DiskReport:

@@ -50,9 +50,9 @@ class ChildBirths:
         self._parts.host.journal_changed(split.child)
         self._parts.host.wake(split.child)
         log.info("partition_split", partition=parent_id, child=split.child, index=split.index)
-        if parent.group.is_leader:
+        if parent.group.leader is not None:
             # In this order, so that the followers have the child when its first message arrives.
-            parent.group.announce_commit()
+            parent.group.leader.replicator.notify_of_commit(to_all=True)
             group.inherit_leadership(parent.group.term)
         child.on_ready_to_lead = partial(self._measure_pause, split.child, split.index, split.hybrid_time)
         self.on_birth()

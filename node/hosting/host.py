@@ -194,7 +194,7 @@ class NodeHost:
             group = self.manager.open(group_id, ())
         if kind is Kind.SNAPSHOT_CHUNK:
             # The leader retries a dropped chunk later. The catalog and single-chunk snapshots are too small to matter.
-            is_exempt = group_id == CATALOG_PARTITION or (message.flag and not message.sequence)
+            is_exempt = group_id == CATALOG_PARTITION or (message.is_last_chunk and message.chunk_number == 0)
             is_peer_down = not self.directory.peers.keys() <= self.manager.connected_peers.keys()
             if not (is_exempt or self.space.admit_snapshot(is_peer_down=is_peer_down)):
                 return
@@ -338,12 +338,12 @@ class NodeHost:
         for partition in founding.partitions:
             if partition.id in self._groups:
                 is_preferred = partition.preferred_leader == self.settings.node_id
-                self._groups[partition.id].skip_first_election_timeout(is_preferred=is_preferred)
+                self._groups[partition.id].election.skip_first_timeout(is_preferred=is_preferred)
 
     def refuse_leadership(self) -> None:
         """Reject leadership transfers to this node, because it is about to stop."""
         for group in self._groups.values():
-            group.accepts_leadership = False
+            group.election.refuse_transfers()
 
     def refuse_held(self) -> None:
         """Reject the operations that have not started, so that routers retry them elsewhere. Called before exit."""

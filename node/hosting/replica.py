@@ -79,7 +79,7 @@ class Replica:
             wake=wake,
         )
         self.on_ready_to_lead: Callable[[], None] = lambda: None
-        group.on_leadership_lost = self._end_leadership
+        group.on_leadership_lost(self._end_leadership)
 
     # ------------------------------------------------------------------ arrivals
     def arrive(self, session: RouterSession, operation: data_pb2.Operation, kind: int) -> bool:

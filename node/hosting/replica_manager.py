@@ -48,7 +48,7 @@ class ReplicaManager:
 
     def _enable_shared_appends(self, group: RaftReplica) -> None:
         if self.level >= SHARED_APPENDS_LEVEL:
-            group.share = self._shared_appends.add
+            group.share_appends(self._shared_appends.add)
 
     def close(self, group_id: int) -> None:
         """Delete a replica that has left this node. Call it in a turn, before the batch is written."""

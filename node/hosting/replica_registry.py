@@ -131,7 +131,7 @@ class Replicas(dict[int, Replica]):
                 settings=settings.replication,
             )
         )
-        group.known_membership = self._known_membership(group_id)
+        group.recovery.set_known_membership(self._known_membership(group_id))
         self.groups[group_id] = group
         replica = self[group_id] = Replica(
             group,
@@ -156,7 +156,7 @@ class Replicas(dict[int, Replica]):
         settings = self._parts.settings
         shared = shared_by(max(1, len(self)), settings.replication, settings.logs_bytes, settings.windows_bytes)
         for group in self.groups.values():
-            group.use_settings(shared)
+            group.parts.use_settings(shared)
 
     def _state_of(self, group_id: int) -> PartitionState:
         parts = self._parts
@@ -176,7 +176,7 @@ class Replicas(dict[int, Replica]):
             if membership.index > self._known_membership(group_id).index:
                 self._known_memberships[group_id] = membership
                 if group_id in self.groups:
-                    self.groups[group_id].known_membership = membership
+                    self.groups[group_id].recovery.set_known_membership(membership)
                 if membership.index > 1 and catalog.level >= KNOWN_MEMBERSHIPS_LEVEL:
                     put_known_membership(self._parts.store, group_id, membership)
                     has_stored = True
@@ -197,8 +197,8 @@ class Replicas(dict[int, Replica]):
             and self._placement.may_delete(
                 group_id,
                 group.membership,
-                is_dismissed=group.is_dismissed,
-                is_marked=group.rebuild is not None,
+                is_dismissed=group.members.is_dismissed,
+                is_marked=group.journal.is_rebuilding,
                 applied=group.applied_index,
             )
         ]
@@ -214,6 +214,6 @@ class Replicas(dict[int, Replica]):
             self._parts.catalog.drop_replica()
         replica.state.delete()
         self._share_memory()
-        retire(self._parts.store, group_id, group.journal.newest_position)
+        retire(self._parts.store, group_id, group.journal.highest_position)
         log.info("replica_closed", partition=group_id, membership_index=group.membership.index)
         return replica

@@ -70,5 +70,5 @@ class Routers:
         for group in groups:
             # Every node acts on the catalog, so it needs each change at once.
             is_catalog = group.group_id == CATALOG_PARTITION
-            group.is_read = is_read or is_catalog
-            group.late_commits.delay_s = 0.0 if is_catalog else delay_s
+            group.follower.set_serves_reads(is_read or is_catalog)
+            group.follower.delayed_commits.set_delay(0.0 if is_catalog else delay_s)

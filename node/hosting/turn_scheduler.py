@@ -138,7 +138,7 @@ class Turns:
         for group_id in ordered:
             if replicas[group_id].advance(now, is_busy=is_busy):
                 self.wake(group_id)
-        self.shared_appends.leave(now)
+        self.shared_appends.flush(now)
         if written:
             # Send the appends now, so that followers write and sync in parallel with this node.
             self._links.flush()

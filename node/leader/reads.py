@@ -112,8 +112,8 @@ class StrongReads:
     def receive(self, sender: str, message: Message, now: float) -> bool:
         """Handle another node's READ_ROUNDS request or its confirmation. Returns whether more reads need a turn."""
         if message.kind is Kind.READ_ROUNDS:
-            self._rounds.asked(sender, message)
+            self._rounds.on_request(sender, message)
             return False
-        others = self._rounds.confirmed(sender, message, now)
+        others = self._rounds.on_response(sender, message, now)
         self.waiting.update(others)
         return bool(others)

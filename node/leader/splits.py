@@ -55,7 +55,7 @@ class SplitLeader:
     @property
     def _has_settled_members(self) -> bool:
         membership = self._group.membership
-        return self._group.is_membership_committed and len(membership.voters) == REPLICAS and not membership.learners
+        return self._group.members.is_committed and len(membership.voters) == REPLICAS and not membership.learners
 
     def advance(self, now: float) -> None:
         """Propose the split if that is possible. Call it after all of the node's own entries have been proposed."""

@@ -58,21 +58,21 @@ class EventualReads:
     def arrive(self, session: RouterSession, operation: data_pb2.Operation) -> bool:
         """Serve, reject or queue a read. Return True if it was queued and the partition needs a turn."""
         group = self._group
-        if group.rebuild is not None or not group.is_voter:
+        if group.journal.is_rebuilding or not group.members.is_voter:
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
             return False
         if operation.kind in _STREAM_KINDS:
             return self._read_stream(session, operation)
         # The next response carries this flag to the leader, which then notifies this replica of commits at once.
-        group.is_read = True
+        group.follower.set_serves_reads(True)
         index = feed = 0
         if group.is_leader:
             if self._incoming_feeds and operation.kind == _RANGE_EVENTUAL:
                 feed = self._incoming_feeds.last_containing(_key_part(operation))
         elif (
             group.journal.last_index > group.applied_index
-            and group.leader_node is not None
-            and not group.late_commits.delay_s
+            and group.leader_id is not None
+            and not group.follower.delayed_commits.delay_s
         ):
             index = group.last_unapplied_containing(_key_part(operation))
         if (index or feed) and len(self._waiting) < READS_WAITING_MAX:
@@ -85,8 +85,8 @@ class EventualReads:
         stream = self._state.history.streams.get(operation.table_id)
         if stream is None or not stream.for_archive:
             # Archive reads do not set the flag: they can wait for entries that arrive in bulk, which is cheaper.
-            self._group.is_read = True
-        if self._group.leader_node is None:
+            self._group.follower.set_serves_reads(True)
+        if self._group.leader_id is None:
             # An isolated replica would return empty pages forever, while the other replicas have records.
             session.refuse(operation.id, data_pb2.UNAVAILABLE)
         else:

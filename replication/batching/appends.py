@@ -18,13 +18,13 @@ from replication.messages import SHARED_ACKNOWLEDGEMENT, SHARED_APPEND, Kind, Me
 from replication.raft.replica import RaftReplica
 
 
-class _Leaving:
+class _Batch:
     """What leaves for one node with this turn."""
 
-    __slots__ = ("heads", "payloads")
+    __slots__ = ("headers", "payloads")
 
     def __init__(self) -> None:
-        self.heads: list[bytes] = []
+        self.headers: list[bytes] = []
         self.payloads: list[bytes] = []
 
 
@@ -34,29 +34,29 @@ class SharedAppends:
         groups: Mapping[int, RaftReplica],
         send: Callable[[str, int, Message], None],
         send_when_synced: Callable[[str, Message], None],
-        take: Callable[[str, int, Message], None],
+        deliver: Callable[[str, int, Message], None],
     ) -> None:
-        """`take` gets a message from a node for a group."""
+        """`deliver` gets a message from a node for a group."""
         self._groups = groups
         self._send = send
         self._send_when_synced = send_when_synced
-        self._take = take
-        self._leaving: dict[str, _Leaving] = {}
+        self._deliver = deliver
+        self._batches: dict[str, _Batch] = {}
 
-    def add(self, follower: str, head: bytes, payload: bytes) -> None:
+    def add(self, follower: str, header: bytes, payload: bytes) -> None:
         """Let an entry leave with the turn (replication.group.ShareAppend)."""
-        leaving = self._leaving.get(follower)
-        if leaving is None:
-            leaving = self._leaving[follower] = _Leaving()
-        leaving.heads.append(head)
-        leaving.payloads.append(payload)
+        batch = self._batches.get(follower)
+        if batch is None:
+            batch = self._batches[follower] = _Batch()
+        batch.headers.append(header)
+        batch.payloads.append(payload)
 
-    def leave(self, now: float) -> None:
+    def flush(self, now: float) -> None:
         """Send what was added. Before anything else is sent in its groups: a follower takes them in order."""
-        if self._leaving:
-            leaving, self._leaving = self._leaving, {}
-            for follower, one in leaving.items():
-                message = Message(Kind.APPENDS, 0, sent_at=now, chunk=b"".join(one.heads), payloads=one.payloads)
+        if self._batches:
+            batches, self._batches = self._batches, {}
+            for follower, batch in batches.items():
+                message = Message(Kind.APPENDS, 0, sent_at=now, chunk=b"".join(batch.headers), payloads=batch.payloads)
                 self._send(follower, ALL_GROUPS, message)
 
     def arrived(self, sender: str, message: Message) -> list[int]:
@@ -66,15 +66,18 @@ class SharedAppends:
     def _appended(self, sender: str, message: Message) -> list[int]:
         groups, sent_at = self._groups, message.sent_at
         advancing: list[int] = []
-        taken: list[bytes] = []
+        records: list[bytes] = []
         for (group_id, term, index, log_term, commit_index), payload in zip(
             SHARED_APPEND.iter_unpack(message.chunk), message.payloads, strict=True
         ):
             group = groups.get(group_id)
-            if group is not None and group.take_next(sender, term, index, log_term, commit_index, payload, sent_at):
-                taken.append(SHARED_ACKNOWLEDGEMENT.pack(group_id, term, index + 1, group.is_read))
-                # Who is not read from applies behind the sync, so that its answer does not wait for that.
-                if group.is_read and group.commit_index > group.applied_index:
+            if group is not None and group.follower.on_shared_append(
+                sender, term, index, log_term, commit_index, payload
+            ):
+                serves_reads = group.follower.serves_reads
+                records.append(SHARED_ACKNOWLEDGEMENT.pack(group_id, term, index + 1, serves_reads))
+                # A follower that serves no reads applies after the sync, so that applying does not delay its response.
+                if serves_reads and group.engine.commit_index > group.engine.applied_index:
                     advancing.append(group_id)
                 continue
             append = Message(
@@ -86,21 +89,22 @@ class SharedAppends:
                 sent_at=sent_at,
                 entries=[(payload, index + 1, term)],
             )
-            self._take(sender, group_id, append)
-        if taken:
-            self._send_when_synced(sender, Message(Kind.APPENDS_OK, 0, sent_at=sent_at, chunk=b"".join(taken)))
+            self._deliver(sender, group_id, append)
+        if records:
+            self._send_when_synced(sender, Message(Kind.APPENDS_OK, 0, sent_at=sent_at, chunk=b"".join(records)))
         return advancing
 
     def _acknowledged(self, sender: str, message: Message) -> list[int]:
         groups, sent_at = self._groups, message.sent_at
         advancing: list[int] = []
-        for group_id, term, index, is_read in SHARED_ACKNOWLEDGEMENT.iter_unpack(message.chunk):
+        for group_id, term, index, serves_reads in SHARED_ACKNOWLEDGEMENT.iter_unpack(message.chunk):
             group = groups.get(group_id)
             if group is None:
                 continue
-            if not group.take_acknowledgement(sender, term, index, sent_at, is_read=is_read):
-                answer = Message(Kind.APPEND_OK, term, index=index, sequence=int(is_read), sent_at=sent_at)
-                self._take(sender, group_id, answer)
+            leader = group.leader
+            if leader is None or not leader.on_shared_acknowledgement(sender, term, index, sent_at, serves_reads):
+                response = Message(Kind.APPEND_OK, term, index=index, serves_reads=serves_reads, sent_at=sent_at)
+                self._deliver(sender, group_id, response)
             elif group.can_advance():
                 advancing.append(group_id)
         return advancing
@@ -108,6 +112,6 @@ class SharedAppends:
 
 def drop_group(message: Message, group_id: int) -> Message:
     """An APPENDS_OK that says nothing of one group."""
-    said = [one for one in SHARED_ACKNOWLEDGEMENT.iter_unpack(message.chunk) if one[0] != group_id]
-    chunk = b"".join([SHARED_ACKNOWLEDGEMENT.pack(*one) for one in said])
+    kept = [one for one in SHARED_ACKNOWLEDGEMENT.iter_unpack(message.chunk) if one[0] != group_id]
+    chunk = b"".join([SHARED_ACKNOWLEDGEMENT.pack(*one) for one in kept])
     return Message(message.kind, message.term, sent_at=message.sent_at, chunk=chunk)

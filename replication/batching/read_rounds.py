@@ -40,38 +40,39 @@ class ReadRounds:
 
     def begin(self, group_ids: Iterable[int], now: float) -> None:
         """Begin the rounds that reads of these groups wait for, and repeat those that may be lost."""
-        asked: dict[str, list[bytes]] = {}
+        requests: dict[str, list[bytes]] = {}
         for group_id in group_ids:
             group = self._groups[group_id]
-            begun = group.next_read_round(now)
-            if begun is not None:
-                number, followers = begun
+            due = None if group.leader is None else group.leader.next_read_round(now)
+            if due is not None:
+                number, followers = due
                 read_round = _ROUND.pack(group_id, group.term, number)
-                for node in followers:
-                    asked.setdefault(node.id, []).append(read_round)
-        for follower, rounds in asked.items():
+                for follower in followers:
+                    requests.setdefault(follower, []).append(read_round)
+        for follower, rounds in requests.items():
             sent_at = now if self._asks_for_leases and follower not in self._other_clocks else 0.0
             self._send(follower, ALL_GROUPS, Message(Kind.READ_ROUNDS, 0, sent_at=sent_at, chunk=b"".join(rounds)))
 
-    def asked(self, sender: str, message: Message) -> None:
+    def on_request(self, sender: str, message: Message) -> None:
         """Confirm the leaders on another node, as far as they are followed here."""
         confirmed: list[bytes] = []
         for group_id, term, number in _ROUND.iter_unpack(message.chunk):
             group = self._groups.get(group_id)
-            if group is not None and group.confirms(sender, term):
+            if group is not None and group.follower.confirms(sender, term):
                 if message.sent_at:
-                    group.grant_short_lease()
+                    group.election.grant_short_lease()
                 confirmed.append(_ROUND.pack(group_id, term, number))
         if confirmed:
-            answer = Message(Kind.READ_ROUNDS_CONFIRMED, 0, sent_at=message.sent_at, chunk=b"".join(confirmed))
-            self._send(sender, ALL_GROUPS, answer)
+            response = Message(Kind.READ_ROUNDS_CONFIRMED, 0, sent_at=message.sent_at, chunk=b"".join(confirmed))
+            self._send(sender, ALL_GROUPS, response)
 
-    def confirmed(self, sender: str, message: Message, now: float) -> list[int]:
+    def on_response(self, sender: str, message: Message, now: float) -> list[int]:
         """Let reads go on that a majority has confirmed; returns the groups in which others wait for a round."""
         groups = self._groups
         return [
             group_id
             for group_id, term, number in _ROUND.iter_unpack(message.chunk)
             if (group := groups.get(group_id)) is not None
-            and group.read_round_confirmed(sender, term, number, now, message.sent_at)
+            and group.leader is not None
+            and group.leader.on_read_round_confirmed(sender, term, number, now, message.sent_at)
         ]

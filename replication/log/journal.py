@@ -94,6 +94,7 @@ class GroupJournal(Journal):
         self.first_index = self.last_index = self.last_term = 0
         # Set while this replica is being rebuilt after a lost disk (replication.log.marks).
         self.rebuild_nonce = read_mark(store, group_id)
+        self.is_rebuilding = self.rebuild_nonce is not None
         self.has_lost_tail = has_lost_tail_mark(store, group_id)
         self._floor = read_floor(store, group_id)
         stored = read_membership(store, group_id)
@@ -129,7 +130,7 @@ class GroupJournal(Journal):
         _, self.last_index, self.last_term = self.entries[-1]
 
     @property
-    def newest_position(self) -> tuple[int, int]:
+    def highest_position(self) -> tuple[int, int]:
         """Term and index of the newest entry that a replica of this group ever had on this node."""
         return max(self._floor, (self.last_term, self.last_index))
 
@@ -189,7 +190,7 @@ class GroupJournal(Journal):
     def clear_rebuild_mark(self) -> None:
         """The rebuild is over: with the batch being collected this replica is one like any other."""
         self.rebuild_nonce = None
-        self.has_lost_tail = False
+        self.is_rebuilding = self.has_lost_tail = False
         clear_mark(self._store, self._group_id)
         self._host.journal_changed(self._group_id)
 

@@ -18,7 +18,7 @@ from replication.messages import LogEntry
 class AppendAction(enum.Enum):
     """What to do with an append."""
 
-    REJECT = 1  # no such previous entry: `index` is the one refused, `hint` where to go on
+    REJECT = 1  # no such previous entry: `index` is the one refused, `retry_index` where to go on
     MATCHED = 2  # nothing new: the log equals the leader's up to `index`
     APPEND = 3  # give the engine `entries` after (`index`, `log_term`)
     CONFLICT = 4  # the leader contradicts a committed entry: the process must stop
@@ -30,7 +30,7 @@ class AppendDecision(NamedTuple):
     action: AppendAction
     at_index: int
     log_term: int = 0
-    hint: int = 0
+    retry_index: int = 0
     entries: Sequence[LogEntry] = ()
 
 
@@ -48,11 +48,11 @@ def check_append(
             entries = ()
         index, log_term = base, log[0][2]
     if index > last:
-        return AppendDecision(AppendAction.REJECT, index, hint=last + 1)
+        return AppendDecision(AppendAction.REJECT, index, retry_index=last + 1)
     if log[index - base][2] != log_term:
         if index <= commit_index:
             return AppendDecision(AppendAction.CONFLICT, index)
-        return AppendDecision(AppendAction.REJECT, index, hint=_start_of_term(log, index - base, commit_index))
+        return AppendDecision(AppendAction.REJECT, index, retry_index=_start_of_term(log, index - base, commit_index))
     matching = 0
     position = index + 1 - base
     while (

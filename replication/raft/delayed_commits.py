@@ -18,26 +18,29 @@ class DelayedCommits:
     def __init__(self) -> None:
         self.delay_s = 0.0
         # (when the first of them was heard of, the last index), in order.
-        self._heard: deque[tuple[float, int]] = deque()
+        self._held: deque[tuple[float, int]] = deque()
+
+    def set_delay(self, delay_s: float) -> None:
+        self.delay_s = delay_s
 
     @property
     def next_at(self) -> float:
         """When the next ones are to be shown; infinite without any."""
-        return self._heard[0][0] + self.delay_s * (1 + 1 / _STEPS) if self._heard else math.inf
+        return self._held[0][0] + self.delay_s * (1 + 1 / _STEPS) if self._held else math.inf
 
     def hold(self, index: int, now: float) -> None:
         """The log is committed up to `index`."""
-        heard = self._heard
-        if heard and index <= heard[-1][1]:
+        held = self._held
+        if held and index <= held[-1][1]:
             return
-        if heard and now - heard[-1][0] < self.delay_s / _STEPS:
-            heard[-1] = (heard[-1][0], index)
+        if held and now - held[-1][0] < self.delay_s / _STEPS:
+            held[-1] = (held[-1][0], index)
         else:
-            heard.append((now, index))
+            held.append((now, index))
 
     def take_due(self, now: float) -> int:
         """The index up to which commits are to be shown by now; 0: nothing new."""
         index = 0
-        while self._heard and self.next_at <= now:
-            index = self._heard.popleft()[1]
+        while self._held and self.next_at <= now:
+            index = self._held.popleft()[1]
         return index

@@ -1,25 +1,20 @@
-"""One replica as a follower: appends, snapshots and read rounds of a leader, and the rebuild of what a disk lost.
+"""The follower role: appends, incoming snapshots, delayed commits, and the rebuild after a lost disk.
 
-Between the elections (replication.raft.election, replication.raft.recovery) and the leader's side
-(replication.raft.leader). What an append does is judged in append_guard, a snapshot is staged by snapshot, a rebuild is
-kept in rebuild.
-
-Invariant: what a follower says of its log is durable before it is said and names its term; while it is being rebuilt
-every word of it says so (`flag`), it confirms nobody, and it holds a vote for its leader in the term in which it ends.
+Invariants: an acknowledgement carries its term, and is sent only after the entries are synced. A replica that is being
+rebuilt says so in every response to an append, and confirms no leader. It ends the rebuild with a vote for its leader.
 """
 
 from __future__ import annotations
 
-from typing import Any
-
 from replication.group import ReplicaParts
 from replication.log.journal import MEMBERSHIP
-from replication.log.marks import Grant
 from replication.messages import Kind, Message
 from replication.raft.append_guard import AppendAction, check_append
 from replication.raft.delayed_commits import DelayedCommits
-from replication.raft.engine import FOLLOWER, RaftInvariantBroken, ReplicaNode
-from replication.raft.recovery import RevivingReplica
+from replication.raft.election import Election
+from replication.raft.engine import LEADER, Engine, RaftInvariantBroken
+from replication.raft.members import Members
+from replication.raft.rebuild import Grant, Rebuild
 from replication.raft.snapshot import SnapshotReceiver
 from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, length_ratio
 from runtime.logs import get_logger
@@ -27,280 +22,234 @@ from runtime.logs import get_logger
 log = get_logger()
 
 
-class FollowingReplica(RevivingReplica):
-    """What a replica does for a leader."""
+class Follower:
+    def __init__(self, parts: ReplicaParts, engine: Engine, members: Members, election: Election) -> None:
+        self._parts = parts
+        self._journal = parts.journal
+        self._engine = engine
+        self._members = members
+        self._election = election
+        # Whether routers read from this replica. If so, the leader sends it entries and commits without delay.
+        self.serves_reads = False
+        self.delayed_commits = DelayedCommits()
+        self.snapshot = SnapshotReceiver(parts.machine)
+        # Used only while the journal has a rebuild mark.
+        self._rebuild = Rebuild(parts.monotonic())
+        if parts.journal.is_rebuilding:
+            log.warning("replica_rebuilding", partition=parts.group_id, last_index=parts.journal.last_index)
 
-    def __init__(self, parts: ReplicaParts) -> None:
-        self._sent_at_echo = 0.0
-        # Routers read from this replica: its leader is asked to tell it of commits at once.
-        self.is_read = False
-        self.late_commits = DelayedCommits()
-        self._receiver = SnapshotReceiver(parts.machine)
-        super().__init__(parts)
-        self._started_at = parts.monotonic()
-        if self.rebuild is not None:
-            log.warning("replica_rebuilding", partition=self.group_id, last_index=self.journal.last_index)
+    def set_serves_reads(self, serves_reads: bool) -> None:
+        self.serves_reads = serves_reads
+
+    def confirms(self, leader: str, term: int) -> bool:
+        """Whether this replica follows `leader` in `term`. One that lost its disk may have been in a later term."""
+        return self._engine.follows(leader, term) and not self._journal.is_rebuilding
+
+    def _is_stale(self, leader: str, term: int, sent_at: float) -> bool:
+        """Reject a message from the leader of an earlier term, and return whether it was rejected."""
+        engine = self._engine
+        if engine.role == LEADER and term == engine.term:
+            raise RaftInvariantBroken(f"group {self._parts.group_id}: {leader} is a second leader in term {term}")
+        if term < engine.term:
+            self._members.send(leader, Message(Kind.STALE_TERM, engine.term, sent_at=sent_at), durable=True)
+        return term < engine.term
 
     # ------------------------------------------------------------------ appends
-    def _on_append(self, node: ReplicaNode, message: Message) -> None:
-        shown_index = self.commit_index
-        if not (message.flag and self._hear_of_commit(node, message)):
-            self._take_word(node, message)
-        if self.late_commits.delay_s and self.commit_index > shown_index:
-            self._show_late(shown_index)
+    def on_append(self, leader: str, message: Message) -> None:
+        """Handle an APPEND or a HEARTBEAT."""
+        engine, journal = self._engine, self._journal
+        visible_index = engine.commit_index
+        if message.is_commit_only and self._has_entry(leader, message):
+            engine.commit_up_to(min(message.index, message.commit_index))
+        elif not self._is_stale(leader, message.term, message.sent_at):
+            if message.term == engine.term and not message.entries:
+                # Report liveness at once: the real response waits for a sync, and a slow disk must not depose the
+                # leader. A new term must be synced before any response.
+                self._reject(leader, message, durable=False)
+            self._append(leader, message)
+            if journal.is_rebuilding:
+                self._request_rebuild(leader, message)
+        if self.delayed_commits.delay_s and engine.commit_index > visible_index:
+            self._delay_commits_after(visible_index)
 
-    def _show_late(self, shown_index: int) -> None:
-        """Go on as if a commit were not known yet, unless the log would grow without end for it."""
-        over = length_ratio(len(self.journal), self.journal.payload_bytes, self._settings)
-        if self.rebuild is None and over <= RATIO_FOR_ABSENT_MAX:
-            self.late_commits.hold(self.commit_index, self._monotonic())
-            self.commit_index = shown_index
+    def _has_entry(self, leader: str, message: Message) -> bool:
+        """Whether `message` is from the current leader, and the log has the entry that it refers to."""
+        journal, index = self._journal, message.index
+        if not self._engine.follows(leader, message.term) or self.snapshot.is_active:
+            return False
+        return journal.first_index <= index <= journal.last_index and journal.term_at(index) == message.log_term
 
-    def show_late_commits(self, now: float) -> None:
-        """Let commits be known whose time has come."""
-        self.hear_of_commit(self.late_commits.take_due(now))
+    def _continues_log(self, leader: str, term: int, index: int, log_term: int) -> bool:
+        """Whether an append is from the current leader and starts at the end of the log, so that it cannot conflict."""
+        is_at_end = self._journal.ends_with(index, log_term)
+        return is_at_end and self._engine.follows(leader, term) and not self.snapshot.is_active
 
-    def _take_word(self, node: ReplicaNode, message: Message) -> None:
-        term = message.term
-        if term < self.term:
-            self.send(node, Message(Kind.STALE_TERM, self.term, sent_at=message.sent_at), durable=True)
-            return
-        if self.is_leader and term == self.term:
-            raise RaftInvariantBroken(f"group {self.group_id}: {node.id} is a second leader in term {term}")
-        was_leader = self.is_leader
-        if term == self.term and not message.entries:
-            # Alive, but no statement about the log: the answer proper may wait for a sync, and a slow disk must not
-            # depose the leader. With a new term there is something to make durable first.
-            self._reject(node, message, durable=False)
-        self._follow(message.sent_at)
+    def _append(self, leader: str, message: Message) -> None:
+        engine, term, now = self._engine, message.term, self._parts.monotonic()
+        self._election.heard_from_leader(now)
         if message.kind is Kind.HEARTBEAT:
-            self._refresh_leader(node, term, commit_index=0)
-            self._reject(node, message, durable=True)
-        else:
-            self._take_append(node, message)
-        if was_leader:
-            self.leadership_lost()
-        if self.rebuild is not None:
-            self._ask_for_rebuild(node, message)
-
-    def _hear_of_commit(self, node: ReplicaNode, message: Message) -> bool:
-        """Take an append that only tells of a commit; false if the log is not what it speaks of: then it is as any."""
-        journal, index = self.journal, message.index
-        if not self._follows(node.id, message.term) or self._receiver.is_active:
-            return False
-        if not (journal.first_index <= index <= journal.last_index and journal.term_at(index) == message.log_term):
-            return False
-        self.hear_of_commit(min(index, message.commit_index))
-        return True
-
-    def hear_leader(self, peer: str, term: int, index: int, now: float) -> bool:
-        """Be loyal to the leader of a shared heartbeat; false if it is news: then it is to be taken as an append."""
-        journal = self.journal
-        if not self._follows(peer, term):
-            return False
-        if not (journal.last_index == index == self.commit_index and journal.last_term == term):
-            return False
-        if self.rebuild is not None or self._receiver.is_active:
-            return False
-        # Told when quiescence ends, of what was heard at `now`: never older than what the group heard itself.
-        if now >= self._leader_contact:
-            self._leader_contact = now
-            self._pre_votes = None
-            self.election_deadline = now + self.random_election_timeout()
-        return True
-
-    def _take_append(self, node: ReplicaNode, message: Message) -> None:
-        term = message.term
-        if self._goes_on(node, message):
-            self.append_to_end(message.entries, message.commit_index)
-            self.adopt_membership()
-            self._acknowledge(node, term, message.entries[-1][1], message.sent_at)
+            engine.accept_leader(leader, term)
+            self._reject(leader, message, durable=True)
             return
-        verdict = check_append(
-            self.journal.entries, self.commit_index, message.index, message.log_term, message.entries
-        )
-        if verdict.action is AppendAction.APPEND:
-            if self._receiver.is_active:
-                # The log reaches again: what was staged is of no use any more.
-                self._receiver.abort()
-            self.to_engine(
-                node,
-                {
-                    "type": "append_entries",
-                    "term": term,
-                    "commit_index": message.commit_index,
-                    "entries": verdict.entries,
-                    "prevLogIdx": verdict.at_index,
-                    "prevLogTerm": verdict.log_term,
-                },
-            )
-            self.adopt_membership()
-        elif verdict.action is AppendAction.MATCHED:
-            self._refresh_leader(node, term, min(message.commit_index, verdict.at_index))
-            self._acknowledge(node, term, verdict.at_index, message.sent_at)
-        elif verdict.action is AppendAction.REJECT:
-            self._refresh_leader(node, term, commit_index=0)
-            self._reject(node, message, index=verdict.at_index, hint=verdict.hint, durable=True)
+        if message.entries and self._continues_log(leader, term, message.index, message.log_term):
+            engine.append_to_end(message.entries, message.commit_index, now)
         else:
-            raise RaftInvariantBroken(
-                f"group {self.group_id}: leader {node.id} contradicts committed entry {verdict.at_index}"
+            action, index, log_term, retry_index, entries = check_append(
+                self._journal.entries, engine.commit_index, message.index, message.log_term, message.entries
             )
+            if action is AppendAction.CONFLICT:
+                raise RaftInvariantBroken(
+                    f"group {self._parts.group_id}: leader {leader} contradicts committed entry {index}"
+                )
+            if action is AppendAction.REJECT:
+                engine.accept_leader(leader, term)
+                self._reject(leader, message, index=index, retry_index=retry_index, durable=True)
+                return
+            if action is AppendAction.MATCHED:
+                engine.accept_leader(leader, term, min(message.commit_index, index))
+                self._acknowledge(leader, index, message.sent_at)
+                return
+            # The leader's log reaches this replica's again, so a partly received snapshot is no longer needed.
+            self.snapshot.abort()
+            engine.append_after(leader, term, index, log_term, entries, message.commit_index)
+        self._members.follow_log()
+        self._acknowledge(leader, self._journal.last_index, message.sent_at)
 
-    def take_next(
-        self, leader: str, term: int, index: int, log_term: int, commit_index: int, payload: bytes, sent_at: float
+    def on_shared_append(
+        self, leader: str, term: int, index: int, log_term: int, commit_index: int, payload: bytes
     ) -> bool:
-        """Take the APPEND of one entry behind (`index`, `log_term`) that came with those of other groups.
+        """The fast path for one entry after (`index`, `log_term`) in an APPENDS message. The caller acknowledges it.
 
-        The answer is the caller's. False: nothing was done, for it is not just the next entry of the leader that is
-        followed, and must be judged.
+        Returns False, without any effect, if the entry must go through `on_append`.
         """
         if (
-            not self.journal.ends_with(index, log_term)
-            or not self._follows(leader, term)
-            or self.rebuild is not None
-            or self._receiver.is_active
-            or self.late_commits.delay_s
+            not self._continues_log(leader, term, index, log_term)
+            or self._journal.is_rebuilding
+            or self.delayed_commits.delay_s
             or payload[0] == MEMBERSHIP
         ):
             return False
-        self.enter()
-        self._follow(sent_at)
-        self.append_to_end(((payload, index + 1, term),), commit_index)
+        now = self._parts.monotonic()
+        self._election.heard_from_leader(now)
+        self._engine.append_to_end(((payload, index + 1, term),), commit_index, now)
         return True
 
-    def _goes_on(self, node: ReplicaNode, message: Message) -> bool:
-        """Whether an append of the leader that is followed begins where the log ends: nothing to judge or to cut."""
-        return (
-            bool(message.entries)
-            and self.journal.ends_with(message.index, message.log_term)
-            and self._follows(node.id, message.term)
-            and not self._receiver.is_active
-        )
+    def on_shared_heartbeat(self, leader: str, term: int, index: int, received_at: float) -> bool:
+        """The fast path for a heartbeat that carries nothing new. Returns False if it must go through `on_append`."""
+        journal = self._journal
+        if not self._continues_log(leader, term, index, term) or index != self._engine.commit_index:
+            return False
+        if journal.is_rebuilding:
+            return False
+        # A quiescent node delivers heartbeats late, and they must not override more recent contact.
+        if received_at >= self._election.leader_contact_at:
+            self._election.heard_from_leader(received_at)
+            self._engine.restart_election_timer(received_at)
+        return True
 
-    def _follows(self, peer: str, term: int) -> bool:
-        leader = self.leader_node
-        return self.term == term and leader is not None and leader.id == peer and self.role == FOLLOWER
-
-    def _follow(self, sent_at: float) -> None:
-        self._leader_contact = self._monotonic()
-        self._pre_votes = None
-        self._sent_at_echo = sent_at
-
-    def _refresh_leader(self, node: ReplicaNode, term: int, commit_index: int) -> None:
-        # To the engine, an append with neither entries nor position only refreshes leader, term, deadline and commit.
-        self.to_engine(node, {"type": "append_entries", "term": term, "commit_index": commit_index, "serialized": None})
-
-    def confirms(self, peer: str, term: int) -> bool:
-        """Whether this replica follows `peer` in `term`. One without memory cannot tell."""
-        return self._follows(peer, term) and self.rebuild is None
-
-    def _on_snapshot_chunk(self, node: ReplicaNode, message: Message) -> None:
-        if message.term < self.term:
-            self.send(node, Message(Kind.STALE_TERM, self.term), durable=True)
-            return
-        was_leader = self.is_leader
-        if was_leader and message.term == self.term:
-            raise RaftInvariantBroken(f"group {self.group_id}: {node.id} is a second leader in term {message.term}")
-        self._follow(message.sent_at)
-        self._refresh_leader(node, message.term, commit_index=0)
-        if was_leader:
-            self.leadership_lost()
-        if self.rebuild is not None:
-            self._ask_for_rebuild(node, message)
-        if message.index <= self.commit_index:
-            self._receiver.abort()
-            self._acknowledge(node, message.term, self.commit_index)
-            return
-        answer, installer = self._receiver.take(node.id, message)
-        self.send(node, answer, durable=False)
-        if installer is not None:
-            if message.membership is None:
-                raise RaftInvariantBroken(f"group {self.group_id}: the snapshot from {node.id} has no membership")
-            installer.commit(message.index)
-            self.journal.reset(message.index, message.log_term, message.membership)
-            self.adopt_membership()
-            self.commit_index = message.index
-            self.applied_index = message.index
-            self._acknowledge(node, message.term, message.index)
-
-    # ------------------------------------------------------------------ answers
-    def _acknowledge(self, node: ReplicaNode, term: int, index: int, sent_at: float = 0.0) -> None:
-        """The log is equal to that of the leader of `term` up to `index`, once a sync covers it."""
-        rebuild = self.rebuild
-        if rebuild is not None:
-            rebuild.matched(term, index)
-        answer = Message(
+    def _acknowledge(self, leader: str, index: int, sent_at: float = 0.0) -> None:
+        """Report, after the next sync, that the log matches the leader's up to `index`."""
+        term, is_rebuilding = self._engine.term, self._journal.is_rebuilding
+        if is_rebuilding:
+            self._rebuild.matched(term, index)
+        response = Message(
             Kind.APPEND_OK,
             term,
             index=index,
-            sequence=int(self.is_read),
             sent_at=sent_at,
-            flag=rebuild is not None,
+            serves_reads=self.serves_reads,
+            is_rebuilding=is_rebuilding,
         )
-        self.send(node, answer, durable=True)
+        self._members.send(leader, response, durable=True)
 
-    def _reject(self, node: ReplicaNode, message: Message, *, index: int = 0, hint: int = 0, durable: bool) -> None:
-        """`index` is refused (0: none was asked for), `hint` is where to go on."""
-        answer = Message(
+    def _reject(self, leader: str, request: Message, *, index: int = 0, retry_index: int = 0, durable: bool) -> None:
+        """Report that the log lacks the entry at `index`. With index 0, only report that this replica is alive."""
+        response = Message(
             Kind.APPEND_REJECTED,
-            message.term,
+            request.term,
             index=index,
-            sequence=hint,
-            sent_at=message.sent_at,
-            flag=self.rebuild is not None,
+            sent_at=request.sent_at,
+            retry_index=retry_index,
+            is_rebuilding=self._journal.is_rebuilding,
         )
-        self.send(node, answer, durable=durable)
+        self._members.send(leader, response, durable=durable)
 
-    def engine_says(self, node: ReplicaNode, message: dict[str, Any]) -> None:
-        """Stamp and send one message of the engine."""
-        if message["type"] != "next_node_idx":
-            super().engine_says(node, message)
-            return
-        if not message["success"]:
-            raise RaftInvariantBroken(f"group {self.group_id}: the engine rejected a validated append: {message}")
-        self._acknowledge(node, self.term, message["next_node_idx"] - 1, self._sent_at_echo)
+    # ------------------------------------------------------------------ delayed commits
+    def _delay_commits_after(self, index: int) -> None:
+        """Withhold the commits after `index` for the configured delay, unless that would let the log grow too long."""
+        journal = self._journal
+        ratio = length_ratio(len(journal), journal.payload_bytes, self._parts.settings)
+        if not journal.is_rebuilding and ratio <= RATIO_FOR_ABSENT_MAX:
+            self.delayed_commits.hold(self._engine.commit_index, self._parts.monotonic())
+            self._engine.withhold_commits_after(index)
 
-    # ------------------------------------------------------------------ being rebuilt
-    def _ask_for_rebuild(self, node: ReplicaNode, message: Message) -> None:
-        """The leader spoke: ask it for what ends the rebuild, unless it was asked just now."""
-        rebuild = self.rebuild
-        if rebuild is None:
-            return
-        rebuild.received_bytes += len(message.chunk) + sum(len(entry[0]) for entry in message.entries)
-        if node == self.leader_node and rebuild.should_ask(self._monotonic(), self.term):
-            self.send(node, Message(Kind.REBUILD_REQUEST, self.term, sequence=rebuild.nonce), durable=False)
+    def release_commits(self, now: float) -> None:
+        """Release the delayed commits that are due at `now`."""
+        self._engine.commit_up_to(self.delayed_commits.take_due(now))
 
-    def _on_rebuild_granted(self, node: ReplicaNode, message: Message) -> None:
-        rebuild = self.rebuild
-        if rebuild is None or message.sequence != rebuild.nonce:
-            return  # of an earlier life, or no longer needed
-        if message.term == self.term and node == self.leader_node:
-            rebuild.granted(Grant(message.term, message.index, message.commit_index))
+    # ------------------------------------------------------------------ snapshots
+    def accept_snapshot_sender(self, leader: str, term: int) -> bool:
+        """Follow the sender of a snapshot chunk. Returns False if its term is stale."""
+        if self._is_stale(leader, term, sent_at=0.0):
+            return False
+        self._election.heard_from_leader(self._parts.monotonic())
+        self._engine.accept_leader(leader, term)
+        return True
 
-    def _finish_rebuild(self) -> None:
-        """Called each tick while marked: what was applied so far is in the batch that takes the mark away."""
-        rebuild, leader = self.rebuild, self.leader_node
-        if rebuild is None or leader is None:
+    def on_snapshot_chunk(self, leader: str, chunk: Message) -> None:
+        """Stage a chunk from the current leader, and install the snapshot after its last chunk."""
+        engine = self._engine
+        if self._journal.is_rebuilding:
+            self._request_rebuild(leader, chunk)
+        if chunk.index <= engine.commit_index:
+            self.snapshot.abort()
+            self._acknowledge(leader, engine.commit_index)
             return
-        matched_index = rebuild.complete_index(self.term, self.applied_index)
-        if matched_index is None:
+        response, installer = self.snapshot.stage(leader, chunk)
+        self._members.send(leader, response)
+        if installer is not None:
+            if chunk.membership is None:
+                raise RaftInvariantBroken(f"group {self._parts.group_id}: the snapshot from {leader} has no membership")
+            installer.commit(chunk.index)
+            self._journal.reset(chunk.index, chunk.log_term, chunk.membership)
+            self._members.follow_log()
+            engine.skip_to(chunk.index)
+            self._acknowledge(leader, chunk.index)
+
+    # ------------------------------------------------------------------ rebuilding
+    def _request_rebuild(self, leader: str, message: Message) -> None:
+        """Ask the leader for the grant that ends the rebuild, unless a request was sent recently."""
+        term = self._engine.term
+        self._rebuild.received(len(message.chunk) + sum([len(entry[0]) for entry in message.entries]))
+        if self._rebuild.start_request(self._parts.monotonic(), term):
+            self._members.send(leader, Message(Kind.REBUILD_REQUEST, term, nonce=self._journal.rebuild_nonce or 0))
+
+    def on_rebuild_granted(self, leader: str, message: Message) -> None:
+        """Accept a grant only from the current leader, and only for this rebuild rather than an earlier one."""
+        is_current = message.term == self._engine.term and leader == self._engine.leader_id
+        if is_current and message.nonce == self._journal.rebuild_nonce:
+            self._rebuild.granted(Grant(message.term, message.index, message.commit_index))
+
+    def finish_rebuild_if_complete(self) -> None:
+        """Clear the rebuild mark once the grant is satisfied. Everything applied so far is in the same write batch."""
+        engine, leader = self._engine, self._engine.leader_id
+        matched_index = self._rebuild.complete_index(engine.term, engine.applied_index)
+        if leader is None or matched_index is None:
             return
-        # In this term the lost life may have voted: for nobody but who won it, so that vote is what is remembered.
-        self.adopt_vote(self.term, leader.id)
-        self.journal.clear_rebuild_mark()
-        self.rebuild = None
+        # The lost disk may have held a vote in this term. Recording one for the winner prevents a second vote.
+        engine.set_term(engine.term, voted_for=leader)
+        self._journal.clear_rebuild_mark()
         log.warning(
             "replica_rebuilt",
-            partition=self.group_id,
-            term=self.term,
-            applied_index=self.applied_index,
-            seconds=round(self._monotonic() - self._started_at, 3),
-            bytes=rebuild.received_bytes,
+            partition=self._parts.group_id,
+            term=engine.term,
+            applied_index=engine.applied_index,
+            seconds=round(self._parts.monotonic() - self._rebuild.started_at, 3),
+            bytes=self._rebuild.received_bytes,
         )
-        self._acknowledge(leader, self.term, matched_index)
+        self._acknowledge(leader, matched_index)
 
-    def _on_rebuild_check(self, node: ReplicaNode, message: Message) -> None:
-        """A leader asks every member whether it is in the leader's term."""
-        if self.confirms(node.id, message.term):
-            answer = Message(Kind.REBUILD_CHECK_OK, message.term, sequence=message.sequence)
-            self.send(node, answer, durable=False)
+    def on_rebuild_check(self, leader: str, message: Message) -> None:
+        """Confirm the leader, so that it can grant the rebuild of another member."""
+        if self.confirms(leader, message.term):
+            self._members.send(leader, Message(Kind.REBUILD_CHECK_OK, message.term, check_round=message.check_round))

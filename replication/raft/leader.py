@@ -1,499 +1,327 @@
-"""One replica as a leader: appends and their acknowledgements, read rounds, snapshots, truncation, granting rebuilds.
+"""The leader role: proposals, commits, strong reads, leadership transfer, membership changes and granting rebuilds.
 
-Between the follower's side (replication.raft.follower) and what the node calls (replication.raft.replica). Flow control
-is in progress, reads are in read_barrier, snapshots in snapshot, the state of rebuilds in rebuild.
+A `Leader` is created when the replica wins an election and is dropped when it steps down.
 
-Invariant: a follower's copy counts only as far as the leader's own is durable, an answer only in the term that it
-names, and what a learner or a replica that is being rebuilt says is good for flow control only.
+Invariants: a response counts only in the term that it carries. Every proposal and every waiting read gets exactly one
+callback, at the latest when the leadership ends.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
-from typing import Final
 
-from replication.group import ReplicaParts, ShareAppend
-from replication.log.journal import MEMBERSHIP
-from replication.log.marks import RebuildRequests
-from replication.messages import SHARED_APPEND, Kind, Message
-from replication.raft.engine import LEADER, ReplicaNode
-from replication.raft.follower import FollowingReplica
-from replication.raft.progress import Progress, appends_flow, next_append
-from replication.raft.read_barrier import ReadBarriers
-from replication.raft.snapshot import SnapshotSenders
-from replication.raft.truncation import RATIO_FOR_ABSENT_MAX, entries_to_drop, length_ratio
+from replication.group import ProposalCallback, ReadCallback, ReplicaParts
+from replication.log.journal import MEMBERSHIP_TYPE
+from replication.membership import ChangeKind, Membership, MembershipChange, Refusal, to_entry
+from replication.messages import Kind, Message
+from replication.outcomes import ProposalOutcome
+from replication.raft.engine import Engine
+from replication.raft.members import Members
+from replication.raft.progress import Progress
+from replication.raft.read_barrier import SHORT_LEASE_S, ReadBarriers, lease_end
+from replication.raft.rebuild import RebuildRequests
+from replication.raft.replicator import Replicator
 from runtime.logs import get_logger
 
 log = get_logger()
 
-# Larger entries have messages of their own.
-SHARED_ENTRY_BYTES_MAX: Final = 64 * 1024
 
+class Leader:
+    def __init__(
+        self,
+        parts: ReplicaParts,
+        engine: Engine,
+        members: Members,
+        rebuilding_electors: dict[str, int],
+        last_rounds: tuple[int, int],
+    ) -> None:
+        """`last_rounds` is what `close` returned for the previous leadership, so that round numbers are not reused."""
+        self._parts = parts
+        self._journal = parts.journal
+        self._engine = engine
+        self._members = members
+        self.replicator = Replicator(parts, engine, members)
+        self._proposals: dict[int, ProposalCallback] = {}
+        self._reads = ReadBarriers(last_rounds[0])
+        self._read_retry_at = math.inf
+        self._rebuilds = RebuildRequests(last_rounds[1])
+        # After a recovery: the voters that elected this leader and are still being rebuilt, with their nonces. They
+        # count for check-quorum. Otherwise the leader would step down before any majority is intact again.
+        self._rebuilding_electors = rebuilding_electors
+        self.has_offered_transfer = False
 
-class LeadingReplica(FollowingReplica):
-    """What a replica does for its followers."""
+    @property
+    def is_ready(self) -> bool:
+        """Whether the no-op of this term is applied, so that the state contains everything committed before it."""
+        return self._engine.applied_index >= self.replicator.noop_index
 
-    def __init__(self, parts: ReplicaParts) -> None:
-        self._progress: dict[str, Progress] = {}
-        # Takes entries that may leave with those of other groups; None: nodes may not know such messages.
-        self.share: ShareAppend | None = None
-        # Followers acknowledged more than this leader's own copy is durable.
-        self._copies_wait = False
-        self._barriers = ReadBarriers()
-        # When the read round under way is repeated: its messages may be lost.
-        self._read_round_due = math.inf
-        self._rebuilds = RebuildRequests()
-        self._senders = SnapshotSenders(parts.machine, parts.settings)
-        # Called when everybody who waited on a leadership has been told that it is over.
-        self.on_leadership_lost: Callable[[], None] = lambda: None
-        super().__init__(parts)
+    def next_event_at(self) -> float:
+        at = min(self.replicator.heartbeat_due, self.replicator.snapshots.due_at)
+        return min(at, self._read_retry_at) if self._reads else at
 
-    # ------------------------------------------------------------------ terms and members
-    def leadership_begins(self) -> None:
-        """Every follower is probed first. What this replica knows to be committed it shows from now on."""
-        self.show_late_commits(math.inf)
-        self._progress = {peer: Progress() for peer in self._nodes}
-        self._rebuilds.clear()
-        self._lease_void = False
-        if self._asks_all:
-            self.revive()
-
-    def leadership_lost(self) -> None:
-        """Nobody may wait on a leadership that is over: reads are refused, proposals are unknown."""
-        self._senders.drop_all()
-        self._rebuilds.clear()
-        for read_callback in self._barriers.fail_all():
+    def close(self) -> tuple[int, int]:
+        """Reject the waiting reads and report pending proposals as unknown. Returns the last round numbers."""
+        for read_callback in self._reads.fail_all():
             read_callback(None)
-        waiting = self.waiting_proposals
-        callbacks = [callback for index in sorted(waiting) for _, callback in waiting[index]]
-        waiting.clear()
-        for callback in callbacks:
-            callback(None, -1)
-        self.on_leadership_lost()
+        proposals, self._proposals = self._proposals, {}
+        for callback in proposals.values():
+            callback(ProposalOutcome.UNKNOWN, None)
+        return self._reads.last_round, self._rebuilds.last_round
 
-    def members_changed(self, gone: list[str]) -> None:
-        """Whoever is new is probed; whoever went counts for nothing, not even for what it said before."""
-        for peer in gone:
-            self._progress.pop(peer, None)
-            self._refused_by.discard(peer)
-            self._senders.forget(peer)
-            self._rebuilds.drop(peer)
-        self._barriers.count_only({node.id for node in self._voters})
-        if self.is_leader:
-            for peer in self._nodes:
-                self._progress.setdefault(peer, Progress())
+    # ------------------------------------------------------------------ proposals
+    def append(self, command: bytes, callback: ProposalCallback) -> int:
+        """Append an entry to the log and return its index."""
+        index = self._journal.last_index + 1
+        self._journal.add(command, index, self._engine.term)
+        self._proposals[index] = callback
+        return index
 
-    def _on_member_query(self, node: ReplicaNode, _message: Message) -> None:
-        """Tell one that is no member, nor may become one by what is not committed yet."""
-        if self.is_ready_leader and self.is_membership_committed and node.id not in self._nodes:
-            self.send(node, Message(Kind.NOT_A_MEMBER, self.term, index=self.commit_index), durable=False)
+    def commit(self) -> None:
+        """Commit what a majority has synced, but only up to an entry of this term (Raft section 5.4.2)."""
+        engine, index = self._engine, self.replicator.majority_index()
+        if index > engine.commit_index and self._journal.term_at(index) == engine.term:
+            engine.commit_up_to(index)
 
-    # ------------------------------------------------------------------ acknowledgements
-    def synced(self, covered_index: int) -> bool:
-        """A sync ended: this copy now counts up to `covered_index`. Returns whether a tick would commit or apply."""
-        self.journal.sync_ended(covered_index)
-        if self.role != LEADER:
-            return self.commit_index > self.applied_index
-        if not (self._copies_wait or not self._voters):
-            return False
-        self._copies_wait = False
-        for peer, progress in self._progress.items():
-            self._deliver_acknowledgement(self._nodes[peer], progress)
-        return self.may_commit()
+    def entry_applied(self, index: int, result: object) -> None:
+        """Complete the proposal at `index`. A leader never overwrites its log, so the entry is the proposed one."""
+        callback = self._proposals.pop(index, None)
+        if callback is not None:
+            callback(ProposalOutcome.COMMITTED, result)
 
-    def _on_acknowledgement(self, node: ReplicaNode, message: Message) -> None:
-        if message.term > self.term:
-            self.step_down(message.term)
-            return
-        # An acknowledgement of an earlier term speaks of a log that may have been cut since.
-        if not self.is_leader or message.term != self.term or message.kind is Kind.STALE_TERM:
-            return
-        progress = self._progress[node.id]
-        progress.answered_at = now = self._monotonic()
-        if message.flag:
-            self._distrust(node, progress)
-            self._hear_elector(node, now)
+    # ------------------------------------------------------------------ responses of followers
+    def on_response(self, peer: str, message: Message) -> None:
+        """Handle a response that a member sent in this leader's term."""
+        progress, kind, now = self.replicator.followers[peer], message.kind, self._parts.monotonic()
+        if kind is Kind.APPEND_OK or kind is Kind.APPEND_REJECTED:
+            self._on_append_response(progress, message, now)
+        elif kind is Kind.SNAPSHOT_ACK:
+            progress.responded(now, is_contact=progress.is_trusted or peer in self._rebuilding_electors)
+            if self.replicator.snapshots.acknowledged(peer, message, now):
+                self.replicator.send_chunks(peer)
+        elif kind is Kind.REBUILD_REQUEST:
+            self._on_rebuild_request(progress, message.nonce, now)
+        elif kind is Kind.REBUILD_CHECK_OK:
+            self._on_rebuild_check_ok(peer, message.check_round)
+
+    def _on_append_response(self, progress: Progress, response: Message, now: float) -> None:
+        if response.is_rebuilding:
+            self.replicator.distrust(progress)
+            progress.responded(now, is_contact=progress.peer in self._rebuilding_electors)
         else:
-            self.last_response[node] = now
-            progress.heard(message.sent_at)
-        next_index = self.next_index
-        if message.kind is Kind.APPEND_OK:
-            if not (message.flag or progress.counts):
-                self._trust_again(node, progress)
-            self._accept(node, progress, message.index, now, is_read=message.sequence == 1)
-        else:
-            if progress.lost_entries(message.index, next_index[node]):
-                log.error("replica_lost_entries", partition=self.group_id, replica=node.id, hint=message.sequence)
-                progress.restart_from(message.sequence)
-            retry_at = progress.rejected(message.index, message.sequence, next_index[node])
-            if retry_at is not None:
-                next_index[node] = retry_at
-                self._send_appends(node, now, heartbeat=True)
+            progress.responded(now, echoed_sent_at=response.sent_at)
+        if response.kind is Kind.APPEND_REJECTED:
+            self.replicator.rejected(progress, response.index, response.retry_index, now)
+            return
+        if not (response.is_rebuilding or progress.is_trusted):
+            self._on_rebuild_finished(progress)
+        self.replicator.accepted(progress, response.index, now, serves_reads=response.serves_reads)
 
-    def _accept(self, node: ReplicaNode, progress: Progress, index: int, now: float, *, is_read: bool) -> None:
-        """A follower has the log up to `index` for good."""
-        next_index = self.next_index
-        next_index[node] = progress.accepted(index, next_index[node])
-        self._senders.drop(node.id)
-        self._deliver_acknowledgement(node, progress)
-        progress.is_read = is_read
-        if is_read:
-            self._tell_of_commit(node, progress)
-        if next_index[node] <= self.journal.last_index and not progress.is_held:
-            self._send_appends(node, now)
-
-    def take_acknowledgement(self, follower: str, term: int, index: int, sent_at: float, *, is_read: bool) -> bool:
-        """Take an APPEND_OK that came with those of other groups. False: nothing was done, it must be judged."""
-        progress = self._progress.get(follower)
-        is_usual = progress is not None and progress.counts and not progress.probing
-        if progress is None or not is_usual or self.role != LEADER or term != self.term:
+    def on_shared_acknowledgement(self, peer: str, term: int, index: int, sent_at: float, serves_reads: bool) -> bool:
+        """The fast path for one group of an APPENDS_OK. Returns False, without any effect, if it does not apply."""
+        progress = self.replicator.followers.get(peer)
+        if progress is None or not progress.is_trusted or progress.is_probing or term != self._engine.term:
             return False
-        node = self._nodes[follower]
-        progress.answered_at = self.last_response[node] = now = self.enter()
-        progress.heard(sent_at)
-        self._accept(node, progress, index, now, is_read=is_read)
+        now = self._parts.monotonic()
+        progress.responded(now, echoed_sent_at=sent_at)
+        self.replicator.accepted(progress, index, now, serves_reads=serves_reads)
         return True
 
-    def may_commit(self) -> bool:
-        """On a leader: whether a tick would find a majority beyond what is committed."""
-        return self.majority_index() > self.commit_index
-
-    def majority_index(self) -> int:
-        """On a leader: the index up to which a majority, itself included, has the log for good."""
-        match_index = self.match_index
-        if self._quorum_followers == 1:
-            # A group of three: no list is sorted for each of its acknowledgements.
-            highest = 0
-            for node in self._voters:
-                if match_index[node] > highest:
-                    highest = match_index[node]
-            return highest
-        copies = [match_index[node] for node in self._voters]
-        copies.sort(reverse=True)
-        return copies[self._quorum_followers - 1] if copies else self.journal.durable_index
-
-    def _deliver_acknowledgement(self, node: ReplicaNode, progress: Progress) -> None:
-        """Let a follower's copy count only as far as this leader's own copy is durable."""
-        index = progress.acknowledged_index
-        if index > self.journal.durable_index:
-            index = self.journal.durable_index
-            self._copies_wait = True
-        if index > self.match_index[node] and progress.counts:
-            self.match_index[node] = index
-
-    # ------------------------------------------------------------------ read rounds
-    def next_read_round(self, now: float) -> tuple[int, list[ReplicaNode]] | None:
-        """The number of the round that waiting reads need now, and whom to ask; None: no round is to be sent.
-
-        One that is not confirmed within a heartbeat's time is repeated, to all.
-        """
-        barriers = self._barriers
-        if not barriers or not self.is_leader:
-            return None
-        number = barriers.start_round()
-        if number is None and now <= self._read_round_due:
-            return None
-        self._read_round_due = now + self._settings.heartbeat_s
-        if number is not None:
-            needed = self._needed_for_commit(now)
-            return number, self._ring if needed is None else [needed]
-        number = barriers.resend_round()
-        return None if number is None else (number, self._ring)
-
-    def read_round_confirmed(self, peer: str, term: int, number: int, now: float, lease_asked_at: float = 0.0) -> bool:
-        """`peer` followed this leader in `term` after the round began. True: other reads wait for a round.
-
-        With `lease_asked_at` it also granted the short lease that was asked for then.
-        """
-        if self.is_leader and term == self.term and peer in self.membership.voters:
-            progress = self._progress[peer]
-            if progress.counts:
-                if lease_asked_at:
-                    progress.lease_asked_at = lease_asked_at
-                # Alive. Quiet groups have few heartbeats: without this the next round might ask everybody.
-                self.last_response[self._nodes[peer]] = now
-            for commit_index, callback in self._barriers.acknowledged(peer, number, self._quorum_followers):
-                callback(commit_index)
-        return bool(self._barriers)
-
-    # ------------------------------------------------------------------ appends
-    def send_heartbeats(self) -> None:
-        """Tell every follower that the leader lives."""
-        now = self._monotonic()
-        self._plan_heartbeat(now)
-        if appends_flow(self._progress.values(), now, self._settings.heartbeat_s):
-            return
-        for node in self._nodes.values():
-            self._send_appends(node, now, heartbeat=True)
-
-    def _plan_heartbeat(self, now: float) -> None:
-        """On a grid that all groups of the node share, so that their heartbeats leave in one frame."""
-        interval = self._settings.heartbeat_s
-        self.heartbeat_due = (now // interval + 1) * interval
-
+    # ------------------------------------------------------------------ shared heartbeats
     def quiet_followers(self) -> list[str] | None:
-        """Whom a heartbeat would tell nothing but that this leader lives; None: some need more than that."""
-        last = self.journal.last_index
-        if self.applied_index != last or not self.is_ready_leader or self._barriers:
+        """The connected followers, if a shared heartbeat is all that they need. Otherwise None."""
+        last_index, replicator = self._journal.last_index, self.replicator
+        if self._engine.applied_index != last_index or self._reads:
             return None
-        if not self._heard_from_quorum(self._settings.election_timeout_min_s):
+        if not replicator.has_quorum(self._parts.settings.election_timeout_min_s):
             return None
-        followers = [peer for peer, node in self._nodes.items() if node in self.connected_nodes]
-        for peer in followers:
-            progress = self._progress[peer]
-            if progress.probing or progress.acknowledged_index != last or not progress.counts:
+        peers = [peer for peer in self._members.peers if peer in self._members.connected]
+        for peer in peers:
+            progress = replicator.followers[peer]
+            if progress.is_probing or progress.acknowledged_index != last_index or not progress.is_trusted:
                 return None
-        return followers
+        return peers
 
-    def heard_by(self, peer: str, term: int, sent_at: float, now: float) -> None:
-        """A follower answered, at `now`, a shared heartbeat that left at `sent_at`.
+    def on_shared_heartbeat_ok(self, peer: str, term: int, sent_at: float, received_at: float) -> None:
+        progress = self.replicator.followers.get(peer)
+        if progress is not None and progress.is_trusted and term == self._engine.term:
+            progress.responded(received_at, echoed_sent_at=sent_at)
 
-        Told when quiescence ends, and perhaps of an answer from before it: what the group heard since is newer, and
-        without it the leader would step down.
+    # ------------------------------------------------------------------ strong reads
+    def read_barrier(self, callback: ReadCallback) -> None:
+        if self.lease_end() > self._parts.monotonic():
+            callback(self._engine.commit_index)
+        else:
+            self._reads.add(self._engine.commit_index, callback)
+
+    def lease_end(self) -> float:
+        """The time until which no other leader can be elected. A lease ends as soon as a transfer is offered."""
+        settings, followers, members = self._parts.settings, self.replicator.followers, self._members
+        if self.has_offered_transfer:
+            return -math.inf
+        if settings.read_lease:
+            echoes = [followers[voter].echoed_sent_at for voter in members.other_voters]
+            return lease_end(echoes, members.peers_for_quorum, settings.election_timeout_min_s)
+        if settings.short_lease:
+            requests = [followers[voter].lease_requested_at for voter in members.other_voters]
+            return lease_end(requests, members.peers_for_quorum, SHORT_LEASE_S)
+        return -math.inf
+
+    def next_read_round(self, now: float) -> tuple[int, list[str]] | None:
+        """The number of the read round to send now and the followers to send it to, or None if none is due.
+
+        A round that is not confirmed within a heartbeat interval may have been lost, and is sent again to all voters.
         """
-        progress = self._progress.get(peer)
-        if progress is not None and progress.counts and self.is_leader and term == self.term:
-            node = self._nodes[peer]
-            progress.answered_at = max(progress.answered_at, now)
-            self.last_response[node] = max(self.last_response[node], now)
-            progress.heard(sent_at)
+        if not self._reads:
+            return None
+        number = self._reads.start_round()
+        if number is None and now <= self._read_retry_at:
+            return None
+        self._read_retry_at = now + self._parts.settings.heartbeat_s
+        if number is None:
+            return self._reads.last_round, self._members.ring
+        preferred = self.replicator.preferred_follower(now)
+        return number, self._members.ring if preferred is None else [preferred]
 
-    def _send_appends(self, node: ReplicaNode, now: float, *, heartbeat: bool = False) -> None:
-        progress = self._progress[node.id]
-        progress.is_held = False
-        # A learner never campaigns, so it must not be the only one with an entry of this term (docs/decisions/0013).
-        if node not in self.connected_nodes or (node.id in self.membership.learners and not self.is_ready_leader):
-            progress.probe()
-            return
-        next_index = self.next_index[node]
-        if next_index <= self.journal.first_index:
-            # Not with every turn: the answer to one would be the reason for the next, as fast as the link allows.
-            if heartbeat:
-                self.send(node, Message(Kind.HEARTBEAT, self.term, sent_at=now), durable=False)
-            if self._senders.want(node.id, now):
-                self._host.wake(self.group_id)
-            return
-        entries, last_index, sent = self.journal.entries, self.journal.last_index, False
-        while next_index <= last_index or progress.probing:
-            message = next_append(progress, entries, next_index, self.term, self.commit_index, now, self._settings)
-            if message is None:
-                break
-            self.send(node, message, durable=False)
-            sent = True
-            if progress.probing:
-                return
-            next_index = message.index + len(message.entries) + 1
-            self.next_index[node] = next_index
-        if heartbeat and not sent:
-            previous = next_index - 1
-            progress.told_commit_index = self.commit_index
-            self.send(
-                node,
-                Message(
-                    Kind.APPEND,
-                    self.term,
-                    index=previous,
-                    log_term=self.journal.term_at(previous),
-                    commit_index=self.commit_index,
-                    sent_at=now,
-                ),
-                durable=False,
-            )
+    def on_read_round_confirmed(
+        self, peer: str, term: int, number: int, now: float, lease_requested_at: float = 0.0
+    ) -> bool:
+        """Release the reads that a majority has now confirmed. Returns whether other reads are still waiting.
 
-    def _share_append(self, node: ReplicaNode, now: float, share: ShareAppend) -> bool:
-        """Let the one entry that a follower lacks leave with those of other groups; false if it needs its own message.
-
-        That is so for all that a follower does not take in passing, and for large entries, which gain nothing.
+        `lease_requested_at` is the send time of the round, if `peer` has also granted a short lease.
         """
-        entries, progress = self.journal.entries, self._progress[node.id]
-        payload, last_index, entry_term = entries[-1]
-        if (
-            self.next_index[node] != last_index
-            or len(entries) == 1
-            or progress.probing
-            or node not in self.connected_nodes
-            or entry_term != self.term
-            or len(payload) > SHARED_ENTRY_BYTES_MAX
-            or payload[0] == MEMBERSHIP
-            or progress.is_full(last_index, self._settings)
-        ):
-            return False
-        _, index, log_term = entries[-2]
-        commit_index = self.commit_index
-        progress.is_held = False
-        progress.told_commit_index = commit_index
-        progress.sent(last_index, len(payload), now)
-        self.next_index[node] = last_index + 1
-        share(node.id, SHARED_APPEND.pack(self.group_id, entry_term, index, log_term, commit_index), payload)
-        return True
+        if term == self._engine.term and peer in self._members.other_voters:
+            progress = self.replicator.followers[peer]
+            if progress.is_trusted:
+                progress.confirmed_read_round(now, lease_requested_at)
+            for commit_index, callback in self._reads.acknowledged(peer, number, self._members.peers_for_quorum):
+                callback(commit_index)
+        return bool(self._reads)
 
-    def _tell_of_commit(self, node: ReplicaNode, progress: Progress) -> None:
-        """Tell a follower that routers read from what is committed, if no message has: the next one may be far off."""
-        commit_index = self.commit_index
-        if progress.told_commit_index >= commit_index or progress.probing or node not in self.connected_nodes:
-            return
-        index = min(commit_index, self.next_index[node] - 1)
-        if index > self.journal.first_index:
-            progress.told_commit_index = commit_index
-            log_term = self.journal.term_at(index)
-            message = Message(
-                Kind.APPEND, self.term, index=index, log_term=log_term, commit_index=commit_index, flag=True
-            )
-            self.send(node, message, durable=False)
+    # ------------------------------------------------------------------ leadership transfer
+    def transfer(self, target: str | None) -> bool:
+        """Ask a voter with the whole log to campaign (Raft dissertation section 3.10). False if there is none."""
+        members = self._members
+        for voter in members.other_voters:
+            is_available = voter in members.connected and voter not in members.refused_transfer
+            is_caught_up = self.replicator.followers[voter].match_index == self._journal.last_index
+            if is_available and is_caught_up and target in (None, voter):
+                self.has_offered_transfer = True
+                members.send(voter, Message(Kind.TIMEOUT_NOW, self._engine.term))
+                return True
+        return False
 
-    def _needed_for_commit(self, now: float) -> ReplicaNode | None:
-        """The one follower whose word is enough for a commit and a read round; None: all are asked.
-
-        The next one in the ring of node ids that answers and keeps up with what it is sent, so that all groups of a
-        node ask the same and their messages share frames; first one that routers read from, for it gets everything at
-        once anyway. The heartbeat repeats a read round to all.
-        """
-        chosen = None
-        if self._quorum_followers == 1:
-            for node in self._ring:
-                progress = self._progress[node.id]
-                if chosen is not None and not progress.is_read:
-                    continue
-                heard_s = now - self.last_response.get(node, -math.inf)
-                if heard_s < 2 * self._settings.heartbeat_s and progress.keeps_up(now):
-                    if progress.is_read:
-                        return node
-                    chosen = node
-        return chosen
-
-    def _reset_progress(self, peer: str) -> None:
-        self._senders.drop(peer)
-        progress = self._progress.get(peer)
-        node = self._nodes[peer]
-        if progress is not None and node in self.match_index:
-            progress.probe()
-            next_index = min(self.next_index[node], self.journal.last_index + 1)
-            self.next_index[node] = max(progress.acknowledged_index + 1, next_index)
-
-    # ------------------------------------------------------------------ snapshots and truncation
-    def _on_snapshot_ack(self, node: ReplicaNode, message: Message) -> None:
-        if self.is_leader and message.term == self.term:
-            progress = self._progress[node.id]
-            progress.answered_at = now = self._monotonic()
-            if progress.counts:
-                self.last_response[node] = now
-            self._hear_elector(node, now)
-            if self._senders.acknowledged(node.id, message, now):
-                self._send_chunks(node.id)
-
-    def _send_chunks(self, peer: str) -> None:
-        for message in self._senders.next_messages(peer, self.term, self._monotonic(), self._speed_limit(peer)):
-            self.send(self._nodes[peer], message, durable=False)
-
-    def _speed_limit(self, peer: str) -> int:
-        """The bytes per second of a snapshot to `peer`, or 0 for no limit."""
-        journal, settings = self.journal, self._settings
-        # The log grows during a snapshot. If it had to be cut before the snapshot ends, all would start again.
-        is_urgent = length_ratio(len(journal), journal.payload_bytes, settings) > RATIO_FOR_ABSENT_MAX
-        if is_urgent or peer in self.membership.voters:
-            return 0
-        has_spare_voter = sum([node in self.connected_nodes for node in self._voters]) >= 2
-        return settings.learner_bytes_per_s if has_spare_voter else settings.repair_bytes_per_s
-
-    def truncate_log(self) -> None:
-        """Cut a log that is too long. The applied entries are in the store's write-ahead log before the cut is."""
-        journal, settings = self.journal, self._settings
-        if len(journal.entries) <= settings.log_entries_kept and journal.payload_bytes <= settings.log_bytes_kept:
-            return
-        over = length_ratio(len(journal), journal.payload_bytes, settings)
-        present: list[int] = []
-        absent: list[int] = []
-        if self.is_leader:
-            now = self._monotonic()
-            for peer, progress in self._progress.items():
-                snapshot_index = self._senders.index_of(peer)
-                heard_s = now - max(progress.answered_at, self.last_response.get(self._nodes[peer], -math.inf))
-                if snapshot_index is not None:
-                    present.append(snapshot_index)
-                elif heard_s < self._settings.election_timeout_max_s:
-                    present.append(progress.acknowledged_index)
-                else:
-                    absent.append(progress.acknowledged_index)
-        position = entries_to_drop(
-            entries=len(journal),
-            first_index=journal.first_index,
-            applied_index=self.applied_index,
-            over=over,
-            absent=absent,
-            present=present,
+    # ------------------------------------------------------------------ membership changes
+    def change_membership(self, change: MembershipChange, callback: ProposalCallback) -> Refusal | None:
+        """Append the changed membership, which takes effect at once, or return the reason why it is refused."""
+        changed = self._check_change(change)
+        if isinstance(changed, Refusal):
+            return changed
+        index = self.append(MEMBERSHIP_TYPE + to_entry(changed), callback)
+        self._members.follow_log()
+        for peer in self.replicator.follow_members():
+            self._rebuilds.drop(peer)
+        self._reads.count_only(self._members.other_voters)
+        log.info(
+            "membership_proposed",
+            partition=self._parts.group_id,
+            term=self._engine.term,
+            change=change.kind.value,
+            node=change.node_id,
+            voters=changed.voters,
+            learners=changed.learners,
+            index=index,
         )
-        journal.deleteEntriesTo(position)
+        self._parts.host.wake(self._parts.group_id)
+        return None
+
+    def _check_change(self, change: MembershipChange) -> Membership | Refusal:
+        # Until its no-op is committed, a leader cannot know whether another leader's change will still take effect.
+        # This check was missing from the published algorithm (Ongaro, raft-dev mailing list, 2015).
+        if not self.is_ready:
+            return Refusal.NOT_LEADER
+        if not self._members.is_committed:
+            return Refusal.CHANGE_PENDING
+        membership, node = self._members.membership, change.node_id
+        changed = membership.after(change)
+        if isinstance(changed, Refusal) or change.kind is ChangeKind.ADD_LEARNER:
+            return changed
+        if node == self._parts.self_id:
+            return Refusal.IS_LEADER
+        followers = self.replicator.followers
+        since = self._parts.monotonic() - self._parts.settings.election_timeout_max_s
+        healthy = {peer for peer, progress in followers.items() if progress.is_trusted and progress.contact_at > since}
+        if change.kind is ChangeKind.PROMOTE and not (
+            node in healthy and followers[node].may_be_promoted(membership.index, self._journal.last_index)
+        ):
+            return Refusal.BEHIND
+        if 1 + len(healthy.intersection(changed.voters)) < changed.majority:
+            return Refusal.NO_MAJORITY
+        return changed
+
+    def on_member_query(self, node: str) -> None:
+        """Notify a node that it is not a member, unless an uncommitted change could still be rolled back."""
+        engine = self._engine
+        if self.is_ready and self._members.is_committed and node not in self._members.peers:
+            self._members.send(node, Message(Kind.NOT_A_MEMBER, engine.term, index=engine.commit_index))
 
     # ------------------------------------------------------------------ rebuilding a follower
-    def _distrust(self, node: ReplicaNode, progress: Progress) -> None:
-        """The follower says that it lost its disk: what it acknowledged, promised and confirmed is void."""
-        if progress.counts:
-            progress.distrust()
-            self._senders.drop(node.id)
-            self.match_index[node] = 0
-            self.last_response[node] = -math.inf
-
-    def _hear_elector(self, node: ReplicaNode, now: float) -> None:
-        """One that all elected stays in office while those that forgot copy its state: no majority is whole before."""
-        if node.id in self._elected_by:
-            self.last_response[node] = now
-
-    def _trust_again(self, node: ReplicaNode, progress: Progress) -> None:
-        progress.counts = True
-        # Should it lose its disk from now on, its vote says nothing of that life.
-        self._elected_by.pop(node.id, None)
-        self._rebuilds.drop(node.id)
-        self._refused_by.discard(node.id)
-        log.info("replica_counts_again", partition=self.group_id, replica=node.id)
-
-    def _on_rebuild_request(self, node: ReplicaNode, message: Message) -> None:
-        """Confirm this leadership with every other member, from now on, and then say what ends the rebuild."""
-        # Whom all voters elected, in this term and since the asker forgot, they have confirmed.
-        is_elector = self._elected_by.get(node.id) == message.sequence
-        if not is_elector and message.term == self.term:
-            self._elected_by.pop(node.id, None)  # its disk has failed again, so it must not keep this leader in office
-        if message.term != self.term or not (self.is_ready_leader or (self.is_leader and is_elector)):
-            return
-        self._distrust(node, self._progress[node.id])
-        now = self._monotonic()
-        round_number = self._rebuilds.asked(node.id, message.sequence, now)
-        missing = [] if is_elector else self._missing_for(node.id)
-        for peer in missing:
-            check = Message(Kind.REBUILD_CHECK, self.term, sequence=round_number)
-            self._host.send(self.group_id, peer, check, durable=False)
+    def _on_rebuild_request(self, progress: Progress, nonce: int, now: float) -> None:
+        """Have every other voter confirm this leadership, and then grant the rebuild (docs/decisions/0012)."""
+        peer = progress.peer
+        # In a recovery, all voters elected this leader after the disk was lost. That is confirmation enough.
+        is_elector = self._rebuilding_electors.get(peer) == nonce
+        if not is_elector:
+            # If it was an elector, its disk has failed again, so it must no longer count for check-quorum.
+            self._rebuilding_electors.pop(peer, None)
+            if not self.is_ready:
+                return
+        self.replicator.distrust(progress)
+        check_round = self._rebuilds.requested(peer, nonce, now)
+        missing = [] if is_elector else self._missing_confirmations(peer)
         if not missing:
-            self._grant_rebuild(node.id)
+            self._grant_rebuild(peer)
             return
-        waited_s = self._rebuilds.report_due(node.id, now)
+        for voter in missing:
+            self._members.send(voter, Message(Kind.REBUILD_CHECK, self._engine.term, check_round=check_round))
+        waited_s = self._rebuilds.report_due(peer, now)
         if waited_s is not None:
             log.warning(
                 "replica_rebuild_waits",
-                partition=self.group_id,
-                replica=node.id,
+                partition=self._parts.group_id,
+                replica=peer,
                 unconfirmed_by=missing,
                 seconds=round(waited_s, 1),
             )
 
-    def _on_rebuild_check_ok(self, node: ReplicaNode, message: Message) -> None:
-        if not self.is_ready_leader or message.term != self.term:
-            return
-        self._rebuilds.confirmed(node.id, message.sequence)
-        for peer in self._rebuilds.waiting():
-            if not self._missing_for(peer):
-                self._grant_rebuild(peer)
+    def _on_rebuild_check_ok(self, member: str, check_round: int) -> None:
+        if self.is_ready:
+            self._rebuilds.confirmed(member, check_round)
+            for peer in self._rebuilds.waiting():
+                if not self._missing_confirmations(peer):
+                    self._grant_rebuild(peer)
 
-    def _missing_for(self, peer: str) -> list[str]:
-        """Which voters have not confirmed this leader since `peer` lost its disk.
+    def _missing_confirmations(self, peer: str) -> list[str]:
+        """The voters that have not confirmed this leader since `peer` lost its disk.
 
-        Those that a change which is not committed removes are among them: until then they may count the lost vote.
+        This includes voters whose removal is not committed yet, because they may still count the lost vote.
         """
-        voters = {voter for one in self.journal.memberships_since(self.commit_index) for voter in one.voters}
-        return self._rebuilds.missing(peer, voters - {self.self_id})
+        memberships = self._journal.memberships_since(self._engine.commit_index)
+        voters = {voter for membership in memberships for voter in membership.voters}
+        return self._rebuilds.missing(peer, voters - {self._parts.self_id})
 
     def _grant_rebuild(self, peer: str) -> None:
-        nonce, grant = self._rebuilds.grant(peer, self.term, self.journal.last_index, self.commit_index)
-        answer = Message(
-            Kind.REBUILD_GRANTED, grant.term, index=grant.index, commit_index=grant.commit_index, sequence=nonce
+        engine = self._engine
+        nonce, grant = self._rebuilds.grant(peer, engine.term, self._journal.last_index, engine.commit_index)
+        response = Message(
+            Kind.REBUILD_GRANTED, grant.term, index=grant.index, commit_index=grant.commit_index, nonce=nonce
         )
-        self.send(self._nodes[peer], answer, durable=False)
+        self._members.send(peer, response)
+
+    def _on_rebuild_finished(self, progress: Progress) -> None:
+        peer = progress.peer
+        progress.trust()
+        # If it loses its disk again, its vote in the recovery proves nothing about the new rebuild.
+        self._rebuilding_electors.pop(peer, None)
+        self._rebuilds.drop(peer)
+        self._members.set_refused_transfer(peer, False)
+        log.info("replica_counts_again", partition=self._parts.group_id, replica=peer)

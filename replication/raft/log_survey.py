@@ -30,25 +30,25 @@ class VoterReport:
     term: int
     # Term and index of the newest entry that it ever had, as far as it remembers.
     position: tuple[int, int]
-    memory: LogCondition
+    condition: LogCondition
 
 
 def successor(
-    said: dict[str, VoterReport], voters: Collection[str], voters_since: tuple[int, int] = (0, 0)
+    reports: dict[str, VoterReport], voters: Collection[str], voters_since: tuple[int, int] = (0, 0)
 ) -> str | None:
     """Who shall ask all voters to elect it; None: nobody, for somebody is missing, or a majority can do without.
 
     `voters_since` is the term and the index of the entry that lists `voters`.
     """
-    if not voters or not said.keys() >= set(voters):
+    if not voters or not reports.keys() >= set(voters):
         return None
     majority = len(voters) // 2 + 1
-    with_log = [voter for voter in voters if said[voter].memory is not LogCondition.DISK_LOST]
-    whole = [voter for voter in with_log if said[voter].memory is LogCondition.INTACT]
+    with_log = [voter for voter in voters if reports[voter].condition is not LogCondition.DISK_LOST]
+    intact = [voter for voter in with_log if reports[voter].condition is LogCondition.INTACT]
     # Intact voters that all lack that entry count by the previous membership, in which they may be no majority.
-    can_elect = len(whole) >= majority and any(said[voter].position >= voters_since for voter in whole)
+    can_elect = len(intact) >= majority and any(reports[voter].position >= voters_since for voter in intact)
     if can_elect or len(with_log) < majority:
         return None
     # A voter that lost its disk may have copied the most recent log since. It would reject every other candidate.
     # Among equals the first is chosen, because two candidates at once would both fail.
-    return max(sorted(voters), key=lambda voter: (said[voter].position, voter in with_log))
+    return max(sorted(voters), key=lambda voter: (reports[voter].position, voter in with_log))

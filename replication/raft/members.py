@@ -1,130 +1,98 @@
-"""One replica and the members of its group: whom it counts, whom it talks to, whom it hears.
+"""The membership that is in effect on one replica, and the state of its links to the other members.
 
-Between the engine (replication.raft.engine) and the elections (replication.raft.election). Source: Raft dissertation
-(Ongaro 2014) section 4.1.
-
-Invariant: the newest membership in the log counts, committed or not, and from the same moment everywhere: whatever
-counts votes, copies or confirmations does so by what is here. A leader or a candidate is heard whether it is a member
-or not, for the entry that makes it one may not have come yet; answers are taken from members only.
+Invariant: the newest membership in the log is in effect, whether or not it is committed (Raft dissertation, Ongaro
+2014, section 4.1). Every count of votes, acknowledgements or confirmations uses the voters listed here. Requests are
+accepted from non-members too, because the entry that adds the sender may not have arrived yet. Responses are not.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
 
-from replication.group import ReplicaParts, ReplicationSettings
+from replication.group import ReplicaParts
 from replication.membership import Membership
 from replication.messages import Kind, Message
-from replication.raft.engine import EngineReplica, ReplicaNode, node_of
-
-# What is said to somebody who asked as a leader or a candidate: it means something only among members.
-ANSWERS: Final = frozenset(
-    (
-        Kind.APPEND_OK,
-        Kind.APPEND_REJECTED,
-        Kind.STALE_TERM,
-        Kind.VOTE_GRANTED,
-        Kind.PRE_VOTE_GRANTED,
-        Kind.TIMEOUT_NOW_REFUSED,
-        Kind.SNAPSHOT_ACK,
-        Kind.REBUILD_REQUEST,
-        Kind.REBUILD_CHECK_OK,
-        Kind.LOG_SURVEY_RESPONSE,
-    )
-)
+from replication.raft.engine import Engine
+from replication.raft.timeouts import ElectionTimeouts
 
 
-class MemberReplica(EngineReplica):
-    """Who is in the group. The subclass supplies `members_changed`."""
-
-    def __init__(self, parts: ReplicaParts) -> None:
-        self.group_id = parts.group_id
-        self.self_id = parts.self_id
-        self._host = parts.host
-        self._random = parts.randomness
-        self._settings = parts.settings
-        # Nodes whose streams are up, members or not.
-        self._connected_ids: set[str] = set()
-        # All other members by id, sorted, and those of them that vote.
-        self._nodes: dict[str, ReplicaNode] = {}
-        self._voters: list[ReplicaNode] = []
-        # The same, beginning with the next one in the ring of node ids.
-        self._ring: list[ReplicaNode] = []
-        # How many other voters decide together with this one.
-        self._quorum_followers = 0
+class Members:
+    def __init__(self, parts: ReplicaParts, engine: Engine, timeouts: ElectionTimeouts) -> None:
+        self._parts = parts
+        self._engine = engine
+        self._timeouts = timeouts
         self.membership = Membership()
         self.is_voter = False
-        # A leader whose log is newer than this membership said that this replica does not belong to the group.
+        # Whether a leader with a newer log has reported that this replica is no longer a member.
         self.is_dismissed = False
-        super().__init__(parts)
-        self._count_members(self.journal.membership)
+        # All other members, and those of them that vote, sorted by id.
+        self.peers: list[str] = []
+        self.other_voters: list[str] = []
+        # The other voters again, starting with this node's successor in the ring of node ids.
+        self.ring: list[str] = []
+        # The number of other voters that form a majority with this replica.
+        self.peers_for_quorum = 0
+        # The nodes whose streams are up, including non-members.
+        self.connected: set[str] = set()
+        # The peers that have refused a leadership transfer since they connected.
+        self.refused_transfer: set[str] = set()
+        self.switch_to(parts.journal.membership)
 
     @property
-    def is_membership_committed(self) -> bool:
-        """Whether the membership that counts can be taken back no more."""
-        return self.membership.index <= self.commit_index
+    def is_committed(self) -> bool:
+        """Whether the membership in effect can no longer be rolled back."""
+        return self.membership.index <= self._engine.commit_index
 
     @property
-    def peer_ids(self) -> list[str]:
-        """All other members, sorted."""
-        return list(self._nodes)
+    def is_any_peer_connected(self) -> bool:
+        return not self.connected.isdisjoint(self.peers)
 
-    def use_settings(self, settings: ReplicationSettings) -> None:
-        """Change the sizes of the log and of the append window. All other settings must stay the same."""
-        self._settings = settings
+    def follow_log(self) -> None:
+        """Switch to the newest membership in the log. Call this after anything that may have changed it."""
+        if self._parts.journal.membership is not self.membership:
+            self.switch_to(self._parts.journal.membership)
 
-    def members_changed(self, gone: list[str]) -> None:
-        """Other members count from now on; `gone` are those that were members before."""
-        raise NotImplementedError
-
-    def adopt_membership(self) -> None:
-        """Called whenever the log may end with another membership than before."""
-        if self.journal.membership is not self.membership:
-            self._switch_members(self.journal.membership)
-
-    def _switch_members(self, membership: Membership) -> None:
-        before = list(self._nodes)
-        self._count_members(membership)
-        self.members_changed([peer for peer in before if peer not in self._nodes])
-
-    def _count_members(self, membership: Membership) -> None:
+    def switch_to(self, membership: Membership) -> None:
+        self_id, members = self._parts.self_id, membership.members
+        self.refused_transfer.difference_update([peer for peer in self.peers if peer not in members])
         self.membership = membership
+        self.is_voter = self_id in membership.voters
         self.is_dismissed = False
-        known = self._nodes
-        self._nodes = {peer: node_of(peer) for peer in membership.members if peer != self.self_id}
-        voters = frozenset(membership.voters)
-        self.is_voter = self.self_id in voters
-        self._voters = [node for peer, node in self._nodes.items() if peer in voters]
-        self._ring = sorted(self._voters, key=lambda node: (node.id < self.self_id, node.id))
-        self._quorum_followers = (len(self._voters) + 1) // 2
-        self.count_by(self._voters, [node for peer, node in self._nodes.items() if peer not in voters])
-        for peer, node in known.items():
-            if peer not in self._nodes:
-                self.node_disconnected(node)
-        for peer, node in self._nodes.items():
-            if peer in self._connected_ids:
-                self.node_connected(node)
+        self.peers = [peer for peer in members if peer != self_id]
+        self.other_voters = [peer for peer in self.peers if peer in membership.voters]
+        self.ring = sorted(self.other_voters, key=lambda peer: (peer < self_id, peer))
+        self.peers_for_quorum = (len(self.other_voters) + 1) // 2
+        self._engine.set_other_voters(self.other_voters)
+        self._timeouts.set_voters(membership.voters)
+
+    def send(self, peer: str, message: Message, *, durable: bool = False) -> None:
+        """Send a message. A durable one is held until everything in the journal so far is synced."""
+        self._parts.host.send(self._parts.group_id, peer, message, durable=durable)
+
+    def set_connected(self, peer: str, is_connected: bool) -> None:
+        if is_connected:
+            self.connected.add(peer)
+            self.refused_transfer.discard(peer)
+        else:
+            self.connected.discard(peer)
+
+    def set_refused_transfer(self, peer: str, has_refused: bool) -> None:
+        if has_refused:
+            self.refused_transfer.add(peer)
+        else:
+            self.refused_transfer.discard(peer)
 
     def query_membership(self, nodes: Iterable[str]) -> None:
-        """Ask whoever leads among `nodes` whether this replica still belongs to the group: see `is_dismissed`.
+        """Ask the leader, if it is among `nodes`, whether this replica is still a member. See `is_dismissed`.
 
-        Nobody tells it otherwise: a leader talks to members only, and the entry that removed this one may never come.
+        A removed replica would not find out otherwise: a leader stops sending to it before it gets the removal entry.
         """
-        for node_id in nodes:
-            self._host.send(self.group_id, node_id, Message(Kind.MEMBER_QUERY, self.term), durable=False)
+        for node in nodes:
+            self.send(node, Message(Kind.MEMBER_QUERY, self._engine.term))
 
-    def _on_not_a_member(self, _node: ReplicaNode, message: Message) -> None:
-        """Believe it only of a log that is newer than the membership here: an answer may be from before it."""
-        journal = self.journal
+    def on_not_a_member(self, message: Message) -> None:
+        """Accept the response only if the leader's log is newer than this membership. It may have been delayed."""
+        journal = self._parts.journal
         index = max(journal.membership.index, journal.first_index)
         if (message.term, message.index) > (journal.term_at(index), index):
             self.is_dismissed = True
-
-    def non_member(self, sender: str, message: Message) -> ReplicaNode | None:
-        """Who says `message` and is no member, None when it is not to be heard."""
-        return None if message.kind in ANSWERS else node_of(sender)
-
-    def send(self, node: ReplicaNode, message: Message, *, durable: bool) -> None:
-        """Hand one message to the host; with `durable` it leaves after a sync of everything journalled so far."""
-        self._host.send(self.group_id, node.id, message, durable=durable)

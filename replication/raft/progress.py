@@ -1,7 +1,7 @@
-"""Flow control from a leader to one follower: probe until the logs meet, then stream within a window. Pure.
+"""A leader's view of one follower, and its flow control: probe until the logs match, then stream within a window.
 
-Used by replication.raft.leader. Source: etcd raft's tracker (probe and replicate states). Invariant: while probing only
-one append is under way, and an answer to anything but that one changes nothing.
+Modelled on the probe and replicate states of etcd's tracker. Invariant: while probing, only one append is in flight,
+and a rejection of any other append changes nothing.
 """
 
 from __future__ import annotations
@@ -14,208 +14,239 @@ from typing import Final
 from replication.group import ReplicationSettings
 from replication.messages import Kind, LogEntry, Message
 
-# A follower whose oldest append is not acknowledged for so long is slow: another one is asked first.
+# A follower is slow if its oldest unacknowledged append is older than this. The leader then prefers another one.
 SLOW_S: Final = 0.05
-# A probe without an answer for this long is sent again.
 PROBE_RETRY_S: Final = 0.5
-# More entries than these, or more than an append takes, are not held back: their messages are full anyway, and a
-# follower that is far behind must catch up.
+# A follower that lacks no more than this can take over the leadership with only a short pause in writes.
+NEARLY_CAUGHT_UP_ENTRIES: Final = 256
+# Longer runs of entries are not held back: they fill a message anyway, and a follower that is far behind must catch up.
 _HELD_ENTRIES_MAX: Final = 128
 _PHASES: Final = 3
-# What an entry costs on the wire besides its payload.
+# The size of an entry on the wire, without its payload.
 _ENTRY_OVERHEAD_BYTES: Final = 16
 
 
 class Progress:
-    """What a leader knows of one follower."""
-
-    __slots__ = (
-        "_under_way",
-        "acknowledged_index",
-        "answered_at",
-        "counts",
-        "echoed_sent_at",
-        "is_held",
-        "is_read",
-        "lease_asked_at",
-        "probe_outstanding",
-        "probe_sent_at",
-        "probing",
-        "sent_at",
-        "told_commit_index",
-        "under_way_bytes",
-    )
-
-    def __init__(self) -> None:
-        # False while the follower is being rebuilt: it may have forgotten what it acknowledged and whom it voted for.
-        self.counts = True
-        self.answered_at = -math.inf
+    def __init__(self, peer: str, next_index: int, now: float) -> None:
+        self.peer = peer
+        self.next_index = next_index
+        # The follower's log is synced and matches the leader's up to here.
         self.acknowledged_index = 0
+        # The part of that which counts towards a commit. It never exceeds what the leader has synced itself.
+        self.match_index = 0
+        # False while the follower is being rebuilt, because it may have lost acknowledged entries and its vote.
+        self.is_trusted = True
+        # The time of the last response, and of the last one that counts for check-quorum.
+        self.responded_at = -math.inf
+        self.contact_at = now
+        # The latest send time that the follower has echoed, and the latest one for which it granted a short lease.
         self.echoed_sent_at = 0.0
-        # When the newest read round left for which it granted a short lease.
-        self.lease_asked_at = -math.inf
-        self.probing = True
+        self.lease_requested_at = -math.inf
+        self.is_probing = True
         self.probe_outstanding = False
-        self.probe_sent_at = 0.0
-        # What it lacks waits for the next period: no commit needs it.
+        self._probe_sent_at = 0.0
+        # Whether new entries wait for the next period, because no commit depends on this follower.
         self.is_held = False
-        # Routers read from it: it is to have entries and hear of commits at once.
-        self.is_read = False
-        # The last commit index that a message for it carried.
-        self.told_commit_index = 0
-        # When the newest append with entries left.
-        self.sent_at = -math.inf
-        self.under_way_bytes = 0
-        # Last index, bytes and time of each append that is not acknowledged.
-        self._under_way: deque[tuple[int, int, float]] = deque()
+        # Whether routers read from the follower, so that it needs entries and commits without delay.
+        self.serves_reads = False
+        self.sent_commit_index = 0
+        self.entries_sent_at = -math.inf
+        self.in_flight_bytes = 0
+        # The last index, size and send time of each unacknowledged append.
+        self._in_flight: deque[tuple[int, int, float]] = deque()
 
-    def probe(self) -> None:
-        """Nothing under way can be counted on any more."""
-        self._under_way.clear()
-        self.under_way_bytes = 0
-        self.probing = True
-        self.probe_outstanding = False
-        self.told_commit_index = 0
+    def is_nearly_caught_up(self, last_index: int) -> bool:
+        is_streaming = self.is_trusted and not self.is_probing
+        return is_streaming and last_index - self.acknowledged_index <= NEARLY_CAUGHT_UP_ENTRIES
 
-    def distrust(self) -> None:
-        """The follower lost its disk: nothing it said before is true any more, and what it says now does not count."""
-        self.counts = False
-        self.acknowledged_index = 0
-        self.echoed_sent_at = 0.0
-        self.lease_asked_at = -math.inf
-        self.probe()
+    def may_be_promoted(self, membership_index: int, last_index: int) -> bool:
+        """Whether this learner is nearly caught up, and has synced the membership entry that lists it.
 
-    def sent(self, last_index: int, size_bytes: int, now: float) -> None:
-        """An append that ends with `last_index` left."""
-        self._under_way.append((last_index, size_bytes, now))
-        self.sent_at = now
-        self.under_way_bytes += size_bytes
+        Without that entry, a power cut could erase its knowledge of the group. Its node would then delete it as a
+        replica that the catalog does not list, while the group depends on its vote.
+        """
+        return self.acknowledged_index >= membership_index and self.is_nearly_caught_up(last_index)
 
-    def is_full(self, next_index: int, settings: ReplicationSettings) -> bool:
-        """Whether so much is under way that what begins at `next_index` must wait for an answer."""
+    def is_window_full(self, settings: ReplicationSettings) -> bool:
         return (
-            next_index - 1 - self.acknowledged_index >= settings.append_window_entries
-            or self.under_way_bytes >= settings.append_window_bytes
+            self.next_index - 1 - self.acknowledged_index >= settings.append_window_entries
+            or self.in_flight_bytes >= settings.append_window_bytes
         )
 
     def keeps_up(self, now: float) -> bool:
-        """Whether it acknowledges appends soon: one with a slow disk answers heartbeats, and no commit may need it."""
-        return not self.probing and (not self._under_way or now - self._under_way[0][2] < SLOW_S)
+        """Whether the follower acknowledges appends quickly. One with a slow disk still responds to heartbeats."""
+        return not self.is_probing and (not self._in_flight or now - self._in_flight[0][2] < SLOW_S)
 
-    def heard(self, sent_at: float) -> None:
-        """The follower echoed a send time of ours."""
-        if sent_at > self.echoed_sent_at:
-            self.echoed_sent_at = sent_at
+    # ------------------------------------------------------------------ resets
+    def probe(self) -> None:
+        """Start probing, and treat every append in flight as lost."""
+        self._clear_window()
+        self.is_probing = True
+        self.probe_outstanding = False
+        self.sent_commit_index = 0
 
-    def accepted(self, index: int, next_index: int) -> int:
-        """The follower's log is durable and equal up to `index`; returns the next index to send."""
+    def link_changed(self, last_index: int) -> None:
+        self.probe()
+        self.next_index = max(self.acknowledged_index + 1, min(self.next_index, last_index + 1))
+
+    def distrust(self) -> None:
+        """Discard the follower's acknowledgements and leases, because it has lost its disk."""
+        self.is_trusted = False
+        self.acknowledged_index = self.match_index = 0
+        self.echoed_sent_at = 0.0
+        self.lease_requested_at = self.contact_at = -math.inf
+        self.probe()
+
+    def trust(self) -> None:
+        self.is_trusted = True
+
+    def _clear_window(self) -> None:
+        self._in_flight.clear()
+        self.in_flight_bytes = 0
+
+    # ------------------------------------------------------------------ sending
+    def next_append(
+        self, log: Sequence[LogEntry], term: int, commit_index: int, now: float, settings: ReplicationSettings
+    ) -> Message | None:
+        """Return the next append or probe, and record it as sent. Returns None if there is none or the window is full.
+
+        `log[0]` is the base of the log, and `next_index` must be above it.
+        """
+        is_caught_up = self.next_index > log[-1][1]
+        if self.is_probing:
+            if self.probe_outstanding and (is_caught_up or now - self._probe_sent_at < PROBE_RETRY_S):
+                return None
+            self.probe_outstanding = True
+            self._probe_sent_at = now
+        elif is_caught_up or self.is_window_full(settings):
+            return None
+        start = stop = self.next_index - log[0][1]
+        size = 0
+        while stop < len(log) and size < settings.append_bytes_max:
+            size += len(log[stop][0]) + _ENTRY_OVERHEAD_BYTES
+            stop += 1
+        _, index, log_term = log[start - 1]
+        self.entries_sent(log[stop - 1][1], size, commit_index, now)
+        return Message(
+            Kind.APPEND,
+            term,
+            index=index,
+            log_term=log_term,
+            commit_index=commit_index,
+            sent_at=now,
+            entries=log[start:stop],
+        )
+
+    def entries_sent(self, last_index: int, size_bytes: int, commit_index: int, now: float) -> None:
+        self._in_flight.append((last_index, size_bytes, now))
+        self.in_flight_bytes += size_bytes
+        self.entries_sent_at = now
+        self.sent_commit_index = commit_index
+        self.is_held = False
+        if not self.is_probing:
+            self.next_index = last_index + 1
+
+    def commit_sent(self, commit_index: int) -> None:
+        self.sent_commit_index = commit_index
+
+    def try_to_hold(self, log: Sequence[LogEntry], period_start: float, settings: ReplicationSettings) -> bool:
+        """Hold back the new entries until the next period, if possible. The first entry of a period is sent at once.
+
+        A message, a turn and a sync cost the follower the same however many entries they cover.
+        """
+        held_entries = log[-1][1] - self.next_index + 1
+        self.is_held = (
+            not self.is_probing
+            and self.entries_sent_at >= period_start
+            and held_entries <= _HELD_ENTRIES_MAX
+            # Under load, the entries of a partition have similar sizes.
+            and held_entries * len(log[-1][0]) <= settings.append_bytes_max
+        )
+        return self.is_held
+
+    def release(self) -> None:
+        self.is_held = False
+
+    def expedite(self) -> None:
+        """Treat the follower as if routers read from it, until its next acknowledgement."""
+        self.serves_reads = True
+
+    # ------------------------------------------------------------------ responses
+    def responded(self, now: float, *, is_contact: bool = True, echoed_sent_at: float = 0.0) -> None:
+        """Record a response. A quiescent node reports responses late, so no time here ever moves backwards."""
+        if now > self.responded_at:
+            self.responded_at = now
+        if is_contact and now > self.contact_at:
+            self.contact_at = now
+        if echoed_sent_at > self.echoed_sent_at:
+            self.echoed_sent_at = echoed_sent_at
+
+    def confirmed_read_round(self, now: float, lease_requested_at: float) -> None:
+        # Quiet groups have few heartbeats. Without this contact, the next round might have to ask every follower.
+        self.contact_at = now
+        if lease_requested_at:
+            self.lease_requested_at = lease_requested_at
+
+    def accepted(self, index: int, *, serves_reads: bool = False) -> None:
+        """Record that the follower's log is synced and matches up to `index`."""
+        self.serves_reads = serves_reads
         if index > self.acknowledged_index:
             self.acknowledged_index = index
-        while self._under_way and self._under_way[0][0] <= self.acknowledged_index:
-            self.under_way_bytes -= self._under_way.popleft()[1]
-        if self.probing:
-            self.probing = self.probe_outstanding = False
-            # What the probe held beyond `index` is sent again. Its answer may be lost: left in the window, it would
-            # be waited for without end.
-            self._under_way.clear()
-            self.under_way_bytes = 0
-            return max(self.acknowledged_index, index) + 1
-        return max(next_index, self.acknowledged_index + 1)
+        while self._in_flight and self._in_flight[0][0] <= self.acknowledged_index:
+            self.in_flight_bytes -= self._in_flight.popleft()[1]
+        if self.is_probing:
+            # The probe's entries beyond `index` are sent again. Its response may be lost, and if it stayed in the
+            # window it would be waited for indefinitely.
+            self._clear_window()
+            self.is_probing = self.probe_outstanding = False
+            self.next_index = self.acknowledged_index + 1
+        elif self.next_index <= self.acknowledged_index:
+            self.next_index = self.acknowledged_index + 1
 
-    def lost_entries(self, index: int, next_index: int) -> bool:
-        """Whether a rejection answers the probe under way and denies what was acknowledged before.
+    def update_match(self, leader_durable_index: int) -> bool:
+        """Count the acknowledged entries that the leader has synced too. Returns whether others wait for its sync."""
+        index = min(self.acknowledged_index, leader_durable_index)
+        if index > self.match_index and self.is_trusted:
+            self.match_index = index
+        return index < self.acknowledged_index
 
-        The follower's disk was replaced, or lost what it had only written.
+    def has_lost_entries(self, rejected_index: int) -> bool:
+        """Whether the follower has rejected the current probe, at an index that it acknowledged earlier.
+
+        That happens if its disk was replaced, or has lost writes that were not synced.
         """
-        return self.probing and self.probe_outstanding and 0 < index == next_index - 1 <= self.acknowledged_index
+        is_probe = self.is_probing and self.probe_outstanding and rejected_index == self.next_index - 1
+        return is_probe and 0 < rejected_index <= self.acknowledged_index
 
-    def restart_from(self, hint: int) -> None:
-        """Send again from `hint`; what was committed by the lost copies stays committed."""
-        self.acknowledged_index = max(0, hint - 1)
-
-    def rejected(self, index: int, hint: int, next_index: int) -> int | None:
-        """The follower lacks `index`; returns the next index to try, or None for a stale or empty rejection."""
+    def rejected(self, index: int, retry_index: int) -> bool:
+        """Handle the rejection of the entry at `index`. Returns False if it is stale or only reports liveness."""
+        if self.has_lost_entries(index):
+            # The match index stays, because what the lost entries helped to commit remains committed.
+            self.acknowledged_index = max(0, retry_index - 1)
         if index == 0 or index <= self.acknowledged_index:
-            return None
-        if self.probing and self.probe_outstanding and index != next_index - 1:
-            return None
+            return False
+        if self.is_probing and self.probe_outstanding and index != self.next_index - 1:
+            return False
         self.probe()
-        return max(self.acknowledged_index + 1, min(next_index, index, hint))
+        self.next_index = max(self.acknowledged_index + 1, min(self.next_index, index, retry_index))
+        return True
 
 
-def appends_flow(followers: Iterable[Progress], now: float, heartbeat_s: float) -> bool:
-    """Whether writes keep coming and every follower answers appends: a heartbeat would tell nobody anything."""
+def appends_replace_heartbeat(followers: Iterable[Progress], now: float, heartbeat_s: float) -> bool:
+    """Whether writes are flowing and every follower keeps up with them, so that a heartbeat is unnecessary."""
     newest = -math.inf
     for progress in followers:
-        if not progress.keeps_up(now) or now - progress.sent_at > heartbeat_s:
+        if not progress.keeps_up(now) or now - progress.entries_sent_at > heartbeat_s:
             return False
-        newest = max(newest, progress.sent_at)
+        newest = max(newest, progress.entries_sent_at)
     return now - newest < heartbeat_s / 8
 
 
 def period_start(group_id: int, now: float, heartbeat_s: float) -> float:
-    """When the period began in which a group sends one append to a follower that no commit needs.
+    """The start of the current period. A follower that no commit depends on gets one append per period.
 
-    Groups take turns: the entries of all at once would keep that node on a core for as long as three commits take.
+    The periods of different groups are staggered. Receiving the entries of all groups at once would occupy the
+    follower's core for as long as three commits take.
     """
     offset_s = heartbeat_s * (group_id % _PHASES) / _PHASES
     return now - (now - offset_s) % heartbeat_s
-
-
-def may_hold(
-    progress: Progress, log: Sequence[LogEntry], next_index: int, since: float, settings: ReplicationSettings
-) -> bool:
-    """Whether a follower that no commit needs can get the entries from `next_index` on later.
-
-    Messages, turns and syncs cost it the same whatever they carry. The first entry from `since` on goes at once.
-    """
-    held_entries = log[-1][1] - next_index + 1
-    return (
-        not progress.probing
-        and progress.sent_at >= since
-        and held_entries <= _HELD_ENTRIES_MAX
-        # Under load the entries of a partition are alike: the newest tells of all.
-        and held_entries * len(log[-1][0]) <= settings.append_bytes_max
-    )
-
-
-def next_append(
-    progress: Progress,
-    log: Sequence[LogEntry],
-    next_index: int,
-    term: int,
-    commit_index: int,
-    now: float,
-    settings: ReplicationSettings,
-) -> Message | None:
-    """The next append with entries for this follower, or None when nothing is to be sent or the window is full.
-
-    `log[0]` is the base; `next_index` must lie above it.
-    """
-    base, last = log[0][1], log[-1][1]
-    if next_index > last and not (progress.probing and not progress.probe_outstanding):
-        return None
-    if progress.probing:
-        if progress.probe_outstanding and now - progress.probe_sent_at < PROBE_RETRY_S:
-            return None
-        progress.probe_outstanding = True
-        progress.probe_sent_at = now
-    elif progress.is_full(next_index, settings):
-        return None
-    start = stop = next_index - base
-    size = 0
-    while stop < len(log) and size < settings.append_bytes_max:
-        size += len(log[stop][0]) + _ENTRY_OVERHEAD_BYTES
-        stop += 1
-    previous = log[start - 1]
-    progress.told_commit_index = commit_index
-    progress.sent(log[stop - 1][1], size, now)
-    return Message(
-        Kind.APPEND,
-        term,
-        index=previous[1],
-        log_term=previous[2],
-        commit_index=commit_index,
-        sent_at=now,
-        entries=log[start:stop],
-    )

@@ -7,7 +7,7 @@ only by a round that started after the read arrived.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence, Set
+from collections.abc import Container, Sequence
 from typing import Final
 
 from replication.group import ReadCallback
@@ -30,11 +30,9 @@ def lease_end(echoed_sent_at: Sequence[float], followers_needed: int, promised_s
 class ReadBarriers:
     """Waiting reads in arrival order, each with the round that may confirm it."""
 
-    __slots__ = ("_acknowledged", "_confirmed_round", "_sent_round", "_waiting")
-
-    def __init__(self) -> None:
-        self._sent_round = 0
-        self._confirmed_round = 0
+    def __init__(self, last_round: int = 0) -> None:
+        self.last_round = last_round
+        self._confirmed_round = last_round
         self._waiting: deque[tuple[int, int, ReadCallback]] = deque()
         self._acknowledged: dict[str, int] = {}
 
@@ -43,21 +41,17 @@ class ReadBarriers:
 
     def add(self, commit_index: int, callback: ReadCallback) -> None:
         """Let a read wait for the next round."""
-        self._waiting.append((self._sent_round + 1, commit_index, callback))
+        self._waiting.append((self.last_round + 1, commit_index, callback))
 
     def start_round(self) -> int | None:
         """The number of a new round to send to every follower, or None.
 
         None when no read waits for one, or while a round is under way: the reads that come meanwhile share the next.
         """
-        if not self._waiting or self._waiting[-1][0] <= self._sent_round or self._sent_round > self._confirmed_round:
+        if not self._waiting or self._waiting[-1][0] <= self.last_round or self.last_round > self._confirmed_round:
             return None
-        self._sent_round += 1
-        return self._sent_round
-
-    def resend_round(self) -> int | None:
-        """The newest round, when reads still wait for it: its messages may be lost with a link."""
-        return self._sent_round if self._waiting and self._sent_round else None
+        self.last_round += 1
+        return self.last_round
 
     def acknowledged(self, follower: str, round_number: int, followers_needed: int) -> list[tuple[int, ReadCallback]]:
         """Note a confirmation; returns the reads (commit index, callback) that are confirmed by it."""
@@ -76,7 +70,7 @@ class ReadBarriers:
             confirmed.append((commit_index, callback))
         return confirmed
 
-    def count_only(self, followers: Set[str]) -> None:
+    def count_only(self, followers: Container[str]) -> None:
         """Others vote no more: what they confirmed must not count in another majority."""
         self._acknowledged = {one: number for one, number in self._acknowledged.items() if one in followers}
 
@@ -84,6 +78,4 @@ class ReadBarriers:
         """Give up: leadership is lost. Rounds of this leadership are never reused."""
         callbacks = [callback for _, _, callback in self._waiting]
         self._waiting.clear()
-        self._confirmed_round = self._sent_round
-        self._acknowledged.clear()
         return callbacks

@@ -1,34 +1,36 @@
-"""One replica of a group in which no majority remembers: the election by all voters, and how the group goes on.
+"""Recovery from quorum loss: an election by all voters, for a group in which no majority has kept its whole log.
 
-Between the elections (replication.raft.election) and the follower's side (replication.raft.follower). When a census may
-end so is decided in census; the proof is in docs/decisions/0012.
+A replica that knows of a lost log tail sends a log survey with each pre-vote. If the responses show that an ordinary
+election is impossible (replication.raft.log_survey), the voter with the newest log campaigns for the votes of all the
+others. The proof is in docs/decisions/0012.
 
-Invariant: whoever is elected here has the vote of every voter, in a term above all of theirs, and a log as new as each
-of theirs: nothing that survived anywhere is lost. What was forgotten everywhere is said, and no term, index or id that
-was given out with it is given out again.
+Invariants: the winner has the vote of every voter, a term above all of theirs, and a log at least as new as each of
+theirs, so nothing that survived on any voter is lost. It reports that writes may be missing, and skips the terms,
+indexes and ids that the lost entries may have used.
 """
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from replication.group import ReplicaParts
 from replication.log.records import FIRST_POSITION
 from replication.membership import Membership
 from replication.messages import Kind, Message
-from replication.raft.election import ElectingReplica
-from replication.raft.engine import CANDIDATE, ReplicaNode
+from replication.raft.election import Election
+from replication.raft.engine import Engine
 from replication.raft.log_survey import LogCondition, VoterReport, successor
+from replication.raft.members import Members
 from runtime.logs import get_logger
 
-# Responses to a census count from this pre-vote on. By then, an ordinary election has succeeded if it can, and the
+# Responses to a survey count from this pre-vote on. By then, an ordinary election has succeeded if it can, and the
 # requests of all running candidates have been seen.
-PRE_VOTES_BEFORE_CENSUS: Final = 8
-# An intact majority may be unable to elect a leader. That is believed only after every voter has responded to this many
-# censuses in a row, because a needless recovery would report that writes may be missing.
-_FRUITLESS_CENSUSES: Final = 3
-# Routers, and the positions of indexes in other partitions, remember terms and log indexes that this group forgot. More
-# than a group can have used between two moments at which its files reached the disk.
+PRE_VOTES_BEFORE_SURVEY: Final = 8
+# An intact majority may be unable to elect a leader. That is assumed only after every voter has responded to this many
+# surveys in a row, because a needless recovery would report that writes may be missing.
+_FRUITLESS_SURVEYS: Final = 3
+# Routers and the indexes in other partitions may hold terms and log indexes from the lost entries. A recovery skips
+# more of both than a group can use between two writebacks of its files.
 TERMS_SKIPPED: Final = 1 << 10
 INDEXES_SKIPPED: Final = 1 << 20
 # A candidate that has not repeated its request for this many election timeouts is no longer waited for.
@@ -36,191 +38,171 @@ _WAIT_TIMEOUTS: Final = 4
 log = get_logger()
 
 
-class RevivingReplica(ElectingReplica):
-    """What a replica does when its group cannot go on by a majority."""
-
-    def __init__(self, parts: ReplicaParts) -> None:
-        # Whether some replica of the group forgot the end of its log.
-        self._knows_of_cut = parts.journal.has_lost_tail
-        self._said: dict[str, VoterReport] = {}
-        self._complete_censuses = 0
-        self._asks_all = False
-        # Voter -> the life in which it voted (0: it is whole) for this candidate, which asked all; then those that are
-        # not whole yet.
-        self._elected_by: dict[str, int] = {}
-        # The last membership that is known to have been committed, from a source other than this log: the catalog.
+class Recovery:
+    def __init__(self, parts: ReplicaParts, engine: Engine, members: Members, election: Election) -> None:
+        self._parts = parts
+        self._journal = parts.journal
+        self._engine = engine
+        self._members = members
+        self._election = election
+        # Whether any replica of the group is known to have lost the tail of its log.
+        self._knows_of_lost_tail = parts.journal.has_lost_tail
+        # The responses to the survey in progress, including this replica's own. Empty if there is no survey.
+        self._reports: dict[str, VoterReport] = {}
+        self._complete_surveys = 0
+        # Whether this replica's latest campaign needs the votes of all voters.
+        self.is_unanimous_campaign = False
+        # The votes in that campaign, each with the voter's rebuild nonce, or 0 if the voter is intact.
+        self._votes: dict[str, int] = {}
+        # The newest committed membership according to the catalog, which may be ahead of a log that lost its tail.
         self.known_membership = Membership()
-        # The end of the most recent log that a candidate has reported, and until when that candidate is waited for.
+        # The end of the newest log that a candidate has reported, and until when that candidate is waited for.
         self._best_position, self._best_until = (0, 0), 0.0
-        super().__init__(parts)
 
-    # ------------------------------------------------------------------ the census
-    def _start_pre_vote(self, now: float) -> None:
-        self._complete_censuses = self._complete_censuses + 1 if self._is_census_complete() else 0
-        self._recall_members()
-        super()._start_pre_vote(now)
-        known = self.known_membership
-        has_former_voters = self.journal.last_index < known.index and self.membership.voters != known.voters
-        self._said = {}
-        if self._knows_of_cut and self.leader_node is None and self.is_voter and not has_former_voters:
-            self._said[self.self_id] = self._standing()
-            position = self.journal.newest_position
-            for node in self._census_nodes():
-                question = Message(
-                    Kind.PRE_VOTE_REQUEST, self.term + 1, index=position[1], log_term=position[0], flag=True
-                )
-                self.send(node, question, durable=False)
+    def set_known_membership(self, membership: Membership) -> None:
+        self.known_membership = membership
 
-    def _recall_members(self) -> None:
-        """If this log ends before a move, a recovery asks the voters from after it. Only they may have the newest data.
+    # ------------------------------------------------------------------ the log survey
+    def end_survey(self) -> None:
+        """End the survey before the next pre-vote, and switch to the catalog's voters if this log ends before a move.
 
-        An intact replica does so too, because the cut logs may end even earlier. It never counts those voters in an
-        ordinary election: the catalog may remember a move that the group has forgotten.
+        Only the voters from after the move may have the newest data. An intact replica switches too, because the
+        damaged logs may end even earlier. It never counts those voters in an ordinary election, because the catalog may
+        contain a move that the group has lost.
         """
-        journal, known = self.journal, self.known_membership
-        is_behind = self._knows_of_cut and FIRST_POSITION[0] < journal.last_index < known.index
-        if is_behind and self.self_id in known.voters and self.membership != known:
-            self._switch_members(known)
-            # Votes that are still on their way must not count among these voters.
-            self.candidacy = self._random.getrandbits(63)
+        self._complete_surveys = self._complete_surveys + 1 if self._is_survey_complete() else 0
+        self._reports = {}
+        known = self.known_membership
+        is_behind = self._knows_of_lost_tail and FIRST_POSITION[0] < self._journal.last_index < known.index
+        if is_behind and self._parts.self_id in known.voters and self._members.membership != known:
+            self._members.switch_to(known)
+            self._election.renew_candidacy()
 
-    def _census_nodes(self) -> list[ReplicaNode]:
-        """The other voters. Two voters also ask their learner: one of them is enough to have promoted it."""
-        return list(self._nodes.values()) if len(self._voters) == 1 else self._voters
+    def start_survey(self) -> None:
+        """Ask the other voters for the state of their logs, if a log tail was lost and there is no leader."""
+        members, known = self._members, self.known_membership
+        has_former_voters = self._journal.last_index < known.index and members.membership.voters != known.voters
+        if self._knows_of_lost_tail and self._engine.leader_id is None and members.is_voter and not has_former_voters:
+            self._reports[self._parts.self_id] = self._own_report()
+            log_term, index = self._journal.highest_position
+            term = self._engine.term + 1
+            request = Message(Kind.PRE_VOTE_REQUEST, term, index=index, log_term=log_term, is_survey=True)
+            for peer in self._surveyed_peers():
+                members.send(peer, request)
 
-    def _is_census_complete(self) -> bool:
-        return bool(self._said) and all(other.id in self._said for other in self._census_nodes())
+    def on_survey_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
+        known = self.known_membership
+        # The candidate does not know that this node has been replaced, and must not recover without its successor.
+        is_replaced = request.index < known.index and self._parts.self_id not in known.voters
+        if is_replaced or has_live_leader:
+            return
+        self._knows_of_lost_tail = True
+        own = self._own_report()
+        response = Message(
+            Kind.LOG_SURVEY_RESPONSE,
+            own.term,
+            index=own.position[1],
+            log_term=own.position[0],
+            log_condition=own.condition,
+            is_voter=self._members.is_voter,
+        )
+        self._members.send(candidate, response, durable=True)
+
+    def on_survey_response(self, peer: str, response: Message) -> bool:
+        """Record the response. Returns whether the survey is complete and has selected this replica to campaign."""
+        engine, journal, reports = self._engine, self._journal, self._reports
+        if response.log_condition == LogCondition.TAIL_LOST:
+            self._knows_of_lost_tail = True
+        if response.is_voter:
+            self.note_candidate(response)
+        if not reports or engine.leader_id is not None or self._election.pre_vote_attempts < PRE_VOTES_BEFORE_SURVEY:
+            return False
+        position = (response.log_term, response.index)
+        reports[peer] = VoterReport(response.term, position, LogCondition(response.log_condition))
+        if not self._is_survey_complete():
+            return False
+        is_chosen = successor(reports, self._members.membership.voters, self._voters_since()) == self._parts.self_id
+        is_best = not self._has_better_candidate(journal.highest_position)
+        return is_chosen and is_best and journal.covers_previous_replica
+
+    def note_candidate(self, message: Message) -> None:
+        """Wait for the sender of `message` to campaign, if its log is the newest one seen."""
+        position = (message.log_term, message.index)
+        if not self._has_better_candidate(position):
+            self._best_position = position
+            self._best_until = self._parts.monotonic() + _WAIT_TIMEOUTS * self._parts.settings.election_timeout_max_s
+
+    def _has_better_candidate(self, position: tuple[int, int]) -> bool:
+        """Whether another candidate has a newer log. It may be a member that the damaged logs no longer list."""
+        return position < self._best_position and self._parts.monotonic() < self._best_until
+
+    def _surveyed_peers(self) -> list[str]:
+        """The other voters. A group of two voters also asks its learner, which one of them may have promoted."""
+        return self._members.peers if len(self._members.other_voters) == 1 else self._members.other_voters
+
+    def _is_survey_complete(self) -> bool:
+        return bool(self._reports) and all(peer in self._reports for peer in self._surveyed_peers())
 
     def _voters_since(self) -> tuple[int, int]:
-        """The position of the entry with the present voters, once it may be that no intact voter knows of it."""
-        journal, index = self.journal, self.membership.index
-        if self._complete_censuses >= _FRUITLESS_CENSUSES and journal.first_index < index <= journal.last_index:
+        """The position of the entry that lists the current voters, once the intact voters may all lack that entry."""
+        journal, index = self._journal, self._members.membership.index
+        if self._complete_surveys >= _FRUITLESS_SURVEYS and journal.first_index < index <= journal.last_index:
             return journal.term_at(index), index
         return 0, 0
 
-    def _note_candidate(self, message: Message) -> None:
-        """Wait for the voter that sent `message`, if its log is the most recent one."""
-        if not self._is_outdone((message.log_term, message.index)):
-            self._best_position = (message.log_term, message.index)
-            self._best_until = self._monotonic() + _WAIT_TIMEOUTS * self._settings.election_timeout_max_s
-
-    def _is_outdone(self, position: tuple[int, int]) -> bool:
-        """Whether another candidate has a more recent log. It may be a member that the cut logs have forgotten."""
-        return position < self._best_position and self._monotonic() < self._best_until
-
-    def _standing(self) -> VoterReport:
-        memory = LogCondition.INTACT
-        if self.rebuild is not None:
-            memory = (
-                LogCondition.TAIL_LOST
-                if self.journal.has_lost_tail and self.journal.covers_previous_replica
-                else LogCondition.DISK_LOST
-            )
-        return VoterReport(self.term, self.journal.newest_position, memory)
-
-    def _on_pre_vote_request(self, node: ReplicaNode, message: Message) -> None:
-        self._note_candidate(message)
-        known = self.known_membership
-        # The candidate does not know that this node has been replaced, and must not recover without its successor.
-        is_replaced = message.index < known.index and self.self_id not in known.voters
-        # A cut replica responds to ordinary pre-votes too, so that the candidate learns that a census is needed.
-        if not (message.flag or self.journal.has_lost_tail):
-            super()._on_pre_vote_request(node, message)
-        elif not (is_replaced or self._is_loyal()):
-            self._knows_of_cut = True
-            own = self._standing()
-            answer = Message(
-                Kind.LOG_SURVEY_RESPONSE,
-                own.term,
-                index=own.position[1],
-                log_term=own.position[0],
-                sequence=own.memory,
-                flag=self.is_voter,
-            )
-            self.send(node, answer, durable=True)
-
-    def _on_census_answer(self, node: ReplicaNode, message: Message) -> None:
-        if message.sequence == LogCondition.TAIL_LOST:
-            self._knows_of_cut = True
-        if message.flag:
-            self._note_candidate(message)
-        if not self._said or self.leader_node is not None or self._pre_votes_asked < PRE_VOTES_BEFORE_CENSUS:
-            return
-        self._said[node.id] = VoterReport(
-            message.term, (message.log_term, message.index), LogCondition(message.sequence)
-        )
-        if not self._is_census_complete():
-            return
-        is_successor = successor(self._said, self.membership.voters, self._voters_since()) == self.self_id
-        if is_successor and self.journal.covers_previous_replica and not self._is_outdone(self.journal.newest_position):
-            self.adopt_term(max(standing.term for standing in self._said.values()) + TERMS_SKIPPED)
-            self._campaign(forced=False, asks_all=True)
+    def _own_report(self) -> VoterReport:
+        journal, condition = self._journal, LogCondition.INTACT
+        if journal.is_rebuilding:
+            has_log = journal.has_lost_tail and journal.covers_previous_replica
+            condition = LogCondition.TAIL_LOST if has_log else LogCondition.DISK_LOST
+        return VoterReport(self._engine.term, journal.highest_position, condition)
 
     # ------------------------------------------------------------------ the election
-    def _campaign(self, *, forced: bool, asks_all: bool = False) -> None:
-        if not asks_all:
-            # Only a recovery may count the catalog's voters.
-            self.adopt_membership()
-            if not self.is_voter:
-                self.step_down(self.term)
-                return
-        self._asks_all = asks_all
-        self._said = {}
-        self._elected_by = {}
-        super()._campaign(forced=forced)
+    def prepare_campaign(self) -> None:
+        """Move to a term far above every reported one, and require all votes in the next campaign."""
+        self._engine.set_term(max(report.term for report in self._reports.values()) + TERMS_SKIPPED)
+        self.cancel()
+        self.is_unanimous_campaign = True
 
-    def engine_says(self, node: ReplicaNode, message: dict[str, Any]) -> None:
-        """Ask for the votes of all, when it is all that must vote."""
-        if not self._asks_all or message["type"] != "request_vote":
-            super().engine_says(node, message)
+    def cancel(self) -> None:
+        """Abandon the survey and the campaign in progress."""
+        self.is_unanimous_campaign = False
+        self._reports, self._votes = {}, {}
+
+    def on_vote_request(self, candidate: str, request: Message, *, has_live_leader: bool) -> None:
+        """Vote even while being rebuilt. If a lost vote had elected a leader in that term, another voter would know."""
+        if request.term <= self._engine.term or has_live_leader:
             return
-        request = Message(
-            Kind.RECOVERY_VOTE_REQUEST,
-            message["term"],
-            index=message["last_log_index"],
-            log_term=message["last_log_term"],
-            sequence=self.candidacy,
-        )
-        self.send(node, request, durable=True)
+        if not self._has_better_candidate((request.log_term, request.index)):
+            self._election.vote(candidate, request)
 
-    def _on_vote_of_all_request(self, node: ReplicaNode, message: Message) -> None:
-        """One that forgot may vote here: were it to matter whom it voted for before, another voter would know."""
-        if message.term > self.term and not (self._is_loyal() or self._is_outdone((message.log_term, message.index))):
-            self.vote(node, message)
+    def on_vote_granted(self, voter: str, vote: Message) -> bool:
+        """Record a vote. Returns whether every other voter has voted for this replica."""
+        if not self._election.is_current_vote(voter, vote):
+            return False
+        self._votes[voter] = vote.nonce
+        return len(self._votes) == len(self._members.other_voters)
 
-    def _on_vote_granted(self, node: ReplicaNode, message: Message) -> None:
-        if not self._asks_all:
-            super()._on_vote_granted(node, message)
-            return
-        is_asked = self.role == CANDIDATE and message.term == self.term and node in self.other_voters
-        if not is_asked or message.sequence != self.candidacy:
-            return
-        self._elected_by[node.id] = message.index
-        if len(self._elected_by) == len(self.other_voters):
-            for _ in self._elected_by:
-                self.to_engine(node, {"type": "response_vote", "term": message.term})
+    def complete(self) -> dict[str, int]:
+        """Make the winner's log the group's log. The other replicas will then need a snapshot.
 
-    # ------------------------------------------------------------------ the winner
-    def revive(self) -> None:
-        """Every voter elected this replica: its log is the group's from now on, and others copy its state."""
-        # Those that are whole need no favour.
-        self._elected_by = {voter: nonce for voter, nonce in self._elected_by.items() if nonce}
-        journal = self.journal
-        last_index = journal.last_index
-        # Any of it may have been committed.
-        self.commit_index = last_index
-        self.apply_committed()
-        # The catalog's index is higher by far if an earlier recovery has been forgotten.
-        index = max(last_index, self.known_membership.index) + INDEXES_SKIPPED
-        # Nothing at all may be left; 0 says that nothing is missing.
-        since_ms = max(1, self.machine.recover_from_quorum_loss())
-        # With the new index, this membership supersedes any forgotten one that the catalog still has.
-        journal.reset(index, self.term, self.membership.at(index))
-        self.adopt_membership()
-        self.machine.note_applied(index)
-        self.commit_index = self.applied_index = index
-        if self.rebuild is not None:
+        Returns the voters that are being rebuilt, each with the nonce of its rebuild.
+        """
+        engine, journal, machine = self._engine, self._journal, self._parts.machine
+        # Any entry in the log may have been committed.
+        engine.commit_up_to(journal.last_index)
+        engine.apply_committed()
+        # The catalog's index is far higher if an earlier recovery was lost too.
+        index = max(journal.last_index, self.known_membership.index) + INDEXES_SKIPPED
+        # The machine returns 0 if no write is left, but 0 would mean that no writes are missing.
+        since_ms = max(1, machine.recover_from_quorum_loss())
+        # With the new index, this membership supersedes any lost one that the catalog still has.
+        journal.reset(index, engine.term, self._members.membership.at(index))
+        self._members.follow_log()
+        machine.note_applied(index)
+        engine.skip_to(index)
+        if journal.is_rebuilding:
             journal.clear_rebuild_mark()
-            self.rebuild = None
         journal.record_loss(since_ms)
-        log.error("writes_may_be_missing", partition=self.group_id, since_ms=since_ms, term=self.term)
+        log.error("writes_may_be_missing", partition=self._parts.group_id, since_ms=since_ms, term=engine.term)
+        return {voter: nonce for voter, nonce in self._votes.items() if nonce}

@@ -1,12 +1,12 @@
-"""One replica of one Raft group: what the node calls.
+"""One replica of one Raft group: holds the parts, dispatches messages to them, and changes between the roles.
 
-Created and driven by node.hosting.host on its event loop. The leader's side is in leading, the follower's in following,
-who may lead in elections, who belongs to the group in members, the engine in syncobj. Added to the engine, here and
-there: acknowledgements with terms, the follower guard, pre-vote, leader stickiness, check-quorum, read index, durable
-acknowledgement, leadership transfer, our own snapshots, log truncation, membership changes, rebuild after a lost disk.
+The node creates it and calls it on its event loop. Each part owns its fields, and the other parts only read them:
 
-Invariant: what a replica says is durable before it is said, is stamped with its term, and is believed only in that
-term.
+- `engine`: the term, vote, role, commit index and applied index
+- `members`: the membership in effect, and the links to the other members
+- `election` and `recovery`: ordinary elections, and the election by all voters after quorum loss
+- `follower`: appends, incoming snapshots and the rebuild after a lost disk
+- `leader`: everything that a leader needs. It is None unless this replica leads.
 """
 
 from __future__ import annotations
@@ -16,35 +16,97 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
-from replication.group import GroupStatus, ProposalCallback, ReadCallback
+from replication.group import GroupStatus, ProposalCallback, ReadCallback, ReplicaParts, ShareAppend
 from replication.log.records import REGULAR
-from replication.membership import ChangeKind, Membership, MembershipChange, Refusal
-from replication.messages import Kind, Message
-from replication.outcomes import ProposalOutcome
-from replication.raft.engine import CANDIDATE, FOLLOWER, LEADER, SUCCESS, FinishedCallback, ReplicaNode
-from replication.raft.leader import LeadingReplica
-from replication.raft.progress import may_hold, period_start
-from replication.raft.read_barrier import SHORT_LEASE_S, lease_end
-from runtime.logs import get_logger
+from replication.membership import Membership, MembershipChange, Refusal
+from replication.messages import RESPONSES, Kind, Message
+from replication.raft.election import Election
+from replication.raft.engine import CANDIDATE, FOLLOWER, LEADER, Engine
+from replication.raft.follower import Follower
+from replication.raft.leader import Leader
+from replication.raft.members import Members
+from replication.raft.progress import Progress
+from replication.raft.recovery import Recovery
+from replication.raft.timeouts import ElectionTimeouts
+from replication.raft.truncation import entries_to_drop, length_ratio
 
 _ROLE_NAMES: Final = {FOLLOWER: "follower", CANDIDATE: "candidate", LEADER: "leader"}
-NEARLY_CAUGHT_UP_ENTRIES: Final = 256
-# What a follower looks through for a read: microseconds. A longer tail is that of one that is behind.
+# These limit a follower's search of its log for a read to microseconds. Only a lagging follower has a longer tail.
 SEARCHED_ENTRIES_MAX: Final = 64
 SEARCHED_BYTES_MAX: Final = 64 * 1024
-log = get_logger()
+_FROM_LEADER: Final = frozenset((Kind.APPEND, Kind.HEARTBEAT))
+_APPEND_RESPONSES: Final = frozenset((Kind.APPEND_OK, Kind.APPEND_REJECTED, Kind.STALE_TERM))
+_TO_LEADER: Final = _APPEND_RESPONSES | {Kind.SNAPSHOT_ACK, Kind.REBUILD_REQUEST, Kind.REBUILD_CHECK_OK}
+_PER_WRITE: Final = frozenset((Kind.APPEND, Kind.APPEND_OK))
 
 
-class RaftReplica(LeadingReplica):
-    """One replica of one Raft group; driven by node.hosting.host."""
+class RaftReplica:
+    def __init__(self, parts: ReplicaParts) -> None:
+        """Raises JournalCorrupt if the log does not fit the state machine."""
+        self.parts = parts
+        self.group_id = parts.group_id
+        self.self_id = parts.self_id
+        self.journal = parts.journal
+        self.timeouts = timeouts = ElectionTimeouts(parts)
+        self.engine = engine = Engine(parts, timeouts)
+        self.members = members = Members(parts, engine, timeouts)
+        self.election = election = Election(parts, engine, members, timeouts)
+        self.recovery = Recovery(parts, engine, members, election)
+        self.follower = Follower(parts, engine, members, election)
+        self.leader: Leader | None = None
+        self._last_rounds = (0, 0)
+        # The leader, term and role that the host was last notified of.
+        self._reported: tuple[str | None, int, int] = (None, 0, FOLLOWER)
+        self._share: ShareAppend | None = None
+        self._on_leadership_lost: Callable[[], None] = lambda: None
 
-    # ------------------------------------------------------------------ what the node reads
+    def share_appends(self, share: ShareAppend) -> None:
+        """Send single entries through `share` from now on. Every node of the cluster must support shared appends."""
+        self._share = share
+
+    def on_leadership_lost(self, callback: Callable[[], None]) -> None:
+        """Call `callback` whenever a leadership has ended, after its proposals and reads have been completed."""
+        self._on_leadership_lost = callback
+
+    # ------------------------------------------------------------------ state
+    @property
+    def term(self) -> int:
+        return self.engine.term
+
+    @property
+    def leader_id(self) -> str | None:
+        return self.engine.leader_id
+
+    @property
+    def commit_index(self) -> int:
+        return self.engine.commit_index
+
+    @property
+    def applied_index(self) -> int:
+        return self.engine.applied_index
+
+    @property
+    def membership(self) -> Membership:
+        return self.members.membership
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether this replica believes that it leads. Only a read barrier or a commit proves it."""
+        return self.leader is not None
+
+    @property
+    def is_ready_leader(self) -> bool:
+        leader = self.leader
+        return leader is not None and leader.is_ready
+
     def status(self) -> GroupStatus:
-        match = (
-            {peer: progress.acknowledged_index for peer, progress in self._progress.items()} if self.is_leader else {}
-        )
+        role = _ROLE_NAMES[self.engine.role] if self.members.is_voter else "learner"
+        if self.journal.is_rebuilding:
+            role = "rebuilding"
+        elif self.follower.snapshot.is_active:
+            role = "installing"
         return GroupStatus(
-            role=self._role_name(),
+            role=role,
             leader=self.leader_id,
             term=self.term,
             commit_index=self.commit_index,
@@ -52,28 +114,31 @@ class RaftReplica(LeadingReplica):
             last_index=self.journal.last_index,
             first_index=self.journal.first_index,
             membership=self.membership,
-            match_index=match,
+            match_index={peer: progress.acknowledged_index for peer, progress in self._followers().items()},
         )
 
-    def _role_name(self) -> str:
-        if self.rebuild is not None:
-            return "rebuilding"
-        if self._receiver.is_active:
-            return "installing"
-        return _ROLE_NAMES[self.role] if self.is_voter else "learner"
+    def _followers(self) -> dict[str, Progress]:
+        return {} if self.leader is None else self.leader.replicator.followers
 
-    def next_event_at(self) -> float:
-        """When time alone makes this group want a tick."""
-        if self.role == LEADER:
-            at = min(self.heartbeat_due, self._senders.due_at)
-            return min(at, self._read_round_due) if self._barriers else at
-        return min(self.election_deadline, self.late_commits.next_at)
+    def is_nearly_caught_up(self, peer: str) -> bool:
+        """Whether this replica leads, and a transfer to `peer` would pause writes only for a moment."""
+        progress = self._followers().get(peer)
+        return progress is not None and progress.is_nearly_caught_up(self.journal.last_index)
+
+    def is_peer_rebuilding(self, peer: str) -> bool:
+        """Whether this replica leads, and `peer` has reported a lost disk and has not been rebuilt yet."""
+        progress = self._followers().get(peer)
+        return progress is not None and not progress.is_trusted
+
+    def snapshot_progress(self) -> dict[str, tuple[int, int]]:
+        """The bytes sent and the pairs read of each snapshot in progress, by follower."""
+        return {} if self.leader is None else self.leader.replicator.snapshots.progress()
 
     def last_unapplied_containing(self, part: bytes) -> int:
-        """The index of the last entry that is not applied here and holds `part`; 0: none of the newest ones does."""
+        """The index of the newest unapplied entry that contains `part`, or 0 if none of the last few entries does."""
         if not part:
             return 0
-        size, applied_index = 0, self.applied_index
+        size, applied_index = 0, self.engine.applied_index
         for payload, index, _ in islice(reversed(self.journal.entries), SEARCHED_ENTRIES_MAX):
             if index <= applied_index or size > SEARCHED_BYTES_MAX:
                 break
@@ -82,312 +147,320 @@ class RaftReplica(LeadingReplica):
             size += len(payload)
         return 0
 
-    # ------------------------------------------------------------------ proposals and reads
+    # ------------------------------------------------------------------ requests to a leader
     def propose(self, payload: bytes, callback: ProposalCallback) -> int | None:
-        """Append to the log of this leader. Returns the index, or None when refused: nothing happened, no callback."""
-        if not self.is_ready_leader:
-            return None
-        return self.append_own(payload, _finished(callback))
+        """Append an entry and return its index. Returns None, without a callback, unless this is a ready leader."""
+        leader = self.leader
+        return leader.append(REGULAR + payload, callback) if leader is not None and leader.is_ready else None
 
     def read_barrier(self, callback: ReadCallback) -> None:
-        """Confirm leadership for a read that arrived before this call."""
-        if not self.is_ready_leader:
+        """Confirm the leadership for a read that arrived before this call."""
+        leader = self.leader
+        if leader is not None and leader.is_ready:
+            leader.read_barrier(callback)
+        else:
             callback(None)
-        elif not self._lease_void and self._lease_end() > self._monotonic():
-            callback(self.commit_index)
-        else:
-            self._barriers.add(self.commit_index, callback)
 
-    def is_nearly_caught_up(self, peer: str) -> bool:
-        """On the leader: whether `peer` misses so little that a transfer would pause writes only for a moment."""
-        progress = self._progress.get(peer)
-        if progress is None or not self.is_leader or progress.probing or not progress.counts:
-            return False
-        return self.journal.last_index - progress.acknowledged_index <= NEARLY_CAUGHT_UP_ENTRIES
-
-    def is_rebuilding(self, peer: str) -> bool:
-        """On the leader: whether `peer` has reported that it lost its disk, and does not count yet."""
-        progress = self._progress.get(peer)
-        return progress is not None and not progress.counts
-
-    def _lease_end(self) -> float:
-        if self._settings.read_lease:
-            echoes = [self._progress[node.id].echoed_sent_at for node in self._voters]
-            return lease_end(echoes, self._quorum_followers, self._settings.election_timeout_min_s)
-        if self._settings.short_lease and self._voters:
-            asked = [self._progress[node.id].lease_asked_at for node in self._voters]
-            return lease_end(asked, self._quorum_followers, SHORT_LEASE_S)
-        return -math.inf
-
-    # ------------------------------------------------------------------ members
     def change_membership(self, change: MembershipChange, callback: ProposalCallback) -> Refusal | None:
-        """Append the next membership to this leader's log: it counts at once, `callback` tells when it is committed.
+        """Propose a membership change. If it is refused, returns the reason and does not call `callback`."""
+        return Refusal.NOT_LEADER if self.leader is None else self.leader.change_membership(change, callback)
 
-        Returns None, or why nothing was done (and `callback` is not called). The node to be removed must not lead. As
-        with every proposal the outcome may be unknown; what the group then has is in `membership`.
-        """
-        changed = self._judge_change(change)
-        if isinstance(changed, Refusal):
-            return changed
-        self.enter()
-        self.append_membership(changed, _finished(callback))
-        self.adopt_membership()
-        log.info(
-            "membership_proposed",
-            partition=self.group_id,
-            term=self.term,
-            change=change.kind.value,
-            node=change.node_id,
-            voters=changed.voters,
-            learners=changed.learners,
-            index=self.membership.index,
-        )
-        self._host.wake(self.group_id)
-        return None
+    def transfer_leadership(self, target: str | None = None) -> bool:
+        """Ask a caught-up follower, or `target`, to campaign now. Returns False if none can."""
+        return self.leader is not None and self.leader.transfer(target)
 
-    def _judge_change(self, change: MembershipChange) -> Membership | Refusal:
-        # Before its own no-op is committed a leader does not know which membership its log really has (the flaw of the
-        # first published algorithm: Ongaro, raft-dev, 2015).
-        if not self.is_ready_leader:
-            return Refusal.NOT_LEADER
-        if not self.is_membership_committed:
-            return Refusal.CHANGE_PENDING
-        changed = self.membership.after(change)
-        if isinstance(changed, Refusal):
-            return changed
-        if change.kind is ChangeKind.ADD_LEARNER:
-            return changed
-        if change.node_id == self.self_id:
-            return Refusal.IS_LEADER
-        heard = {node.id for node in self._nodes.values() if self._is_heard(node)}
-        if change.kind is ChangeKind.PROMOTE and not (change.node_id in heard and self._may_vote(change.node_id)):
-            return Refusal.BEHIND
-        if 1 + len(heard.intersection(changed.voters)) < changed.majority:
-            return Refusal.NO_MAJORITY
-        return changed
-
-    def _may_vote(self, learner: str) -> bool:
-        """Whether a learner has nearly everything, and for good the entry by which it is a learner.
-
-        Else it could lose all it knew of the group with its power, and be deleted as one that the catalog does not
-        name, while somebody counts on its vote.
-        """
-        acknowledged_index = self._progress[learner].acknowledged_index
-        return acknowledged_index >= self.membership.index and self.is_nearly_caught_up(learner)
-
-    def _is_heard(self, node: ReplicaNode) -> bool:
-        heard_s = self._monotonic() - self.last_response.get(node, -math.inf)
-        return self._progress[node.id].counts and heard_s < self._settings.election_timeout_max_s
-
-    # ------------------------------------------------------------------ turns
-    def wants_tick_after(self, kind: Kind) -> bool:
-        """Whether a message of `kind`, just received, may mean more than entries to commit and to apply."""
-        return kind not in _OF_STEADY_GROUPS or self.rebuild is not None or self.standing() != self._last_seen
-
-    def can_advance(self) -> bool:
-        """Whether there is anything to commit or to apply."""
-        return self.commit_index > self.applied_index or (self.is_leader and self.may_commit())
-
-    def advance(self) -> None:
-        """Commit and apply, and tell those that routers read from. A tick looks at the time as well."""
-        self.enter()
-        self._advance()
-        self._tell_readers()
-
-    def tick(self) -> None:
-        """Advance: commit, apply, elections, heartbeats. Cheap enough to call once a loop turn."""
-        now = self.enter()
-        if self.late_commits.next_at <= now:
-            self.show_late_commits(now)
-        if self.role != LEADER:
-            # One that may not lead only lets the time go by: the engine elects who knows nobody.
-            if 0 <= self.election_deadline < now and (self.connected_nodes or not self.may_lead):
-                self._start_pre_vote(now)
-            is_due = now > self.election_deadline
-        elif self._heard_from_quorum(self._settings.election_timeout_max_s):
-            is_due = now > self.heartbeat_due
-        else:
-            self.step_down(self.term)
-            is_due = False
-        if is_due:
-            was_leader = self.is_leader
-            self.run_engine()
-            if was_leader and not self.is_leader:
-                self.step_down(self.term)
-        else:
-            self._advance()
-        if self.rebuild is not None:
-            self._finish_rebuild()
-        self.report_change()
-
-    def _advance(self) -> None:
-        """Commit and apply, where time alone gives the engine nothing to do."""
-        if self.role == LEADER:
-            majority_index = self.majority_index()
-            if majority_index > self.commit_index:
-                self.commit_up_to(majority_index)
-        if self.commit_index > self.applied_index:
-            self.apply_committed()
-            self.truncate_log()
-
-    def ship(self, *, is_busy: bool = False, to_all: bool = False) -> None:
-        """Send what was proposed, after a tick, and tell those that routers read from what it committed.
-
-        On a busy node, and where nodes share too few cores, the followers that neither a commit nor a router needs get
-        theirs together, once in a heartbeat's time; not so when it is wanted `to_all`, for a transfer waits for who is
-        to lead next.
-        """
-        if self.role != LEADER:
-            return
-        is_busy = not to_all and (is_busy or self._settings.shares_cores)
-        now = self.enter()
-        if self.heartbeat_due > now + self._settings.heartbeat_s:
-            # Planned with the next shared ones: now there is something to tell.
-            self._plan_heartbeat(now)
-        last, next_index = self.journal.last_index, self.next_index
-        behind = [node for node in self._nodes.values() if next_index[node] <= last]
-        if behind:
-            self._ship_to(behind, now, is_busy=is_busy)
-        self._tell_readers()
+    def is_transfer_refused_by_all(self) -> bool:
+        members = self.members
+        return members.connected.intersection(members.other_voters) <= members.refused_transfer
 
     def expedite_commits(self) -> None:
         """Treat every follower as if routers read from it, until it responds again."""
-        for progress in self._progress.values():
-            progress.is_read = True
+        for progress in self._followers().values():
+            progress.expedite()
 
-    def _tell_readers(self) -> None:
-        if self.role == LEADER:
-            for peer, progress in self._progress.items():
-                if progress.is_read:
-                    self._tell_of_commit(self._nodes[peer], progress)
+    def resign(self) -> None:
+        """Step down without a successor, because this replica cannot make anything durable."""
+        if self.leader is not None:
+            self._step_down(self.term)
+            self._report_change()
 
-    def _ship_to(self, behind: list[ReplicaNode], now: float, *, is_busy: bool) -> None:
-        next_index = self.next_index
-        needed = self._needed_for_commit(now) if is_busy else None
-        for node in behind:
-            progress = self._progress[node.id]
-            if is_busy and needed is not None and node is not needed and not progress.is_read:
-                since = period_start(self.group_id, now, self._settings.heartbeat_s)
-                progress.is_held = may_hold(progress, self.journal.entries, next_index[node], since, self._settings)
-                if progress.is_held:
-                    continue
-            if self.share is None or not self._share_append(node, now, self.share):
-                self._send_appends(node, now)
+    # ------------------------------------------------------------------ turns
+    def next_event_at(self) -> float:
+        """When the next tick is due if no message arrives."""
+        if self.leader is not None:
+            return self.leader.next_event_at()
+        return min(self.engine.election_deadline, self.follower.delayed_commits.next_at)
+
+    def wants_tick_after(self, kind: Kind) -> bool:
+        """Whether the message that was just received needs a full tick, rather than only `advance`."""
+        return kind not in _PER_WRITE or self.journal.is_rebuilding or self._leadership() != self._reported
+
+    def can_advance(self) -> bool:
+        """Whether there may be entries to commit or to apply."""
+        engine, leader = self.engine, self.leader
+        if engine.commit_index > engine.applied_index:
+            return True
+        return leader is not None and leader.replicator.majority_index() > engine.commit_index
+
+    def advance(self) -> None:
+        """Commit and apply, and notify the followers that serve reads. Unlike `tick`, this ignores the timers."""
+        if self._commit_and_apply():
+            self._truncate_log()
+        if self.leader is not None:
+            self.leader.replicator.notify_of_commit()
+
+    def tick(self) -> None:
+        """Run the timers, then commit and apply. It is cheap enough to call once per turn of the event loop."""
+        engine, leader, now = self.engine, self.leader, self.parts.monotonic()
+        if self.follower.delayed_commits.next_at <= now:
+            self.follower.release_commits(now)
+        if leader is None:
+            # A voter without any connection stays due, so that it starts its pre-vote as soon as a link is up.
+            if engine.election_deadline < now and (self.members.is_any_peer_connected or not self.election.may_lead):
+                self._start_pre_vote(now)
+            is_due = now > engine.election_deadline
+        elif leader.replicator.has_quorum(self.parts.settings.election_timeout_max_s):
+            is_due = now > leader.replicator.heartbeat_due
+            if is_due:
+                engine.run_leader_tick({peer: progress.match_index for peer, progress in self._followers().items()})
+        else:
+            self._step_down(engine.term)
+            is_due = False
+        has_applied = self._commit_and_apply()
+        if is_due and self.leader is not None:
+            self.leader.replicator.send_heartbeats()
+        if has_applied or is_due:
+            self._truncate_log()
+        if self.journal.is_rebuilding:
+            self.follower.finish_rebuild_if_complete()
+        self._report_change()
+
+    def ship(self, *, is_busy: bool = False, to_all: bool = False) -> None:
+        """Send the new entries and commits to the followers.
+
+        A busy node, or one that shares too few cores, holds back entries that no commit or router needs. `to_all`
+        prevents that, because a leadership transfer has to wait until its target has the whole log.
+        """
+        if self.leader is not None:
+            may_hold = not to_all and (is_busy or self.parts.settings.shares_cores)
+            self.leader.replicator.ship(self._share, may_hold=may_hold)
 
     def batch_written(self) -> None:
-        """The shared batch is written: the store now shows exactly what is applied, so snapshots may start."""
-        if not self._senders.wanted and self._senders.due_at == math.inf:
-            return
-        now = self.enter()
-        if self.is_leader:
-            index = self.applied_index
-            term, membership = self.journal.term_at(index), self.journal.membership_at(index)
-            for peer in self._senders.start_wanted(index, term, membership, now) + self._senders.take_due(now):
-                self._send_chunks(peer)
+        """Start the requested snapshots, now that the store contains exactly the applied entries."""
+        if self.leader is not None:
+            self.leader.replicator.start_snapshots()
 
-    def drop_entries(self, last_index: int) -> None:
-        """Cut the log up to an applied entry, however short the log is. A follower that lacks it gets a snapshot."""
-        self.journal.deleteEntriesTo(min(last_index, self.applied_index) - self.journal.first_index)
-
-    def snapshot_progress(self) -> dict[str, tuple[int, int]]:
-        """The bytes sent and the pairs read of each snapshot in progress, by follower."""
-        return self._senders.progress()
-
-    # ------------------------------------------------------------------ entries that create a group
-
-    def announce_commit(self) -> None:
-        """On the leader: tell every follower now what is committed."""
-        for peer, progress in self._progress.items():
-            self._tell_of_commit(self._nodes[peer], progress)
-
-    def inherit_leadership(self, parent_term: int) -> None:
-        """Take the lead in a group that has just been created, because this node leads its parent in `parent_term`.
-
-        The group starts in the term of the entry that created it, and every candidate stands in a later one. The node
-        that has led the parent ever since is therefore the only one that can lead in that term, and needs no votes.
+    def synced(self, covered_index: int) -> bool:
+        """Record that the log is durable up to `covered_index`. Returns whether there is anything to commit or
+        apply.
         """
-        self.enter()
-        if not self.may_lead:
-            return
-        if parent_term == self.term:
-            self.become_leader()
-        else:
-            self._campaign(forced=True)
+        self.journal.sync_ended(covered_index)
+        if self.leader is not None:
+            return self.leader.replicator.synced()
+        return self.engine.commit_index > self.engine.applied_index
+
+    # ------------------------------------------------------------------ commit, apply and truncate
+    def _commit_and_apply(self) -> bool:
+        """Returns whether any entry was applied."""
+        if self.leader is not None:
+            self.leader.commit()
+        if self.engine.commit_index <= self.engine.applied_index:
+            return False
+        self._apply()
+        return True
+
+    def _apply(self) -> None:
+        self.engine.apply_committed(None if self.leader is None else self.leader.entry_applied)
 
     def apply_now(self, start: bytes) -> bool:
         """If an unapplied payload has this start, apply all that is committed, without any delay, and return True."""
         command, unapplied = REGULAR + start, self.journal.last_index - self.applied_index
         if not any(entry[0].startswith(command) for entry in islice(reversed(self.journal.entries), unapplied)):
             return False
-        self.show_late_commits(math.inf)
+        self.follower.release_commits(math.inf)
         self.advance()
         return True
 
     def apply_through(self, index: int, term: int) -> None:
         """Apply the log up to an entry that is known to be committed, if the log has it."""
         if self.applied_index < index <= self.journal.last_index and self.journal.term_at(index) == term:
-            self.hear_of_commit(index)
-            self.apply_committed()
+            self.engine.commit_up_to(index)
+            self._apply()
 
-    # ------------------------------------------------------------------ links
+    def _truncate_log(self) -> None:
+        """Shorten a log that is too long. The applied entries precede the deletion in the store's write-ahead log."""
+        journal, settings = self.journal, self.parts.settings
+        if len(journal.entries) <= settings.log_entries_kept and journal.payload_bytes <= settings.log_bytes_kept:
+            return
+        present, absent = ([], []) if self.leader is None else self.leader.replicator.follower_indexes()
+        count = entries_to_drop(
+            entries=len(journal),
+            first_index=journal.first_index,
+            applied_index=self.engine.applied_index,
+            ratio=length_ratio(len(journal), journal.payload_bytes, settings),
+            absent=absent,
+            present=present,
+        )
+        journal.deleteEntriesTo(count)
+
+    def drop_entries(self, last_index: int) -> None:
+        """Drop the applied entries up to `last_index`, however short the log is. Followers may then need a snapshot."""
+        self.journal.deleteEntriesTo(min(last_index, self.applied_index) - self.journal.first_index)
+
+    # ------------------------------------------------------------------ changes of role
+    def _start_pre_vote(self, now: float) -> None:
+        self.recovery.end_survey()
+        self.election.start_pre_vote(now)
+        self.recovery.start_survey()
+
+    def _campaign(self, *, is_transfer: bool) -> None:
+        # A survey may have switched to the catalog's voters, which only a recovery may count.
+        self.members.follow_log()
+        if self.members.is_voter:
+            self.recovery.cancel()
+            self._request_votes(Kind.VOTE_REQUEST, is_transfer=is_transfer)
+        else:
+            self._step_down(self.term)
+
+    def _request_votes(self, kind: Kind, *, is_transfer: bool = False) -> None:
+        self.election.campaign(kind, is_transfer=is_transfer)
+        self._apply()
+        self._truncate_log()
+
+    def inherit_leadership(self, parent_term: int) -> None:
+        """Take the lead in a group that has just been created, because this node leads its parent in `parent_term`.
+
+        The group starts in the term of the entry that created it, and every candidate campaigns in a later one. The
+        node that has led the parent ever since is therefore the only one that can lead in that term, and needs no
+        votes.
+        """
+        if not self.election.may_lead:
+            return
+        if parent_term == self.term:
+            self._become_leader()
+        else:
+            self._campaign(is_transfer=True)
+
+    def _become_leader(self) -> None:
+        self.follower.release_commits(math.inf)
+        rebuilding_electors = self.recovery.complete() if self.recovery.is_unanimous_campaign else {}
+        self.engine.become_leader()
+        self.leader = Leader(self.parts, self.engine, self.members, rebuilding_electors, self._last_rounds)
+        self.leader.replicator.send_heartbeats()
+
+    def _step_down(self, term: int) -> None:
+        self.engine.step_down(term)
+        self._drop_deposed_leader()
+
+    def _drop_deposed_leader(self) -> None:
+        """End the leadership if the engine has left the leader role."""
+        leader = self.leader
+        if leader is not None and self.engine.role != LEADER:
+            self.leader = None
+            self._last_rounds = leader.close()
+            self._on_leadership_lost()
+
+    def _has_live_leader(self) -> bool:
+        """Whether this replica is, or is in contact with, a leader that a candidate must not disrupt."""
+        if self.leader is not None:
+            return self.leader.replicator.has_quorum(self.parts.settings.election_timeout_min_s)
+        return self.election.is_bound_to_leader(self.parts.monotonic())
+
+    def _leadership(self) -> tuple[str | None, int, int]:
+        return self.engine.leader_id, self.engine.term, self.engine.role
+
+    def _report_change(self) -> None:
+        """Notify the host if the leader, term or role has changed."""
+        current = self._leadership()
+        if current != self._reported:
+            leader_id, term, _ = current
+            self.timeouts.leadership_changed(has_leader=leader_id is not None, is_new_term=term > self._reported[1])
+            self._reported = current
+            self.parts.host.leadership_changed(self.group_id)
+
+    # ------------------------------------------------------------------ links and messages
     def peer_connected(self, peer: str) -> None:
-        """A stream to the node `peer` is up, a member or not: if it is one, go on by probing."""
-        self.enter()
-        self._connected_ids.add(peer)
-        self._refused_by.discard(peer)
-        node = self._nodes.get(peer)
-        if node is not None:
-            self.node_connected(node)
-            self._reset_progress(peer)
+        """The stream to `peer`, which need not be a member, is up."""
+        self._link_changed(peer, True)
 
     def peer_disconnected(self, peer: str) -> None:
-        """The stream to the node `peer` is down: what was under way may be lost."""
-        self.enter()
-        self._connected_ids.discard(peer)
-        node = self._nodes.get(peer)
-        if node is not None:
-            self.node_disconnected(node)
-            self._reset_progress(peer)
+        """The stream to `peer` is down."""
+        self._link_changed(peer, False)
 
-    # ------------------------------------------------------------------ messages
+    def peer_lost(self, peer: str) -> None:
+        """The stream from `peer` has closed."""
+        self.election.on_stream_closed(peer)
+
+    def _link_changed(self, peer: str, is_up: bool) -> None:
+        self.members.set_connected(peer, is_up)
+        if self.leader is not None:
+            self.leader.replicator.link_changed(peer)
+
     def receive(self, sender: str, message: Message) -> None:
-        """Take one message from a replica of this group."""
-        node = self._nodes.get(sender) or self.non_member(sender, message)
-        if node is not None:
-            self.enter()
-            _HANDLERS[message.kind](self, node, message)
+        """Dispatch one message from another replica of this group."""
+        kind, leader = message.kind, self.leader
+        if kind in RESPONSES and sender not in self.members.peers:
+            return
+        if kind in _FROM_LEADER:
+            self.follower.on_append(sender, message)
+        elif kind in _TO_LEADER:
+            # A response from an earlier term may refer to entries that have been replaced since.
+            if message.term == self.engine.term and leader is not None:
+                leader.on_response(sender, message)
+            elif message.term > self.engine.term and kind in _APPEND_RESPONSES:
+                self._step_down(message.term)
+        elif kind is Kind.SNAPSHOT_CHUNK:
+            if self.follower.accept_snapshot_sender(sender, message.term):
+                # The leadership must end before the snapshot replaces the state that it works on.
+                self._drop_deposed_leader()
+                self.follower.on_snapshot_chunk(sender, message)
+        elif kind is Kind.REBUILD_CHECK:
+            self.follower.on_rebuild_check(sender, message)
+        elif kind is Kind.REBUILD_GRANTED:
+            self.follower.on_rebuild_granted(sender, message)
+        elif kind is Kind.NOT_A_MEMBER:
+            self.members.on_not_a_member(message)
+        elif kind is Kind.MEMBER_QUERY:
+            if leader is not None:
+                leader.on_member_query(sender)
+        else:
+            self._receive_election_message(sender, message)
+        if leader is not None:
+            self._drop_deposed_leader()
 
-
-def _finished(callback: ProposalCallback) -> FinishedCallback:
-    def finished(result: object, error: int) -> None:
-        callback(ProposalOutcome.COMMITTED if error == SUCCESS else ProposalOutcome.UNKNOWN, result)
-
-    return finished
-
-
-# What comes with every write.
-_OF_STEADY_GROUPS: Final = frozenset((Kind.APPEND, Kind.APPEND_OK))
-
-_HANDLERS: dict[Kind, Callable[[RaftReplica, ReplicaNode, Message], None]] = {
-    Kind.APPEND: RaftReplica._on_append,
-    Kind.HEARTBEAT: RaftReplica._on_append,
-    Kind.APPEND_OK: RaftReplica._on_acknowledgement,
-    Kind.APPEND_REJECTED: RaftReplica._on_acknowledgement,
-    Kind.STALE_TERM: RaftReplica._on_acknowledgement,
-    Kind.VOTE_REQUEST: RaftReplica._on_vote_request,
-    Kind.VOTE_GRANTED: RaftReplica._on_vote_granted,
-    Kind.PRE_VOTE_REQUEST: RaftReplica._on_pre_vote_request,
-    Kind.PRE_VOTE_GRANTED: RaftReplica._on_pre_vote_granted,
-    Kind.LOG_SURVEY_RESPONSE: RaftReplica._on_census_answer,
-    Kind.RECOVERY_VOTE_REQUEST: RaftReplica._on_vote_of_all_request,
-    Kind.TIMEOUT_NOW: RaftReplica._on_timeout_now,
-    Kind.TIMEOUT_NOW_REFUSED: RaftReplica._on_timeout_now_refused,
-    Kind.SNAPSHOT_CHUNK: RaftReplica._on_snapshot_chunk,
-    Kind.SNAPSHOT_ACK: RaftReplica._on_snapshot_ack,
-    Kind.MEMBER_QUERY: RaftReplica._on_member_query,
-    Kind.NOT_A_MEMBER: RaftReplica._on_not_a_member,
-    Kind.REBUILD_REQUEST: RaftReplica._on_rebuild_request,
-    Kind.REBUILD_CHECK: RaftReplica._on_rebuild_check,
-    Kind.REBUILD_CHECK_OK: RaftReplica._on_rebuild_check_ok,
-    Kind.REBUILD_GRANTED: RaftReplica._on_rebuild_granted,
-}
+    def _receive_election_message(self, sender: str, message: Message) -> None:
+        election, recovery = self.election, self.recovery
+        match message.kind:
+            case Kind.PRE_VOTE_REQUEST:
+                recovery.note_candidate(message)
+                # A replica that lost its log tail treats every pre-vote as a survey, so that the candidate starts one.
+                if message.is_survey or self.journal.has_lost_tail:
+                    recovery.on_survey_request(sender, message, has_live_leader=self._has_live_leader())
+                else:
+                    election.on_pre_vote_request(sender, message, has_live_leader=self._has_live_leader())
+            case Kind.PRE_VOTE_GRANTED:
+                if election.on_pre_vote_granted(sender, message):
+                    self._campaign(is_transfer=False)
+            case Kind.LOG_SURVEY_RESPONSE:
+                if recovery.on_survey_response(sender, message):
+                    recovery.prepare_campaign()
+                    self._request_votes(Kind.RECOVERY_VOTE_REQUEST)
+            case Kind.VOTE_REQUEST:
+                election.on_vote_request(sender, message, has_live_leader=self._has_live_leader())
+            case Kind.RECOVERY_VOTE_REQUEST:
+                recovery.on_vote_request(sender, message, has_live_leader=self._has_live_leader())
+            case Kind.VOTE_GRANTED:
+                if recovery.is_unanimous_campaign:
+                    has_won = recovery.on_vote_granted(sender, message)
+                else:
+                    has_won = election.on_vote_granted(sender, message)
+                if has_won:
+                    self._become_leader()
+            case Kind.TIMEOUT_NOW:
+                if election.on_timeout_now(sender, message):
+                    self._campaign(is_transfer=True)
+            case Kind.TIMEOUT_NOW_REFUSED:
+                if message.term == self.term:
+                    self.members.set_refused_transfer(sender, True)
+            case _:
+                raise ValueError(f"{message.kind.name} is not a message for a single group")

@@ -85,20 +85,20 @@ class SnapshotSender:
         # The speed limit holds back the next chunk until then.
         self.due_at = now
         self._chunks = encode_pairs(self.read_pairs.counted(machine.snapshot()), settings.snapshot_chunk_bytes)
-        self._ahead: bytes | None = next(self._chunks)
+        self._next_chunk: bytes | None = next(self._chunks)
         self._sent = 0
         self._acknowledged = 0
 
     @property
-    def has_room(self) -> bool:
+    def can_send(self) -> bool:
         """Whether a chunk is left and the window allows it."""
-        return self._ahead is not None and self._sent - self._acknowledged < self._window_chunks
+        return self._next_chunk is not None and self._sent - self._acknowledged < self._window_chunks
 
     def next_messages(self, term: int, now: float = 0.0, bytes_per_s: int = 0) -> list[Message]:
         """Chunks that the window and the speed limit, if there is one, allow now."""
         messages: list[Message] = []
-        while self._ahead is not None and self.has_room and (not bytes_per_s or now >= self.due_at):
-            chunk, self._ahead = self._ahead, next(self._chunks, None)
+        while self._next_chunk is not None and self.can_send and (not bytes_per_s or now >= self.due_at):
+            chunk, self._next_chunk = self._next_chunk, next(self._chunks, None)
             self.sent_bytes += len(chunk)
             if bytes_per_s:
                 self.due_at = max(self.due_at, now - _CATCH_UP_S) + len(chunk) / bytes_per_s
@@ -110,10 +110,10 @@ class SnapshotSender:
                     term,
                     index=self.index,
                     log_term=self._log_term,
-                    sequence=self._sent,
-                    flag=self._ahead is None,
+                    chunk_number=self._sent,
+                    is_last_chunk=self._next_chunk is None,
                     chunk=chunk,
-                    membership=self._membership if self._ahead is None else None,
+                    membership=self._membership if self._next_chunk is None else None,
                 )
             )
             self._sent += 1
@@ -130,26 +130,26 @@ class SnapshotSenders:
     """A leader's snapshots under way, at most one for each follower."""
 
     def __init__(self, machine: StateMachine, settings: ReplicationSettings) -> None:
-        self.wanted: set[str] = set()
+        self.requested: set[str] = set()
         # When the next chunk that only the speed limit holds back is due.
         self.due_at = math.inf
         self._machine = machine
         self._settings = settings
         self._senders: dict[str, SnapshotSender] = {}
 
-    def want(self, peer: str, now: float) -> bool:
+    def request(self, peer: str, now: float) -> bool:
         """A follower's next entry is truncated; true when a snapshot is to be started with the next written batch."""
         sender = self._senders.get(peer)
         if sender is not None and now - sender.progress_at <= SNAPSHOT_STALL_S:
             return False
         self._senders.pop(peer, None)
-        self.wanted.add(peer)
+        self.requested.add(peer)
         return True
 
-    def start_wanted(self, index: int, log_term: int, membership: Membership, now: float) -> list[str]:
+    def start_requested(self, index: int, log_term: int, membership: Membership, now: float) -> list[str]:
         """Start what is wanted from the state at `index`, which must be what the store shows."""
-        peers = sorted(self.wanted)
-        self.wanted.clear()
+        peers = sorted(self.requested)
+        self.requested.clear()
         for peer in peers:
             self._senders[peer] = SnapshotSender(
                 self._machine, self._settings, index=index, log_term=log_term, membership=membership, now=now
@@ -167,7 +167,7 @@ class SnapshotSenders:
         if sender is None:
             return []
         messages = sender.next_messages(term, now, bytes_per_s)
-        if sender.has_room:
+        if sender.can_send:
             self.due_at = min(self.due_at, sender.due_at)
         return messages
 
@@ -187,11 +187,11 @@ class SnapshotSenders:
         sender = self._senders.get(peer)
         if sender is None or sender.index != message.index:
             return False
-        if not message.flag:
+        if not message.is_accepted:
             # The follower lost what it had staged: the next heartbeat starts a new snapshot.
             del self._senders[peer]
             return False
-        sender.acknowledged(message.sequence, now)
+        sender.acknowledged(message.chunk_number, now)
         return True
 
     def drop(self, peer: str) -> None:
@@ -201,13 +201,7 @@ class SnapshotSenders:
     def forget(self, peer: str) -> None:
         """The follower is no member any more."""
         self.drop(peer)
-        self.wanted.discard(peer)
-
-    def drop_all(self) -> None:
-        """Leadership is lost."""
-        self._senders.clear()
-        self.wanted.clear()
-        self.due_at = math.inf
+        self.requested.discard(peer)
 
 
 class SnapshotReceiver:
@@ -219,24 +213,26 @@ class SnapshotReceiver:
         self._source: tuple[str, int, int] | None = None
         self._received = 0
 
-    def take(self, sender: str, message: Message) -> tuple[Message, StateInstaller | None]:
+    def stage(self, sender: str, message: Message) -> tuple[Message, StateInstaller | None]:
         """Stage one chunk: the acknowledgement to send and, after the last chunk, the installer to commit."""
         source = (sender, message.term, message.index)
-        if message.sequence == 0:
+        if message.chunk_number == 0:
             self.abort()
             self._installer = self._machine.begin_install()
             self._source = source
         installer = self._installer
-        if installer is None or self._source != source or message.sequence != self._received:
-            return Message(Kind.SNAPSHOT_ACK, message.term, index=message.index, flag=False), None
+        if installer is None or self._source != source or message.chunk_number != self._received:
+            return Message(Kind.SNAPSHOT_ACK, message.term, index=message.index, is_accepted=False), None
         for key, value in decode_pairs(message.chunk):
             installer.put(key, value)
         self._received += 1
-        answer = Message(Kind.SNAPSHOT_ACK, message.term, index=message.index, sequence=self._received, flag=True)
-        if not message.flag:
-            return answer, None
+        response = Message(
+            Kind.SNAPSHOT_ACK, message.term, index=message.index, chunk_number=self._received, is_accepted=True
+        )
+        if not message.is_last_chunk:
+            return response, None
         self._installer, self._source, self._received = None, None, 0
-        return answer, installer
+        return response, installer
 
     @property
     def is_active(self) -> bool:

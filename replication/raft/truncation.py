@@ -22,16 +22,16 @@ def length_ratio(entries: int, payload_bytes: int, settings: ReplicationSettings
 
 
 def entries_to_drop(
-    *, entries: int, first_index: int, applied_index: int, over: float, absent: Iterable[int], present: Iterable[int]
+    *, entries: int, first_index: int, applied_index: int, ratio: float, absent: Iterable[int], present: Iterable[int]
 ) -> int:
-    """How many entries behind `first_index` to drop from a log that is `over` times its usual length.
+    """How many entries behind `first_index` to drop from a log that is `ratio` times its usual length.
 
     `absent` and `present` are the indexes that followers have: of those that are not heard, and of those that are.
     """
     floor = applied_index
-    if over <= RATIO_FOR_PRESENT_MAX:
+    if ratio <= RATIO_FOR_PRESENT_MAX:
         floor = min([floor, *present])
-    if over <= RATIO_FOR_ABSENT_MAX:
+    if ratio <= RATIO_FOR_ABSENT_MAX:
         floor = min([floor, *absent])
     # A quarter stays, so that a replica that missed a moment catches up from the log.
     return max(0, min(floor - first_index, entries * 3 // 4))

@@ -58,7 +58,8 @@ def _copy(view: View, group_id: int) -> Hashable:
 
 def _snapshot(view: View, group_id: int, nodes: tuple[str, ...]) -> Hashable:
     """Identifies the snapshot that is being sent to one of these nodes."""
-    senders = view.group(group_id)._senders._senders
+    leader = view.group(group_id).leader
+    senders = {} if leader is None else leader.replicator.snapshots._senders
     return next(((node_id, senders[node_id].index) for node_id in nodes if node_id in senders), None)
 
 

@@ -105,7 +105,7 @@ class View:
     def marked(self, group_id: int) -> Iterator[Process]:
         """The nodes whose replica is being rebuilt."""
         for process in self.running.values():
-            if group_id in process.host.replicas and process.host.group(group_id).rebuild is not None:
+            if group_id in process.host.replicas and process.host.group(group_id).journal.is_rebuilding:
                 yield process
 
     def _has_majority(self, group_id: int) -> bool:

@@ -66,7 +66,7 @@ class Disk:
                 settings=SETTINGS,
             )
         )
-        replica.known_membership = known
+        replica.recovery.set_known_membership(known)
         for peer in NODES:
             replica.peer_connected(peer)
         clock.advance(2 * SETTINGS.election_timeout_max_s)

@@ -21,8 +21,8 @@ from replication.log.group_records import stored_groups
 from replication.membership import Membership, first_membership
 from replication.messages import Kind, Message
 from replication.raft.log_survey import LogCondition, VoterReport, successor
+from replication.raft.progress import Progress
 from replication.raft.read_barrier import lease_end
-from replication.raft.replica import RaftReplica
 from simulation.model.disk import GROUP_IDS, Disk
 from simulation.model.state import CHILD, FOUNDERS, PARENT, Catalog, Log, Replica, first_log
 from wire import catalog_pb2, log_pb2
@@ -66,8 +66,8 @@ def _response(node: str, replica: Replica, known: Membership, request: Message) 
     return disk.sent[0][1] if disk.sent else None
 
 
-def _request(kind: Kind, replica: Replica, log: Log, *, flag: bool = False) -> Message:
-    return Message(kind, max(replica.term, log.term) + 1, index=log.index, log_term=log.term, flag=flag)
+def _request(kind: Kind, replica: Replica, log: Log, *, is_survey: bool = False) -> Message:
+    return Message(kind, max(replica.term, log.term) + 1, index=log.index, log_term=log.term, is_survey=is_survey)
 
 
 @cache
@@ -76,9 +76,9 @@ def candidacy(node: str, replica: Replica, known: Membership, knows_of_cut: bool
     disk = Disk([(PARENT, replica)], known)
     real = disk.start(node, known)
     if knows_of_cut:
-        real.receive("candidate", _request(Kind.PRE_VOTE_REQUEST, replica, replica.log, flag=True))
+        real.receive("candidate", _request(Kind.PRE_VOTE_REQUEST, replica, replica.log, is_survey=True))
     real.tick()
-    asked = [(peer, message.flag) for peer, message in disk.sent if message.kind is Kind.PRE_VOTE_REQUEST]
+    asked = [(peer, message.is_survey) for peer, message in disk.sent if message.kind is Kind.PRE_VOTE_REQUEST]
     census = tuple(peer for peer, flag in asked if flag) if real.journal.covers_previous_replica else ()
     return Candidacy(real.membership, tuple(peer for peer, flag in asked if not flag), census)
 
@@ -91,10 +91,10 @@ def votes_for(node: str, replica: Replica, log: Log, request: Kind) -> bool:
 
 @cache
 def census_report(node: str, replica: Replica, log: Log, known: Membership) -> VoterReport | None:
-    response = _response(node, replica, known, _request(Kind.PRE_VOTE_REQUEST, replica, log, flag=True))
+    response = _response(node, replica, known, _request(Kind.PRE_VOTE_REQUEST, replica, log, is_survey=True))
     if response is None:
         return None
-    return VoterReport(response.term, (response.log_term, response.index), LogCondition(response.sequence))
+    return VoterReport(response.term, (response.log_term, response.index), LogCondition(response.log_condition))
 
 
 @cache
@@ -118,9 +118,10 @@ def is_settled(log: Log, catalog: Catalog) -> bool:
 
 @cache
 def may_promote(learner: Log, leader: Log) -> bool:
-    progress = {"learner": Stub(acknowledged_index=learner.index if leader.contains(learner) else 0)}
-    real: Any = Stub(_progress=progress, membership=leader.membership, is_nearly_caught_up=lambda _: True)
-    return RaftReplica._may_vote(real, "learner")
+    index = learner.index if leader.contains(learner) else 0
+    progress = Progress("learner", index + 1, 0.0)
+    progress.accepted(index)
+    return progress.may_be_promoted(leader.membership.index, last_index=index)
 
 
 def _split_record(entry: Log) -> log_pb2.Split:
@@ -136,7 +137,7 @@ def next_step(
     entry, real = parent.log.split_entry, _real_catalog(catalog)
     split = entry and _split_record(entry)
     group: Any = Stub(group_id=_PARENT_ID, membership=parent.log.membership)
-    group.is_nearly_caught_up, group.is_rebuilding = ready.__contains__, lambda _: False
+    group.is_nearly_caught_up, group.is_peer_rebuilding = ready.__contains__, lambda _: False
     replica = Stub(
         group=group,
         leadership=Stub(split=Stub(is_proposed=not parent.has_split, wanted=split)),

@@ -33,8 +33,8 @@ class Leases:
             lease = self._leases.get(group_id)
             if lease is not None and lease.leader is not group and self._is_valid(lease):
                 self._check(lease)
-            elif group.is_leader:
-                lease = _Lease(group, self._true_time(node_id, group._lease_end()))
+            elif group.leader is not None:
+                lease = _Lease(group, self._true_time(node_id, group.leader.lease_end()))
                 if self._is_valid(lease):
                     self._leases[group_id] = lease
                     self._check(lease)
@@ -58,7 +58,9 @@ class Leases:
 
     def _is_valid(self, lease: _Lease) -> bool:
         leader = lease.leader
-        if lease.ends_at <= self._world.now or not leader.is_ready_leader or leader._lease_void:
+        if lease.ends_at <= self._world.now or not leader.is_ready_leader:
+            return False
+        if leader.leader is not None and leader.leader.has_offered_transfer:
             return False
         host = self._hosts.get(leader.self_id)
         return host is not None and host.replicas.groups.get(leader.group_id) is leader
@@ -77,7 +79,7 @@ class Leases:
         """When a voter may help to replace the leader. One that is not running waits for a timeout when it starts."""
         host = self._hosts.get(voter)
         group = host.replicas.groups.get(leader.group_id) if host is not None else None
-        if host is None or group is None or group.rebuild is not None:
+        if host is None or group is None or group.journal.is_rebuilding:
             return math.inf
         if group.term > leader.term and group.leader_id is not None:
             return -math.inf
@@ -86,5 +88,7 @@ class Leases:
             return math.inf
         settings = host.settings.replication
         # Without long leases, a follower's loyalty ends as soon as its leader's stream breaks.
-        loyal_until = group._leader_contact + settings.election_timeout_min_s if settings.read_lease else -math.inf
-        return self._true_time(voter, max(loyal_until, group._promised_until))
+        loyal_until = (
+            group.election.leader_contact_at + settings.election_timeout_min_s if settings.read_lease else -math.inf
+        )
+        return self._true_time(voter, max(loyal_until, group.election.promised_until))

@@ -88,7 +88,7 @@ class RangeChecks:
     def opened(self, node_id: str, replica: Replica) -> None:
         """A child that was on a lost disk must be rebuilt, even if the node applies its parent's Split entry again."""
         group_id = replica.group.group_id
-        if group_id in self._lost[node_id] and replica.group.rebuild is None:
+        if group_id in self._lost[node_id] and not replica.group.journal.is_rebuilding:
             raise self._world.violation(f"{node_id} has lost group {group_id}, and opens it without a rebuild")
         self._lost[node_id].discard(group_id)
         if group_id in self.children:

@@ -264,7 +264,10 @@ def test_the_voters_of_a_forgotten_move_do_not_count_in_an_ordinary_election(clu
     cluster.isolate("n1")
     cluster.isolate("n3")
     group = cluster.host("n2").group(GROUP)
-    group.known_membership, group._knows_of_cut = first_membership(MOVED).at(INDEXES_SKIPPED), True
+    group.recovery.known_membership, group.recovery._knows_of_lost_tail = (
+        first_membership(MOVED).at(INDEXES_SKIPPED),
+        True,
+    )
     cluster.cut -= {"n2", "n4"}
     # n2 campaigns only while it believes that it reaches a member.
     for node_id, peer in (("n2", "n4"), ("n4", "n2"), ("n2", "n3")):
@@ -338,7 +341,9 @@ def test_a_child_recovers_if_only_one_disk_remembers_the_split(cluster, is_cut_t
     record_split(cluster, "n1")
     restart_with(cluster, before | (cut_disks(cluster, "n1") if is_cut_too else {}))
     assert (cluster.read(LOW), read_child(cluster)) == ("low", b"high")
-    cluster.until(lambda: all(cluster.host(one).group(CHILD).may_lead for one in FIRST_NODES), "all are rebuilt")
+    cluster.until(
+        lambda: all(cluster.host(one).group(CHILD).election.may_lead for one in FIRST_NODES), "all are rebuilt"
+    )
 
 
 def test_a_child_that_all_its_voters_forgot_continues_with_the_rows_from_before_the_split(cluster):

@@ -182,7 +182,7 @@ def test_a_leader_tells_of_a_commit_only_where_routers_read(is_read: bool) -> No
     lone.sync()
     lone.sent.clear()
     last = lone.replica.journal.last_index
-    lone.receive(Kind.APPEND_OK, term, "n2", index=last, sequence=int(is_read))
+    lone.receive(Kind.APPEND_OK, term, "n2", index=last, serves_reads=int(is_read))
     lone.tick()
     assert lone.replica.commit_index == last
     told = [(target, message.index, message.commit_index) for target, message, _ in lone.sent]
@@ -196,7 +196,7 @@ def test_the_word_of_a_commit_wants_no_answer() -> None:
     lone = Lone()
     lone.append(3, 1, 0, [3, 3], commit=1)
     lone.sent.clear()
-    lone.receive(Kind.APPEND, 3, "n2", index=2, log_term=3, commit_index=2, flag=True)
+    lone.receive(Kind.APPEND, 3, "n2", index=2, log_term=3, commit_index=2, is_commit_only=True)
     lone.tick()
     assert (lone.replica.applied_index, lone.sent) == (2, [])
 
@@ -255,7 +255,7 @@ def test_a_delayed_replica_that_comes_to_lead_shows_everything(cluster: QuietClu
 
 def test_a_delay_lets_no_log_grow_without_end() -> None:
     lone = Lone(settings=dataclasses.replace(SETTINGS, log_entries_kept=10))
-    lone.replica.late_commits.delay_s = 60.0
+    lone.replica.follower.delayed_commits.set_delay(60.0)
     for index in range(1, 60):
         lone.append(3, index, 3 if index > 1 else 0, [3], commit=index)
         lone.sync()
@@ -270,6 +270,6 @@ def test_commits_are_shown_when_they_are_as_old_as_wanted() -> None:
         late.hold(step + 1, step / 1000)
     assert late.take_due(0.99) == 0
     assert 450 <= late.take_due(1.5) <= 500
-    assert len(late._heard) <= 65
+    assert len(late._held) <= 65
     assert late.take_due(math.inf) == 1000
     assert late.next_at == math.inf

@@ -198,33 +198,33 @@ def follower() -> Lone:
     ],
 )
 def test_a_shared_heartbeat_that_is_news_changes_nothing(follower: Lone, peer: str, term: int, index: int) -> None:
-    before = follower.replica.election_deadline
-    assert not follower.replica.hear_leader(peer, term, index, follower.clock.monotonic())
-    assert follower.replica.election_deadline == before
+    before = follower.replica.engine.election_deadline
+    assert not follower.replica.follower.on_shared_heartbeat(peer, term, index, follower.clock.monotonic())
+    assert follower.replica.engine.election_deadline == before
 
 
 def test_a_commit_that_a_follower_has_not_heard_of_is_news() -> None:
     lone = Lone()
     lone.append(3, 1, 0, [3, 3], commit=2)
-    assert not lone.replica.hear_leader("n2", 3, 3, lone.clock.monotonic())
+    assert not lone.replica.follower.on_shared_heartbeat("n2", 3, 3, lone.clock.monotonic())
 
 
 def test_a_shared_heartbeat_that_is_none_keeps_a_follower_loyal(follower: Lone) -> None:
     follower.clock.advance(SETTINGS.election_timeout_min_s * 0.9)
     now = follower.clock.monotonic()
-    assert follower.replica.hear_leader("n2", 3, 3, now)
-    assert follower.replica.election_deadline >= now + SETTINGS.election_timeout_min_s
+    assert follower.replica.follower.on_shared_heartbeat("n2", 3, 3, now)
+    assert follower.replica.engine.election_deadline >= now + SETTINGS.election_timeout_min_s
 
 
 def test_a_leader_is_quiet_only_when_its_followers_have_everything() -> None:
     lone = Lone()
     term = lone.elect()
     last = lone.replica.journal.last_index
-    assert lone.replica.quiet_followers() is None, "n3 has not acknowledged the first entry"
+    assert lone.replica.leader.quiet_followers() is None, "n3 has not acknowledged the first entry"
     lone.receive(Kind.APPEND_OK, term, "n3", index=last)
-    assert lone.replica.quiet_followers() == ["n2", "n3"]
+    assert lone.replica.leader.quiet_followers() == ["n2", "n3"]
     lone.replica.read_barrier(lambda _: None)
-    assert lone.replica.quiet_followers() is None, "a read waits for a round that the heartbeat repeats"
+    assert lone.replica.leader.quiet_followers() is None, "a read waits for a round that the heartbeat repeats"
 
 
 def test_an_answer_of_another_term_does_not_count() -> None:
@@ -232,11 +232,11 @@ def test_an_answer_of_another_term_does_not_count() -> None:
     term = lone.elect()
     lone.clock.advance(SETTINGS.election_timeout_min_s * 1.5)
     now = lone.clock.monotonic()
-    lone.replica.heard_by("n2", term - 1, now, now)
-    assert lone.replica.quiet_followers() is None
-    assert not lone.replica._heard_from_quorum(SETTINGS.election_timeout_min_s)
-    lone.replica.heard_by("n2", term, now, now)
-    assert lone.replica._heard_from_quorum(SETTINGS.election_timeout_min_s)
+    lone.replica.leader.on_shared_heartbeat_ok("n2", term - 1, now, now)
+    assert lone.replica.leader.quiet_followers() is None
+    assert not lone.replica.leader.replicator.has_quorum(SETTINGS.election_timeout_min_s)
+    lone.replica.leader.on_shared_heartbeat_ok("n2", term, now, now)
+    assert lone.replica.leader.replicator.has_quorum(SETTINGS.election_timeout_min_s)
 
 
 def test_an_answer_that_is_told_late_takes_back_nothing_that_was_heard_since() -> None:
@@ -244,14 +244,16 @@ def test_an_answer_that_is_told_late_takes_back_nothing_that_was_heard_since() -
     term = lone.elect()
     now = lone.clock.monotonic()
     for peer in lone.peers:
-        lone.replica.heard_by(peer, term, now, now)
-        lone.replica.heard_by(peer, term, 0.0, now - 2 * SETTINGS.election_timeout_max_s)
-    assert lone.replica._heard_from_quorum(SETTINGS.election_timeout_min_s)
+        lone.replica.leader.on_shared_heartbeat_ok(peer, term, now, now)
+        lone.replica.leader.on_shared_heartbeat_ok(peer, term, 0.0, now - 2 * SETTINGS.election_timeout_max_s)
+    assert lone.replica.leader.replicator.has_quorum(SETTINGS.election_timeout_min_s)
     lone.tick()
     assert lone.replica.is_leader
 
 
 def test_a_heartbeat_that_is_told_late_shortens_no_loyalty(follower: Lone) -> None:
-    deadline = follower.replica.election_deadline
-    assert follower.replica.hear_leader("n2", 3, 3, follower.clock.monotonic() - 2 * SETTINGS.election_timeout_max_s)
-    assert follower.replica.election_deadline == deadline
+    deadline = follower.replica.engine.election_deadline
+    assert follower.replica.follower.on_shared_heartbeat(
+        "n2", 3, 3, follower.clock.monotonic() - 2 * SETTINGS.election_timeout_max_s
+    )
+    assert follower.replica.engine.election_deadline == deadline

@@ -101,7 +101,7 @@ def test_the_child_serves_the_moved_keys_before_any_election_timeout_and_nothing
 
 def test_followers_that_are_delayed_on_purpose_do_not_delay_the_child(cluster):
     for node_id in FIRST_NODES:
-        cluster.host(node_id).group(GROUP).late_commits.delay_s = 60.0
+        cluster.host(node_id).group(GROUP).follower.delayed_commits.set_delay(60.0)
     start_split(cluster)
     child_leader(cluster, within_s=0.25)
 
@@ -125,7 +125,7 @@ def test_a_power_loss_everywhere_at_any_step_loses_nothing(cluster, steps):
 def test_a_node_that_skipped_the_split_makes_a_majority_for_the_child_without_the_catalog(cluster, was_rebuilt):
     if was_rebuilt:
         lose_disk(cluster, "n3")
-        cluster.until(lambda: cluster.host("n3").group(GROUP).may_lead, "it is rebuilt")
+        cluster.until(lambda: cluster.host("n3").group(GROUP).election.may_lead, "it is rebuilt")
     cluster.isolate("n3")
     start_split(cluster)
     child_leader(cluster)
@@ -246,15 +246,15 @@ def test_a_child_that_a_lost_disk_may_have_had_does_not_vote_before_it_is_rebuil
     lose_disk(cluster, "n3")
     host = cluster.host("n3")
     cluster.until(lambda: CHILD in host.replicas, "n3 has the child again")
-    assert not host.group(CHILD).may_lead
-    cluster.until(lambda: host.group(CHILD).may_lead, "the child is rebuilt")
+    assert not host.group(CHILD).election.may_lead
+    cluster.until(lambda: host.group(CHILD).election.may_lead, "the child is rebuilt")
     assert copies_of(cluster, "n3", b"high") == 1
 
 
 def test_nodes_that_were_rebuilt_before_a_split_start_the_child_intact(cluster):
     for node_id in ("n2", "n3"):
         lose_disk(cluster, node_id)
-        cluster.until(lambda node_id=node_id: cluster.host(node_id).group(GROUP).may_lead, "it is rebuilt")
+        cluster.until(lambda node_id=node_id: cluster.host(node_id).group(GROUP).election.may_lead, "it is rebuilt")
         cluster.run(0.5)
     start_split(cluster)
     child_leader(cluster, within_s=0.25)

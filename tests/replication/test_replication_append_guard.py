@@ -69,7 +69,7 @@ def test_accepted_appends(
 )
 def test_rejected_appends(commit: int, index: int, log_term: int, hint: int) -> None:
     verdict = check_append(LOG, commit, index, log_term, entries_of(index, [9]))
-    assert (verdict.action, verdict.at_index, verdict.hint) == (AppendAction.REJECT, index, hint)
+    assert (verdict.action, verdict.at_index, verdict.retry_index) == (AppendAction.REJECT, index, hint)
 
 
 TRUNCATED = log_of(10, [2, 2, 3])
@@ -147,6 +147,6 @@ def test_rejections_lead_to_a_match(case: tuple[list[LogEntry], list[LogEntry], 
         verdict = check_append(follower, commit, index, leader[index - 1][2], [])
         if verdict.action is not AppendAction.REJECT:
             break
-        assert 1 <= verdict.hint - 1 < index or verdict.hint <= index
-        index = min(index, verdict.hint) - 1
+        assert 1 <= verdict.retry_index - 1 < index or verdict.retry_index <= index
+        index = min(index, verdict.retry_index) - 1
     assert verdict.action in (AppendAction.APPEND, AppendAction.MATCHED)

@@ -100,9 +100,7 @@ def lone() -> Lone:
 def test_those_that_follow_one_leader_do_not_wait_equally_long(group_id: int) -> None:
     def waits_s(self_id: str) -> list[float]:
         replica = Lone().make_replica(group_id=group_id, self_id=self_id)
-        node = replica._nodes["n2"]
-        replica.leader_node = node
-        return [replica.random_election_timeout() for _ in range(50)]
+        return [replica.timeouts.sample("n2") for _ in range(50)]
 
     one, other = waits_s("n1"), waits_s("n3")
     first, second = (one, other) if max(one) < max(other) else (other, one)
@@ -127,7 +125,7 @@ def test_who_is_refused_a_pre_vote_asks_again_about_a_heartbeat_later_but_not_fo
 def test_who_is_asked_by_a_candidate_that_cannot_win_stands_soon(lone: Lone) -> None:
     lone.append(3, 1, 0, [3, 3])
     lone.clock.advance(SETTINGS.election_timeout_min_s * 1.01)
-    lone.replica.election_deadline = lone.clock.monotonic() + SETTINGS.election_timeout_max_s
+    lone.replica.engine.set_election_deadline(lone.clock.monotonic() + SETTINGS.election_timeout_max_s)
     lone.sent.clear()
     lone.receive(Kind.PRE_VOTE_REQUEST, 4, "n3", index=2, log_term=3)
     lone.tick(SETTINGS.heartbeat_s)
@@ -137,7 +135,7 @@ def test_who_is_asked_by_a_candidate_that_cannot_win_stands_soon(lone: Lone) -> 
 def test_who_granted_a_pre_vote_lets_the_other_try_first(lone: Lone) -> None:
     lone.append(3, 1, 0, [3])
     lone.clock.advance(SETTINGS.election_timeout_min_s * 1.01)
-    lone.replica.election_deadline = lone.clock.monotonic() + 0.001
+    lone.replica.engine.set_election_deadline(lone.clock.monotonic() + 0.001)
     lone.sent.clear()
     lone.receive(Kind.PRE_VOTE_REQUEST, 4, "n3", index=2, log_term=3)
     lone.tick(SETTINGS.heartbeat_s)

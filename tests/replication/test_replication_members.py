@@ -158,7 +158,7 @@ def test_a_retired_replica_leaves_its_vote_and_nothing_else() -> None:
     mark_rebuilding(store, (1, 2), 99)
     store.write_batch()
     assert (stored_groups(store), retired_groups(store)) == ({1}, set())
-    retire(store, 1, journal.newest_position)
+    retire(store, 1, journal.highest_position)
     store.write_batch()
     assert (stored_groups(store), retired_groups(store)) == (set(), {1})
     assert list(store.scan(Family.LOG, b"", b"\xff")) == []
@@ -166,7 +166,7 @@ def test_a_retired_replica_leaves_its_vote_and_nothing_else() -> None:
     again = open_journal(store, ())
     store.write_batch()
     assert (again.getCurrentTerm(), again.getVotedForNodeId()) == (7, "n3"), "it must not vote twice in a term"
-    assert again.newest_position == (1, 6), "nor for a log that lacks what it had"
+    assert again.highest_position == (1, 6), "nor for a log that lacks what it had"
     assert read_mark(store, 1) == 99, "what a lost disk forgot is still forgotten"
     assert (again.membership, again.last_index) == (Membership(), 1)
     assert (stored_groups(store), retired_groups(store)) == ({1}, set())
@@ -218,9 +218,9 @@ def test_who_comes_back_does_not_stand_before_it_has_what_it_had() -> None:
 
 def test_what_was_had_is_not_forgotten_by_leaving_twice() -> None:
     lone = came_back(3, 9)
-    retire(lone.store, 1, lone.replica.journal.newest_position)
+    retire(lone.store, 1, lone.replica.journal.highest_position)
     lone.store.write_batch()
-    assert open_journal(lone.store, ()).newest_position == (3, 9)
+    assert open_journal(lone.store, ()).highest_position == (3, 9)
 
 
 # ---------------------------------------------------------------------------------------------- a leader's changes
@@ -253,7 +253,7 @@ def with_learner(lone: Lone) -> None:
     assert change(lone, add("n4")) == []
     lone.sync()
     has_all(lone, "n2", "n3", "n4")
-    assert lone.replica.is_membership_committed
+    assert lone.replica.members.is_committed
 
 
 @pytest.fixture
@@ -272,8 +272,8 @@ def test_a_learner_gets_the_log_and_counts_for_nothing(lone: Lone) -> None:
     assert outcomes == [], "a learner's copy is not one of a majority"
     reads: list[int | None] = []
     lone.replica.read_barrier(reads.append)
-    assert lone.replica.next_read_round(lone.clock.monotonic()) is not None
-    assert lone.replica.read_round_confirmed("n4", lone.replica.term, 1, lone.clock.monotonic())
+    assert lone.replica.leader.next_read_round(lone.clock.monotonic()) is not None
+    assert lone.replica.leader.on_read_round_confirmed("n4", lone.replica.term, 1, lone.clock.monotonic())
     assert reads == [], "nor its word one of a majority's"
     has_all(lone, "n2")
     assert outcomes == [ProposalOutcome.COMMITTED]
@@ -406,7 +406,7 @@ def say_members(lone: Lone, term: int, index: int, log_term: int, membership: Me
 def test_a_leader_and_a_candidate_are_heard_before_they_are_members(lone: Lone) -> None:
     lone.append(3, 1, 0, [3], sender="n9")
     assert (lone.replica.leader_id, lone.replica.journal.last_index) == ("n9", 2)
-    assert lone.replica.confirms("n9", 3)
+    assert lone.replica.follower.confirms("n9", 3)
     lone.clock.advance(5.0)
     lone.receive(Kind.VOTE_REQUEST, 4, "n8", index=50, log_term=3)
     assert len(lone.take_sent(Kind.VOTE_GRANTED)) == 1
@@ -422,7 +422,7 @@ def test_a_follower_counts_by_what_its_log_says_and_takes_it_back(lone: Lone) ->
     assert lone.replica.term == 3, "two of four are no majority"
     lone.append(5, 1, 0, [5], sender="n3")
     assert lone.replica.membership == FIRST
-    assert lone.replica.peer_ids == ["n2", "n3"]
+    assert lone.replica.members.peers == ["n2", "n3"]
 
 
 def test_who_is_no_voter_does_not_stand(lone: Lone) -> None:
@@ -470,9 +470,16 @@ def test_a_snapshot_says_who_the_members_are(lone: Lone) -> None:
     (chunk,) = encode_pairs(iter([(b"0", b"state")]), 1000)
     membership = Membership(("n1", "n2", "n4"), (), 30)
     lone.receive(
-        Kind.SNAPSHOT_CHUNK, 3, index=40, log_term=3, sequence=0, flag=True, chunk=chunk, membership=membership
+        Kind.SNAPSHOT_CHUNK,
+        3,
+        index=40,
+        log_term=3,
+        chunk_number=0,
+        is_last_chunk=True,
+        chunk=chunk,
+        membership=membership,
     )
-    assert (lone.replica.membership, lone.replica.peer_ids) == (membership, ["n2", "n4"])
+    assert (lone.replica.membership, lone.replica.members.peers) == (membership, ["n2", "n4"])
 
 
 # ---------------------------------------------------------------------------------------------- who is told nothing
@@ -514,12 +521,12 @@ def test_a_replica_believes_that_it_is_no_member_of_a_newer_log_only(
 ) -> None:
     """Seed 401360 of 3d5e0b0: a learner whose promotion was lost went, and its group waited for its vote for ever."""
     say_members(lone, 3, 1, 0, Membership(("n2", "n3"), ("n1",)), "n2")
-    lone.replica.query_membership(["n2", "n3"])
+    lone.replica.members.query_membership(["n2", "n3"])
     assert len(lone.take_sent(Kind.MEMBER_QUERY)) == 2
     lone.receive(Kind.NOT_A_MEMBER, term, "n3", index=index)
-    assert lone.replica.is_dismissed is is_believed
+    assert lone.replica.members.is_dismissed is is_believed
     say_members(lone, 5, 2, 3, Membership(("n1", "n2", "n3")), "n2")
-    assert not lone.replica.is_dismissed, "it is a member again"
+    assert not lone.replica.members.is_dismissed, "it is a member again"
 
 
 # ---------------------------------------------------------------------------------------------- beside a rebuild
@@ -530,8 +537,8 @@ def test_a_rebuild_waits_for_the_word_of_who_is_being_removed(lone: Lone) -> Non
     lone.sync()
     has_all(lone, "n2", "n3", "n4")
     change(lone, remove("n3"))
-    lone.receive(Kind.REBUILD_REQUEST, lone.replica.term, "n2", sequence=7)
+    lone.receive(Kind.REBUILD_REQUEST, lone.replica.term, "n2", nonce=7)
     asked = {target for target, message, _ in lone.sent if message.kind is Kind.REBUILD_CHECK}
     assert asked == {"n3", "n4"}
-    lone.receive(Kind.REBUILD_CHECK_OK, lone.replica.term, "n4", sequence=1)
+    lone.receive(Kind.REBUILD_CHECK_OK, lone.replica.term, "n4", check_round=1)
     assert lone.take_sent(Kind.REBUILD_GRANTED) == []

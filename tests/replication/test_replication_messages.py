@@ -7,7 +7,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from replication.membership import Membership
-from replication.messages import CorruptMessage, Kind, Message, UnknownKind, decode, encode_into
+from replication.messages import (
+    FLAG_FIELDS,
+    SEQUENCE_FIELDS,
+    CorruptMessage,
+    Kind,
+    Message,
+    UnknownKind,
+    decode,
+    encode_into,
+)
 from wire import replication_pb2
 
 pytestmark = pytest.mark.unit
@@ -26,18 +35,22 @@ def messages(draw: st.DrawFn) -> Message:
     terms = sorted(draw(st.lists(st.integers(0, term), min_size=len(payloads), max_size=len(payloads))))
     if payloads and draw(st.booleans()):
         terms = [term] * len(payloads)
+    specific = {FLAG_FIELDS[kind]: flag} if kind in FLAG_FIELDS else {}
+    if kind in SEQUENCE_FIELDS:
+        specific[SEQUENCE_FIELDS[kind]] = draw(st.booleans() if kind is Kind.APPEND_OK else numbers)
+    if kind is Kind.VOTE_GRANTED:
+        specific["nonce"], index = draw(numbers), 0
     return Message(
         kind,
         term,
         index=index,
         log_term=draw(numbers),
         commit_index=draw(numbers),
-        sequence=draw(numbers),
-        flag=flag,
         sent_at=draw(st.floats(0, 1e9)),
         entries=[(payload, index + 1 + i, terms[i]) for i, payload in enumerate(payloads)],
         chunk=draw(st.binary(max_size=100)) if kind is Kind.SNAPSHOT_CHUNK else b"",
         membership=draw(memberships) if kind is Kind.SNAPSHOT_CHUNK and flag else None,
+        **specific,
     )
 
 
@@ -62,7 +75,7 @@ def test_a_message_arrives_as_it_was_sent(group: int, message: Message) -> None:
 
 
 def test_a_snapshot_does_not_end_without_its_members() -> None:
-    raw = carried(1, Message(Kind.SNAPSHOT_CHUNK, 3, flag=True, chunk=b"c"))
+    raw = carried(1, Message(Kind.SNAPSHOT_CHUNK, 3, is_last_chunk=True, chunk=b"c"))
     with pytest.raises(CorruptMessage, match="does not list the members"):
         decode(raw)
 
@@ -135,3 +148,28 @@ def test_kinds_keep_their_numbers() -> None:
         "LOG_SURVEY_RESPONSE": 32,
         "RECOVERY_VOTE_REQUEST": 33,
     }
+
+
+@pytest.mark.parametrize(
+    ("kind", "named", "on_wire"),
+    [
+        (Kind.APPEND, {"is_commit_only": True}, (0, 0, True)),
+        (Kind.APPEND_OK, {"serves_reads": True}, (0, 1, False)),
+        (Kind.APPEND_OK, {"is_rebuilding": True}, (0, 0, True)),
+        (Kind.APPEND_REJECTED, {"retry_index": 7, "is_rebuilding": True}, (0, 7, True)),
+        (Kind.VOTE_REQUEST, {"candidacy": 7, "is_transfer": True}, (0, 7, True)),
+        (Kind.VOTE_GRANTED, {"candidacy": 7, "nonce": 9}, (9, 7, False)),
+        (Kind.PRE_VOTE_REQUEST, {"is_survey": True}, (0, 0, True)),
+        (Kind.SNAPSHOT_CHUNK, {"chunk_number": 7, "is_last_chunk": True}, (0, 7, True)),
+        (Kind.SNAPSHOT_ACK, {"chunk_number": 7, "is_accepted": True}, (0, 7, True)),
+        (Kind.REBUILD_REQUEST, {"nonce": 7}, (0, 7, False)),
+        (Kind.REBUILD_GRANTED, {"nonce": 7}, (0, 7, False)),
+        (Kind.REBUILD_CHECK, {"check_round": 7}, (0, 7, False)),
+        (Kind.REBUILD_CHECK_OK, {"check_round": 7}, (0, 7, False)),
+        (Kind.LOG_SURVEY_RESPONSE, {"log_condition": 2, "is_voter": True}, (0, 2, True)),
+        (Kind.RECOVERY_VOTE_REQUEST, {"candidacy": 7}, (0, 7, False)),
+    ],
+)
+def test_named_fields_keep_the_released_wire_format(kind, named, on_wire) -> None:
+    raw = carried(1, Message(kind, 3, **named))
+    assert (raw.index, raw.sequence, raw.flag) == on_wire

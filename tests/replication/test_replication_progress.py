@@ -6,7 +6,7 @@ import pytest
 
 from replication.group import ReplicationSettings
 from replication.messages import LogEntry, Message
-from replication.raft.progress import PROBE_RETRY_S, Progress, next_append
+from replication.raft.progress import PROBE_RETRY_S, Progress
 
 pytestmark = pytest.mark.unit
 
@@ -14,100 +14,98 @@ LOG: list[LogEntry] = [(b"x" * 10, index, 1) for index in range(5, 21)]
 SETTINGS = ReplicationSettings(append_bytes_max=50, append_window_entries=6, append_window_bytes=10_000)
 
 
-def send(
-    progress: Progress, next_index: int, now: float = 0.0, settings: ReplicationSettings = SETTINGS
-) -> Message | None:
-    return next_append(progress, LOG, next_index, 7, 9, now, settings)
+def send(progress: Progress, now: float = 0.0, settings: ReplicationSettings = SETTINGS) -> Message | None:
+    return progress.next_append(LOG, 7, 9, now, settings)
 
 
-def sent(progress: Progress, next_index: int, now: float = 0.0) -> list[int]:
-    message = send(progress, next_index, now)
+def sent(progress: Progress, now: float = 0.0) -> list[int]:
+    message = send(progress, now)
     return [entry[1] for entry in message.entries] if message is not None else []
 
 
-def streaming(acknowledged: int) -> Progress:
-    progress = Progress()
-    progress.accepted(acknowledged, acknowledged + 1)
+def probing(next_index: int) -> Progress:
+    return Progress("n2", next_index, 0.0)
+
+
+def streaming(acknowledged: int, next_index: int = 0) -> Progress:
+    progress = probing(acknowledged + 1)
+    progress.accepted(acknowledged)
+    if next_index:
+        progress.entries_sent(next_index - 1, 1, 0, 0.0)
     return progress
 
 
 def test_an_append_names_the_entry_before_its_first() -> None:
-    message = send(Progress(), 8)
-    assert message is not None
+    message = send(probing(8))
     assert (message.term, message.index, message.log_term, message.commit_index) == (7, 7, 1, 9)
 
 
 def test_an_append_ends_once_it_is_large_enough() -> None:
-    assert sent(Progress(), 8) == [8, 9]
+    assert sent(probing(8)) == [8, 9]
 
 
-def test_only_one_probe_is_under_way() -> None:
-    progress = Progress()
-    assert sent(progress, 8, 1.0) == [8, 9]
-    assert send(progress, 8, 1.0 + PROBE_RETRY_S * 0.9) is None
+def test_only_one_probe_is_in_flight() -> None:
+    progress = probing(8)
+    assert sent(progress, 1.0) == [8, 9]
+    assert send(progress, 1.0 + PROBE_RETRY_S * 0.9) is None
 
 
-def test_a_probe_without_an_answer_is_sent_again() -> None:
-    progress = Progress()
-    send(progress, 8, 1.0)
-    assert sent(progress, 8, 1.0 + PROBE_RETRY_S) == [8, 9]
+def test_a_probe_without_a_response_is_sent_again() -> None:
+    progress = probing(8)
+    send(progress, 1.0)
+    assert sent(progress, 1.0 + PROBE_RETRY_S) == [8, 9]
 
 
-def test_a_follower_with_everything_is_probed_without_entries() -> None:
-    progress = Progress()
-    message = send(progress, 21)
-    assert message is not None
+def test_a_caught_up_follower_is_probed_without_entries() -> None:
+    progress = probing(21)
+    message = send(progress)
     assert (message.index, list(message.entries)) == (20, [])
-    assert send(progress, 21, 9.0) is None
+    assert send(progress, 9.0) is None
 
 
-def test_nothing_is_sent_to_a_follower_that_has_everything() -> None:
-    assert send(streaming(20), 21) is None
+def test_nothing_is_streamed_to_a_caught_up_follower() -> None:
+    assert send(streaming(20)) is None
 
 
 def test_streaming_fills_the_window_and_stops() -> None:
-    progress, next_index, batches = streaming(7), 8, []
-    while batch := sent(progress, next_index):
+    progress, batches = streaming(7), []
+    while batch := sent(progress):
         batches.append(batch)
-        next_index = batch[-1] + 1
     assert batches == [[8, 9], [10, 11], [12, 13]]
-    next_index = progress.accepted(9, next_index)
-    assert next_index == 14, "an acknowledgement does not move back what is under way"
-    assert sent(progress, next_index) == [14, 15]
+    progress.accepted(9)
+    assert sent(progress) == [14, 15], "an acknowledgement does not resend what is in flight"
 
 
 def test_the_window_is_bounded_in_bytes_too() -> None:
     settings = ReplicationSettings(append_bytes_max=50, append_window_entries=1000, append_window_bytes=60)
     progress = streaming(7)
-    assert send(progress, 8, settings=settings) is not None
-    assert send(progress, 10, settings=settings) is not None
-    assert send(progress, 12, settings=settings) is None
-    progress.accepted(9, 12)
-    assert send(progress, 12, settings=settings) is not None
+    assert [send(progress, settings=settings) is not None for _ in range(3)] == [True, True, False]
+    progress.accepted(9)
+    assert send(progress, settings=settings) is not None
 
 
-def test_the_answer_to_a_probe_starts_streaming_after_the_match() -> None:
-    progress = Progress()
-    send(progress, 12)
-    assert progress.accepted(9, 12) == 10
-    assert not progress.probing
+def test_the_response_to_a_probe_starts_streaming_after_the_match() -> None:
+    progress = probing(12)
+    send(progress)
+    progress.accepted(9)
+    assert (progress.next_index, progress.is_probing) == (10, False)
 
 
-def test_a_probe_whose_answer_is_lost_leaves_nothing_in_the_window() -> None:
-    # One append fills the window: a leader of many groups has small ones.
+def test_a_probe_whose_response_is_lost_leaves_nothing_in_the_window() -> None:
+    # One append fills the window: a leader of many groups has small windows.
     settings = ReplicationSettings(append_bytes_max=50, append_window_entries=1000, append_window_bytes=40)
-    progress = Progress()
-    assert send(progress, 12, settings=settings) is not None
-    # The follower's link was down when it answered; what it says to the next heartbeat tells of less.
-    next_index = progress.accepted(11, 12)
-    assert next_index == 12
-    assert send(progress, next_index, settings=settings) is not None
+    progress = probing(12)
+    assert send(progress, settings=settings) is not None
+    # The follower's link was down when it responded. Its response to the next heartbeat covers fewer entries.
+    progress.accepted(11)
+    assert progress.next_index == 12
+    assert send(progress, settings=settings) is not None
 
 
-def test_an_older_acknowledgement_takes_nothing_back() -> None:
-    progress = streaming(9)
-    assert progress.accepted(8, 14) == 14
-    assert progress.acknowledged_index == 9
+def test_an_older_acknowledgement_changes_nothing() -> None:
+    progress = streaming(9, next_index=14)
+    progress.accepted(8)
+    assert (progress.acknowledged_index, progress.next_index) == (9, 14)
 
 
 @pytest.mark.parametrize(
@@ -121,30 +119,32 @@ def test_an_older_acknowledgement_takes_nothing_back() -> None:
     ],
 )
 def test_rejections(acknowledged: int, index: int, hint: int, next_index: int, expected: int | None) -> None:
-    progress = streaming(acknowledged)
-    assert progress.rejected(index, hint, next_index) == expected
-    if expected is not None:
-        assert progress.probing
-        assert not progress.probe_outstanding
+    progress = streaming(acknowledged, next_index)
+    is_retried = expected is not None
+    assert progress.rejected(index, hint) is is_retried
+    assert (progress.next_index, progress.is_probing) == (expected or next_index, is_retried)
+    assert not progress.probe_outstanding
 
 
 def test_while_probing_a_rejection_of_anything_but_the_probe_changes_nothing() -> None:
-    progress = Progress()
-    send(progress, 12)
-    assert progress.rejected(9, 7, 12) is None
-    assert progress.rejected(11, 7, 12) == 7
+    progress = probing(12)
+    send(progress)
+    assert not progress.rejected(9, 7)
+    assert progress.rejected(11, 7)
+    assert progress.next_index == 7
 
 
-def test_a_lost_connection_forgets_what_was_under_way() -> None:
+def test_a_lost_connection_empties_the_window() -> None:
     progress = streaming(7)
-    send(progress, 8)
-    progress.probe()
-    assert progress.under_way_bytes == 0
-    assert sent(progress, 8) == [8, 9]
+    send(progress)
+    progress.link_changed(last_index=20)
+    assert progress.in_flight_bytes == 0
+    assert sent(progress) == [10, 11]
+    assert progress.is_probing
 
 
 def test_send_times_echoed_out_of_order_keep_the_latest() -> None:
-    progress = Progress()
+    progress = probing(8)
     for sent_at in (3.0, 5.0, 4.0):
-        progress.heard(sent_at)
+        progress.responded(6.0, echoed_sent_at=sent_at)
     assert progress.echoed_sent_at == 5.0

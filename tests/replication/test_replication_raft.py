@@ -121,10 +121,10 @@ def test_a_replica_that_does_not_lead_refuses_proposals_without_calling_back(lon
     [
         pytest.param(Kind.APPEND, {"index": 1, "log_term": 0}, id="another leader's append"),
         pytest.param(Kind.HEARTBEAT, {}, id="another leader's heartbeat"),
-        pytest.param(Kind.SNAPSHOT_CHUNK, {"index": 90, "log_term": 8, "flag": False}, id="another leader's snapshot"),
+        pytest.param(Kind.SNAPSHOT_CHUNK, {"index": 90, "log_term": 8}, id="another leader's snapshot"),
         pytest.param(Kind.APPEND_OK, {"index": 1}, id="an acknowledgement of a later term"),
         pytest.param(Kind.STALE_TERM, {}, id="word of a later term"),
-        pytest.param(Kind.VOTE_REQUEST, {"index": 90, "log_term": 8, "flag": True}, id="a candidate of a hand-over"),
+        pytest.param(Kind.VOTE_REQUEST, {"index": 90, "log_term": 8, "is_transfer": True}, id="a transfer"),
     ],
 )
 def test_whoever_waits_on_a_lost_leadership_is_told_at_once(lone: Lone, kind: Kind, fields: dict[str, object]) -> None:
@@ -256,7 +256,7 @@ def test_a_follower_whose_leader_closed_its_stream_helps_at_once_and_asks_soon(l
 def test_those_that_lose_a_leader_together_do_not_stand_together(group_id: int) -> None:
     def delays_s(self_id: str) -> list[float]:
         replica = Lone().make_replica(ListMachine(), group_id, self_id)
-        return [replica.delay_after_loss("n2") for _ in range(50)]
+        return [replica.timeouts.after_link_loss("n2") for _ in range(50)]
 
     one, other = delays_s("n1"), delays_s("n3")
     first, second = (one, other) if max(one) < max(other) else (other, one)
@@ -317,7 +317,7 @@ def test_an_invited_follower_campaigns_at_once_and_says_so(lone: Lone) -> None:
     lone.sent.clear()
     lone.receive(Kind.TIMEOUT_NOW, 3)
     requests = lone.take_sent(Kind.VOTE_REQUEST)
-    assert [(request.term, request.flag) for request in requests] == [(4, True), (4, True)]
+    assert [(request.term, request.is_transfer) for request in requests] == [(4, True), (4, True)]
 
 
 @pytest.mark.parametrize(
@@ -330,7 +330,8 @@ def test_an_invited_follower_campaigns_at_once_and_says_so(lone: Lone) -> None:
 )
 def test_other_invitations_are_ignored(lone: Lone, sender: str, term: int, accepts: bool) -> None:
     lone.append(3, 1, 0, [3])
-    lone.replica.accepts_leadership = accepts
+    if not accepts:
+        lone.replica.election.refuse_transfers()
     lone.receive(Kind.TIMEOUT_NOW, term, sender)
     assert lone.replica.term == 3
 
@@ -485,14 +486,14 @@ def test_a_leader_may_commit_when_a_majority_with_itself_has_more(lone: Lone) ->
     lone.tick()
     assert lone.replica.propose(b"write", lambda *_: None) is not None
     lone.tick()
-    assert not lone.replica.may_commit()
+    assert not lone.replica.can_advance()
     lone.receive(Kind.APPEND_OK, term, "n2", index=lone.replica.journal.last_index)
-    assert not lone.replica.may_commit(), "its own copy is not durable"
+    assert not lone.replica.can_advance(), "its own copy is not durable"
     lone.sync()
-    assert lone.replica.may_commit()
+    assert lone.replica.can_advance()
     lone.tick()
     assert lone.replica.commit_index == lone.replica.journal.last_index
-    assert not lone.replica.may_commit()
+    assert not lone.replica.can_advance()
 
 
 # ---------------------------------------------------------------------------------------------- reads
@@ -519,8 +520,7 @@ def test_a_snapshot_replaces_state_and_log(lone: Lone) -> None:
         3,
         index=40,
         log_term=3,
-        sequence=0,
-        flag=True,
+        is_last_chunk=True,
         chunk=chunk_of([b"installed"]),
         membership=FIRST,
     )
@@ -536,7 +536,14 @@ def test_a_snapshot_of_what_is_committed_here_is_refused_with_the_commit_index(l
     lone.append(3, 1, 0, [3, 3], commit=3)
     lone.sent.clear()
     lone.receive(
-        Kind.SNAPSHOT_CHUNK, 3, index=3, log_term=3, sequence=0, flag=True, chunk=chunk_of([b"old"]), membership=FIRST
+        Kind.SNAPSHOT_CHUNK,
+        3,
+        index=3,
+        log_term=3,
+        chunk_number=0,
+        is_last_chunk=True,
+        chunk=chunk_of([b"old"]),
+        membership=FIRST,
     )
     (answer,) = lone.take_sent(Kind.APPEND_OK)
     assert answer.index == 3
@@ -552,7 +559,9 @@ def leave_behind(lone: Lone, follower: str) -> None:
     lone.acknowledge()
     lone.replica.journal.deleteEntriesTo(20)
     lone.sent.clear()
-    lone.receive(Kind.APPEND_REJECTED, lone.replica.term, follower, index=lone.replica.journal.last_index, sequence=2)
+    lone.receive(
+        Kind.APPEND_REJECTED, lone.replica.term, follower, index=lone.replica.journal.last_index, retry_index=2
+    )
     lone.tick(SETTINGS.heartbeat_s * 1.1)
 
 

@@ -31,7 +31,6 @@ def reads() -> Reads:
 
 def test_no_round_without_a_read(reads: Reads) -> None:
     assert reads.barriers.start_round() is None
-    assert reads.barriers.resend_round() is None
 
 
 def test_one_round_confirms_all_reads_that_came_before_it(reads: Reads) -> None:
@@ -71,7 +70,6 @@ def test_an_answer_that_is_repeated_decides_when_fewer_are_needed_by_then(reads:
     reads.barriers.start_round()
     reads.acknowledge("n2", 1, needed=2)
     reads.barriers.count_only({"n2", "n3"})
-    assert reads.barriers.resend_round() == 1
     reads.acknowledge("n2", 1, needed=1)
     assert reads.given == {"a": 4}
 
@@ -97,14 +95,6 @@ def test_a_stale_acknowledgement_confirms_nothing(reads: Reads) -> None:
     assert reads.given == {"a": 4}
 
 
-def test_a_round_whose_messages_were_lost_is_sent_again_under_its_number(reads: Reads) -> None:
-    reads.add("a", 4)
-    reads.barriers.start_round()
-    assert reads.barriers.resend_round() == 1
-    reads.acknowledge("n2", 1)
-    assert reads.barriers.resend_round() is None
-
-
 def test_lost_leadership_refuses_every_read_and_its_rounds_confirm_nothing_later(reads: Reads) -> None:
     reads.add("a", 4)
     reads.barriers.start_round()
@@ -112,6 +102,7 @@ def test_lost_leadership_refuses_every_read_and_its_rounds_confirm_nothing_later
     for callback in reads.barriers.fail_all():
         callback(None)
     assert reads.given == {"a": None, "b": None}
+    reads.barriers = ReadBarriers(reads.barriers.last_round)
     reads.add("c", 9)
     reads.acknowledge("n2", 1)
     assert "c" not in reads.given

@@ -52,7 +52,7 @@ class Rounds:
     def confirm(self, sender: str, chunk: bytes) -> list[int]:
         """`sender` answers with these groups; those in which other reads wait."""
         message = Message(Kind.READ_ROUNDS_CONFIRMED, 0, chunk=chunk)
-        return self.shared.confirmed(sender, message, next(iter(self.lones.values())).clock.monotonic())
+        return self.shared.on_response(sender, message, next(iter(self.lones.values())).clock.monotonic())
 
     def take(self) -> dict[str, Message]:
         """What was sent to each node, over the wire; there is one message at most, and it is of all groups."""
@@ -88,7 +88,7 @@ def test_one_message_asks_for_all_groups_and_one_answer_confirms_them() -> None:
     leading, following = leaders(1, 2, 3), followers_of("n1", {1: 1, 2: 1, 3: 1})
     leading.read(1, 2, 3)
     ((target, question),) = leading.take().items()
-    following.shared.asked("n1", question)
+    following.shared.on_request("n1", question)
     ((asker, answer),) = following.take().items()
     assert (question.kind, answer.kind, asker) == (Kind.READ_ROUNDS, Kind.READ_ROUNDS_CONFIRMED, "n1")
     assert leading.confirm(target, answer.chunk) == []
@@ -108,7 +108,8 @@ def test_a_round_without_an_answer_goes_to_every_voter_a_heartbeats_time_later()
     leading = leaders(1)
     replica = leading.lones[1].replica
     # As a quiet group's, which shares its heartbeats: the next may be far away.
-    replica.heartbeat_due = quiet = leading.lones[1].clock.monotonic() + 100 * SETTINGS.heartbeat_s
+    quiet = leading.lones[1].clock.monotonic() + 100 * SETTINGS.heartbeat_s
+    replica.leader.replicator.postpone_heartbeat(quiet)
     assert replica.next_event_at() == quiet
     leading.read(1)
     assert len(leading.take()) == 1
@@ -158,10 +159,10 @@ def test_a_node_confirms_only_the_leaders_that_it_follows_in_their_terms() -> No
     following.lones[2].append(4, 2, 3, [4], sender="n3")
     asked = [ROUND.pack(group_id, 3, 7) for group_id in (1, 2, 3, 4, 5)]
     question = Message(Kind.READ_ROUNDS, 0, chunk=b"".join(asked))
-    following.shared.asked("n2", question)
+    following.shared.on_request("n2", question)
     ((_, answer),) = following.take().items()
     assert answer.chunk == asked[0], "2 has another leader by now, 3 and 4 are in other terms, 5 is not here"
-    following.shared.asked("n3", question)
+    following.shared.on_request("n3", question)
     assert following.take() == {}, "it leads one of them, in another term"
 
 
@@ -177,7 +178,9 @@ def test_a_leader_a_candidate_and_a_replica_without_memory_confirm_nobody() -> N
     lost.append(term, 1, 0, [term])
     assert (leader.replica.is_leader, candidate.replica.term, lost.replica.leader_id) == (True, term + 1, "n2")
     for one in (leader, candidate, lost):
-        assert not any(one.replica.confirms(peer, at) for peer in ("n1", "n2", "n3") for at in (term, term + 1))
+        assert not any(
+            one.replica.follower.confirms(peer, at) for peer in ("n1", "n2", "n3") for at in (term, term + 1)
+        )
 
 
 # ---------------------------------------------------------------------------------------------- what an answer proves
@@ -261,12 +264,12 @@ def leased(
     leading, following = Rounds({1: lone}, other_clocks), followers_of("n1", {1: lone.elect()})
     leading.read(1)
     ((target, question),) = leading.take().items()
-    following.shared.asked("n1", question)
+    following.shared.on_request("n1", question)
     answer = following.take()["n1"]
     if not is_granted:
         answer.sent_at = 0.0
     lone.clock.advance(answer_takes_s)
-    leading.shared.confirmed(target, answer, lone.clock.monotonic())
+    leading.shared.on_response(target, answer, lone.clock.monotonic())
     assert len(leading.reads[1]) == 1
     return leading
 
@@ -308,7 +311,7 @@ def promised(quiet_s: float) -> Lone:
     """A follower of n2 that grants a lease after it has heard nothing for `quiet_s`."""
     following = followers_of("n2", {1: 1})
     following.lones[1].clock.advance(quiet_s)
-    following.shared.asked("n2", Message(Kind.READ_ROUNDS, 0, sent_at=1.0, chunk=ROUND.pack(1, 1, 1)))
+    following.shared.on_request("n2", Message(Kind.READ_ROUNDS, 0, sent_at=1.0, chunk=ROUND.pack(1, 1, 1)))
     return following.lones[1]
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from node.storage.in_memory import MemoryStore
-from replication.log import marks as rebuild
 from replication.log.journal import GroupJournal
-from replication.log.marks import REQUEST_RETRY_S, UnreadableMark, mark_rebuilding, read_mark
+from replication.log.marks import UnreadableMark, mark_rebuilding, read_mark
 from replication.messages import Kind
 from replication.outcomes import ProposalOutcome
 from replication.ports import Family
+from replication.raft.rebuild import REPORT_EVERY_S, REQUEST_RETRY_S
 from simulation.lone import SETTINGS, Lone
 
 pytestmark = pytest.mark.unit
@@ -52,7 +52,7 @@ def test_a_mark_of_another_version_is_refused() -> None:
 @pytest.mark.parametrize(
     ("kind", "fields"),
     [
-        pytest.param(Kind.VOTE_REQUEST, {"index": 90, "log_term": 8, "flag": True}, id="a candidate of a hand-over"),
+        pytest.param(Kind.VOTE_REQUEST, {"index": 90, "log_term": 8, "is_transfer": True}, id="a transfer"),
         pytest.param(Kind.VOTE_REQUEST, {"index": 90, "log_term": 8}, id="a candidate"),
         pytest.param(Kind.PRE_VOTE_REQUEST, {"index": 90, "log_term": 8}, id="one that would like to be"),
         pytest.param(Kind.PRE_VOTE_REQUEST, {"index": 90, "log_term": 0}, id="one with an old term"),
@@ -85,8 +85,8 @@ def test_it_confirms_neither_a_read_nor_a_leader(lost: Lone) -> None:
     lost.append(3, 1, 0, [3])
     lost.sent.clear()
     assert lost.replica.leader_id == "n2"
-    assert not lost.replica.confirms("n2", 3)
-    lost.receive(Kind.REBUILD_CHECK, 3, sequence=1)
+    assert not lost.replica.follower.confirms("n2", 3)
+    lost.receive(Kind.REBUILD_CHECK, 3, check_round=1)
     assert lost.sent == []
 
 
@@ -99,7 +99,7 @@ def test_everything_it_says_of_its_log_is_marked(lost: Lone) -> None:
     lost.receive(Kind.APPEND, 3, index=3, log_term=3)
     answers = [message for _, message, _ in lost.sent if message.kind in (Kind.APPEND_OK, Kind.APPEND_REJECTED)]
     assert len(answers) >= 5
-    assert all(answer.flag for answer in answers)
+    assert all(answer.is_rebuilding for answer in answers)
 
 
 def test_a_vote_for_the_candidacy_of_a_lost_life_elects_nobody(lost: Lone) -> None:
@@ -109,22 +109,22 @@ def test_a_vote_for_the_candidacy_of_a_lost_life_elects_nobody(lost: Lone) -> No
     lost.tick(SETTINGS.election_timeout_max_s * 1.1)
     lost.receive(Kind.PRE_VOTE_GRANTED, 4)
     request = lost.take_sent(Kind.VOTE_REQUEST)[0]
-    lost.receive(Kind.VOTE_GRANTED, 4, sequence=request.sequence ^ 1)
+    lost.receive(Kind.VOTE_GRANTED, 4, candidacy=request.candidacy ^ 1)
     assert not lost.replica.is_leader
-    lost.receive(Kind.VOTE_GRANTED, 4, sequence=request.sequence)
+    lost.receive(Kind.VOTE_GRANTED, 4, candidacy=request.candidacy)
     assert lost.replica.is_leader
 
 
 def test_a_vote_names_the_candidacy_it_is_for() -> None:
     lone = Lone()
     lone.clock.advance(5.0)
-    lone.receive(Kind.VOTE_REQUEST, 4, "n3", index=1, log_term=0, sequence=99)
-    assert [(vote.term, vote.sequence) for vote in lone.take_sent(Kind.VOTE_GRANTED)] == [(4, 99)]
+    lone.receive(Kind.VOTE_REQUEST, 4, "n3", index=1, log_term=0, candidacy=99)
+    assert [(vote.term, vote.candidacy) for vote in lone.take_sent(Kind.VOTE_GRANTED)] == [(4, 99)]
 
 
 # ---------------------------------------------------------------------------------------------- asking
 def asked(lone: Lone) -> list[tuple[int, int]]:
-    return [(message.term, message.sequence) for message in lone.take_sent(Kind.REBUILD_REQUEST)]
+    return [(message.term, message.nonce) for message in lone.take_sent(Kind.REBUILD_REQUEST)]
 
 
 def test_it_asks_the_leader_that_speaks_and_asks_again(lost: Lone) -> None:
@@ -140,7 +140,7 @@ def test_it_asks_the_leader_that_speaks_and_asks_again(lost: Lone) -> None:
 
 
 def grant(lone: Lone, term: int, index: int, commit: int, *, nonce: int = NONCE, sender: str = "n2") -> None:
-    lone.receive(Kind.REBUILD_GRANTED, term, sender, index=index, commit_index=commit, sequence=nonce)
+    lone.receive(Kind.REBUILD_GRANTED, term, sender, index=index, commit_index=commit, nonce=nonce)
     lone.tick()
 
 
@@ -158,7 +158,7 @@ def test_it_is_whole_when_it_has_all_it_may_have_acknowledged_and_shows_what_was
     lost.append(3, 4, 3, [3], commit=3)
     assert not is_marked(lost)
     assert lost.replica.status().role == "follower"
-    assert [(m.index, m.flag, durable) for _, m, durable in lost.sent if m.kind is Kind.APPEND_OK] == [
+    assert [(m.index, m.is_rebuilding, durable) for _, m, durable in lost.sent if m.kind is Kind.APPEND_OK] == [
         (5, True, True),
         (5, False, True),
     ], "its leader hears at once that it counts again, after the sync"
@@ -233,7 +233,7 @@ def test_a_restart_in_the_middle_goes_on_in_the_same_life(lost: Lone) -> None:
     again = Lone(store=lost.store.crash())
     again.clock.advance(5.0)
     assert again.replica.journal.last_index == 3
-    again.receive(Kind.VOTE_REQUEST, 9, index=90, log_term=8, flag=True)
+    again.receive(Kind.VOTE_REQUEST, 9, index=90, log_term=8, is_transfer=True)
     assert again.replica.term == 3
     again.append(3, 3, 3, [3])
     assert asked(again) == [(3, NONCE)]
@@ -242,16 +242,16 @@ def test_a_restart_in_the_middle_goes_on_in_the_same_life(lost: Lone) -> None:
 # ---------------------------------------------------------------------------------------------- the leader
 def ask(leader: Lone, *, peer: str = "n2", nonce: int = NONCE) -> None:
     leader.sent.clear()
-    leader.receive(Kind.REBUILD_REQUEST, leader.replica.term, peer, sequence=nonce)
+    leader.receive(Kind.REBUILD_REQUEST, leader.replica.term, peer, nonce=nonce)
 
 
 def checks(leader: Lone) -> dict[str, int]:
     """Who is asked for a confirmation, in which round."""
-    return {target: message.sequence for target, message, _ in leader.sent if message.kind is Kind.REBUILD_CHECK}
+    return {target: message.check_round for target, message, _ in leader.sent if message.kind is Kind.REBUILD_CHECK}
 
 
 def grants(leader: Lone) -> list[tuple[str, int, int]]:
-    return [(target, m.sequence, m.index) for target, m, _ in leader.sent if m.kind is Kind.REBUILD_GRANTED]
+    return [(target, m.nonce, m.index) for target, m, _ in leader.sent if m.kind is Kind.REBUILD_GRANTED]
 
 
 def test_a_leader_grants_when_every_other_member_has_confirmed_it() -> None:
@@ -261,9 +261,9 @@ def test_a_leader_grants_when_every_other_member_has_confirmed_it() -> None:
     rounds = checks(leader)
     assert sorted(rounds) == ["n3", "n4", "n5"]
     for peer in ("n3", "n4", "n4"):
-        leader.receive(Kind.REBUILD_CHECK_OK, term, peer, sequence=rounds[peer])
+        leader.receive(Kind.REBUILD_CHECK_OK, term, peer, check_round=rounds[peer])
     assert grants(leader) == [], "a quorum is not enough: the vote may have gone to the one that is missing"
-    leader.receive(Kind.REBUILD_CHECK_OK, term, "n5", sequence=rounds["n5"])
+    leader.receive(Kind.REBUILD_CHECK_OK, term, "n5", check_round=rounds["n5"])
     assert grants(leader) == [("n2", NONCE, leader.replica.journal.last_index)]
 
 
@@ -272,7 +272,7 @@ def test_a_request_that_is_repeated_asks_those_that_are_missing_again() -> None:
     term = leader.elect()
     ask(leader)
     rounds = checks(leader)
-    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", sequence=rounds["n3"])
+    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", check_round=rounds["n3"])
     ask(leader)
     assert sorted(checks(leader)) == ["n4", "n5"]
 
@@ -284,9 +284,9 @@ def test_a_confirmation_from_before_the_request_or_of_another_term_is_none(round
     term = leader.elect()
     ask(leader)
     rounds = checks(leader)
-    leader.receive(Kind.REBUILD_CHECK_OK, term - term_back, "n3", sequence=rounds["n3"] - round_back)
+    leader.receive(Kind.REBUILD_CHECK_OK, term - term_back, "n3", check_round=rounds["n3"] - round_back)
     assert grants(leader) == []
-    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", sequence=rounds["n3"])
+    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", check_round=rounds["n3"])
     assert len(grants(leader)) == 1
 
 
@@ -297,9 +297,9 @@ def test_another_loss_of_the_same_disk_is_another_request() -> None:
     first = checks(leader)["n3"]
     ask(leader, nonce=NONCE + 1)
     second = checks(leader)["n3"]
-    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", sequence=first)
+    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", check_round=first)
     assert grants(leader) == []
-    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", sequence=second)
+    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", check_round=second)
     assert [(peer, nonce) for peer, nonce, _ in grants(leader)] == [("n2", NONCE + 1)]
 
 
@@ -307,7 +307,7 @@ def test_a_grant_that_was_lost_is_given_again_as_it_was() -> None:
     leader = Lone()
     term = leader.elect()
     ask(leader)
-    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", sequence=checks(leader)["n3"])
+    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", check_round=checks(leader)["n3"])
     first = grants(leader)
     leader.replica.propose(b"more", lambda outcome, result: None)
     ask(leader)
@@ -322,7 +322,7 @@ def test_a_confirmation_is_worth_nothing_to_a_leader_of_a_later_term() -> None:
     leader.receive(Kind.STALE_TERM, term + 1, "n3")
     term = leader.elect()
     ask(leader)
-    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", sequence=old)
+    leader.receive(Kind.REBUILD_CHECK_OK, term, "n3", check_round=old)
     assert grants(leader) == []
 
 
@@ -347,7 +347,7 @@ def test_what_a_marked_follower_acknowledges_commits_nothing() -> None:
     leader.tick()
     leader.sync()
     index = leader.replica.journal.last_index
-    leader.receive(Kind.APPEND_OK, term, "n2", index=index, flag=True)
+    leader.receive(Kind.APPEND_OK, term, "n2", index=index, is_rebuilding=True)
     leader.sync()
     leader.tick()
     assert given == []
@@ -361,7 +361,7 @@ def test_what_it_acknowledged_before_counts_no_more(kind: Kind) -> None:
     leader = Lone()
     term = leader.elect()
     assert leader.replica.is_nearly_caught_up("n2")
-    leader.receive(kind, term, "n2", sequence=NONCE, flag=True)
+    leader.receive(kind, term, "n2", nonce=NONCE, is_rebuilding=True)
     assert leader.replica.status().match_index["n2"] == 0
     assert not leader.replica.is_nearly_caught_up("n2")
     assert not leader.replica.transfer_leadership("n2")
@@ -374,7 +374,7 @@ def test_entries_are_sent_to_it_from_where_it_begins() -> None:
     leader.replica.peer_connected("n2")
     leader.tick(SETTINGS.heartbeat_s * 1.1)
     probe = leader.take_sent(Kind.APPEND)[0]
-    leader.receive(Kind.APPEND_REJECTED, term, "n2", index=probe.index, sequence=2, flag=True)
+    leader.receive(Kind.APPEND_REJECTED, term, "n2", index=probe.index, retry_index=2, is_rebuilding=True)
     assert [(m.index, len(m.entries)) for m in leader.take_sent(Kind.APPEND)] == [(1, 1)]
 
 
@@ -382,7 +382,7 @@ def test_it_does_not_keep_a_leader_in_office() -> None:
     leader = Lone()
     term = leader.elect()
     for _ in range(30):
-        leader.receive(Kind.APPEND_REJECTED, term, "n2", flag=True)
+        leader.receive(Kind.APPEND_REJECTED, term, "n2", is_rebuilding=True)
         leader.tick(SETTINGS.heartbeat_s)
     assert not leader.replica.is_leader
 
@@ -400,8 +400,8 @@ def test_one_that_refused_to_lead_while_it_was_rebuilt_is_asked_again_later() ->
 def test_a_leader_says_for_whom_it_waits() -> None:
     leader = Lone()
     leader.elect()
-    requests = leader.replica._rebuilds
+    requests = leader.replica.leader._rebuilds
     ask(leader)
-    assert requests.report_due("n2", leader.clock.monotonic() + rebuild.REPORT_EVERY_S - 0.1) is None
-    assert requests.report_due("n2", leader.clock.monotonic() + rebuild.REPORT_EVERY_S) == rebuild.REPORT_EVERY_S
-    assert requests.missing("n2", leader.replica.peer_ids) == ["n3"]
+    assert requests.report_due("n2", leader.clock.monotonic() + REPORT_EVERY_S - 0.1) is None
+    assert requests.report_due("n2", leader.clock.monotonic() + REPORT_EVERY_S) == REPORT_EVERY_S
+    assert requests.missing("n2", leader.replica.members.peers) == ["n3"]

@@ -13,6 +13,7 @@ from node.storage.in_memory import MemoryStore
 from replication.log.group_records import stored_groups
 from replication.log.marks import mark_lost_tail
 from replication.membership import first_membership
+from replication.messages import Kind
 from replication.raft.engine import CANDIDATE, LEADER
 from replication.raft.log_survey import LogCondition, VoterReport, successor
 from replication.raft.recovery import TERMS_SKIPPED
@@ -139,7 +140,7 @@ def test_what_any_disk_has_is_kept(cluster: QuietCluster) -> None:
     assert len(leaders(cluster)) == 1
     for node_id in NODES:
         assert items_on(cluster, node_id) == set(range(10))
-        assert cluster.process(node_id).host.group(GROUP).rebuild is None
+        assert not cluster.process(node_id).host.group(GROUP).journal.is_rebuilding
     assert cluster.process("n2").host.group(GROUP).journal.missing_since_ms > 0
     put(cluster, 20, 2)
 
@@ -164,7 +165,7 @@ def test_one_that_forgot_is_rebuilt_by_a_majority_that_did_not(cluster: QuietClu
     for node_id in NODES:
         group = cluster.process(node_id).host.group(GROUP)
         assert items_on(cluster, node_id) == set(range(10))
-        assert group.rebuild is None
+        assert not group.journal.is_rebuilding
         assert group.journal.missing_since_ms == 0
         # Elected as ever, not by all.
         assert group.term < term + 100
@@ -261,7 +262,9 @@ def assert_recovered(cluster):
 def test_an_interrupted_election_by_all_is_repeated(cluster, has_won):
     start_with_cut_logs(cluster)
     group = cluster.process("n2").host.group(GROUP)
-    cluster.world.run_until(cluster.world.now + WHILE_S, lambda: group.role == (LEADER if has_won else CANDIDATE))
+    cluster.world.run_until(
+        cluster.world.now + WHILE_S, lambda: group.engine.role == (LEADER if has_won else CANDIDATE)
+    )
     assert group.term > TERMS_SKIPPED
     cluster.silence("n2")
     cluster.isolate("n2", 3.0)
@@ -275,7 +278,7 @@ def test_an_interrupted_election_by_all_is_repeated(cluster, has_won):
 def test_the_winner_steps_down_if_its_electors_forget_again_before_they_are_rebuilt(cluster):
     start_with_cut_logs(cluster)
     group = cluster.process("n2").host.group(GROUP)
-    cluster.world.run_until(cluster.world.now + WHILE_S, lambda: group.role == LEADER)
+    cluster.world.run_until(cluster.world.now + WHILE_S, lambda: group.engine.role == LEADER)
     for node_id in ("n1", "n3"):
         start_with(cluster, node_id, forget(cluster.machines[node_id].store.crash(), nonce=79))
     cluster.run(WHILE_S)
@@ -286,12 +289,11 @@ def test_a_candidate_that_is_no_voter_by_its_own_log_gives_up_a_recovery_when_it
     lone = Lone()
     replica = lone.make_replica(group_id=2, self_id="n4")
     replica.peer_connected("n1")
-    replica._switch_members(first_membership(("n1", "n2", "n4")).at(40))
-    replica.enter()
-    replica._campaign(forced=False, asks_all=True)
-    assert replica.role == CANDIDATE
-    replica._campaign(forced=False)
-    assert replica.role not in (CANDIDATE, LEADER)
+    replica.members.switch_to(first_membership(("n1", "n2", "n4")).at(40))
+    replica.election.campaign(Kind.RECOVERY_VOTE_REQUEST)
+    assert replica.engine.role == CANDIDATE
+    replica._campaign(is_transfer=False)
+    assert replica.engine.role not in (CANDIDATE, LEADER)
 
 
 def disturb(cluster, randomness):
@@ -318,7 +320,10 @@ def test_recovery_completes_after_faults_at_any_of_its_steps(seed):
 
     def progress():
         groups = [one.process.host.group(GROUP) for one in cluster.machines.values() if one.process is not None]
-        return [(group.term, group.role, group.journal.last_index, group.rebuild is None) for group in groups]
+        return [
+            (group.term, group.engine.role, group.journal.last_index, not group.journal.is_rebuilding)
+            for group in groups
+        ]
 
     def await_next_step():
         before = progress()

@@ -9,8 +9,8 @@ import pytest
 from replication.batching.appends import SharedAppends, drop_group
 from replication.batching.heartbeats import ALL_GROUPS
 from replication.messages import SHARED_ACKNOWLEDGEMENT, CorruptMessage, Kind, Message, decode, encode_into
-from replication.raft.leader import SHARED_ENTRY_BYTES_MAX
 from replication.raft.replica import RaftReplica
+from replication.raft.replicator import SHARED_ENTRY_BYTES_MAX
 from simulation.lone import SETTINGS, Lone
 from wire import replication_pb2
 
@@ -37,7 +37,7 @@ class Node:
         self.judged: list[tuple[str, int, Message]] = []
         groups: dict[int, RaftReplica] = {group_id: lone.replica for group_id, lone in self.lones.items()}
         for group_id, replica in groups.items():
-            replica.group_id = group_id
+            replica.parts.group_id = group_id
         self.shared = SharedAppends(
             groups,
             lambda target, _group_id, message: self.sent.append((target, message)),
@@ -45,7 +45,7 @@ class Node:
             lambda sender, group_id, message: self.judged.append((sender, group_id, message)),
         )
         for replica in groups.values():
-            replica.share = self.shared.add
+            replica.share_appends(self.shared.add)
 
     def lead(self) -> None:
         """Win all groups, whose followers then have everything."""
@@ -61,7 +61,7 @@ class Node:
             replica = self.lones[group_id].replica
             replica.propose(payload, lambda _outcome, _result: None)
             replica.ship()
-        self.shared.leave(5.0)
+        self.shared.flush(5.0)
         left = {target: over_the_wire(message) for target, message in self.sent}
         assert len(left) == len(self.sent)
         self.sent.clear()
@@ -90,7 +90,7 @@ def appends(leader: Node, follower: Node) -> Message:
     for group_id, lone in leader.lones.items():
         replica = lone.replica
         lone.append(group_id + 2, 1, 0, [group_id + 2])
-        replica.adopt_term(follower.lones[group_id].replica.term - 1)
+        replica.engine.set_term(follower.lones[group_id].replica.term - 1)
     leader.lead()
     for group_id, lone in leader.lones.items():
         # The no-op of the election.

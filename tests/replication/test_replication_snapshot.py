@@ -101,15 +101,15 @@ def test_chunks_hold_all_pairs_in_order(pairs: list[Pair], chunk_bytes: int) -> 
 def test_an_empty_state_is_one_empty_chunk() -> None:
     assert list(encode_pairs(iter([]), 100)) == [b""]
     (only,) = sender([]).next_messages(6)
-    assert (only.sequence, only.flag, only.chunk) == (0, True, b"")
+    assert (only.chunk_number, only.is_last_chunk, only.chunk) == (0, True, b"")
 
 
 def test_no_more_chunks_leave_than_the_window_allows() -> None:
     source = sender(window=3)
-    assert [message.sequence for message in source.next_messages(6)] == [0, 1, 2]
+    assert [message.chunk_number for message in source.next_messages(6)] == [0, 1, 2]
     assert source.next_messages(6) == []
     source.acknowledged(2, 1.0)
-    assert [message.sequence for message in source.next_messages(6)] == [3, 4]
+    assert [message.chunk_number for message in source.next_messages(6)] == [3, 4]
 
 
 def test_every_chunk_names_the_state_and_only_the_last_is_marked() -> None:
@@ -118,15 +118,15 @@ def test_every_chunk_names_the_state_and_only_the_last_is_marked() -> None:
     assert {(chunk.kind, chunk.term, chunk.index, chunk.log_term) for chunk in chunks} == {
         (Kind.SNAPSHOT_CHUNK, 6, 50, 4)
     }
-    assert [chunk.flag for chunk in chunks] == [False] * (len(chunks) - 1) + [True]
+    assert [chunk.is_last_chunk for chunk in chunks] == [False] * (len(chunks) - 1) + [True]
 
 
 def install(receiver: SnapshotReceiver, chunks: list[Message], source: str = "n1") -> list[bool]:
     """Give chunks to a receiver and commit when it is whole; returns the flags of the acknowledgements."""
     flags = []
     for chunk in chunks:
-        answer, installer = receiver.take(source, chunk)
-        flags.append(answer.flag)
+        answer, installer = receiver.stage(source, chunk)
+        flags.append(answer.is_accepted)
         if installer is not None:
             installer.commit(chunk.index)
     return flags
@@ -140,8 +140,8 @@ def test_chunks_in_order_become_the_state() -> None:
 
 def test_an_acknowledgement_counts_the_chunks_in_order() -> None:
     receiver = SnapshotReceiver(Machine([]))
-    answers = [receiver.take("n1", chunk)[0] for chunk in all_chunks()[:3]]
-    assert [(answer.kind, answer.index, answer.sequence) for answer in answers] == [
+    answers = [receiver.stage("n1", chunk)[0] for chunk in all_chunks()[:3]]
+    assert [(answer.kind, answer.index, answer.chunk_number) for answer in answers] == [
         (Kind.SNAPSHOT_ACK, 50, count) for count in (1, 2, 3)
     ]
 
@@ -201,75 +201,67 @@ def senders() -> SnapshotSenders:
     return SnapshotSenders(Machine(PAIRS), SETTINGS)
 
 
-def acknowledgement(sequence: int, *, index: int = 50, flag: bool = True) -> Message:
-    return Message(Kind.SNAPSHOT_ACK, 6, index=index, sequence=sequence, flag=flag)
+def acknowledgement(sequence: int, *, index: int = 50, is_accepted: bool = True) -> Message:
+    return Message(Kind.SNAPSHOT_ACK, 6, index=index, chunk_number=sequence, is_accepted=is_accepted)
 
 
 def begin(senders: SnapshotSenders, now: float = 0.0) -> None:
-    assert senders.want("n2", now)
-    assert senders.start_wanted(50, 4, MEMBERS, now) == ["n2"]
+    assert senders.request("n2", now)
+    assert senders.start_requested(50, 4, MEMBERS, now) == ["n2"]
     assert len(senders.next_messages("n2", 6)) == 2
 
 
 def test_a_snapshot_under_way_is_not_started_twice(senders: SnapshotSenders) -> None:
     begin(senders)
-    assert not senders.want("n2", SNAPSHOT_STALL_S)
-    assert senders.start_wanted(50, 4, MEMBERS, 0.0) == []
+    assert not senders.request("n2", SNAPSHOT_STALL_S)
+    assert senders.start_requested(50, 4, MEMBERS, 0.0) == []
 
 
 def test_a_snapshot_whose_acknowledgements_are_lost_starts_again(senders: SnapshotSenders) -> None:
     begin(senders)
     assert senders.acknowledged("n2", acknowledgement(1), 3.0)
-    assert not senders.want("n2", 3.0 + SNAPSHOT_STALL_S)
-    assert senders.want("n2", 3.1 + SNAPSHOT_STALL_S)
-    senders.start_wanted(50, 4, MEMBERS, 9.0)
-    assert [message.sequence for message in senders.next_messages("n2", 6)] == [0, 1]
+    assert not senders.request("n2", 3.0 + SNAPSHOT_STALL_S)
+    assert senders.request("n2", 3.1 + SNAPSHOT_STALL_S)
+    senders.start_requested(50, 4, MEMBERS, 9.0)
+    assert [message.chunk_number for message in senders.next_messages("n2", 6)] == [0, 1]
 
 
 def test_a_follower_that_restarted_gets_a_new_snapshot_at_the_next_heartbeat(senders: SnapshotSenders) -> None:
     begin(senders)
-    assert not senders.acknowledged("n2", acknowledgement(0, flag=False), 0.1)
+    assert not senders.acknowledged("n2", acknowledgement(0, is_accepted=False), 0.1)
     assert senders.next_messages("n2", 6) == []
-    assert senders.want("n2", 0.2)
+    assert senders.request("n2", 0.2)
 
 
 @pytest.mark.parametrize(
     "answer",
     [
         pytest.param(acknowledgement(1, index=40), id="of another snapshot"),
-        pytest.param(acknowledgement(0, index=40, flag=False), id="refusing another snapshot"),
+        pytest.param(acknowledgement(0, index=40, is_accepted=False), id="refusing another snapshot"),
     ],
 )
 def test_a_stale_answer_changes_nothing(senders: SnapshotSenders, answer: Message) -> None:
     begin(senders)
     assert not senders.acknowledged("n2", answer, 0.1)
     assert senders.next_messages("n2", 6) == []
-    assert not senders.want("n2", 0.2)
+    assert not senders.request("n2", 0.2)
 
 
 def test_an_answer_from_a_follower_without_snapshot_is_ignored(senders: SnapshotSenders) -> None:
     assert not senders.acknowledged("n3", acknowledgement(1), 0.0)
 
 
-def test_lost_leadership_drops_all(senders: SnapshotSenders) -> None:
-    begin(senders)
-    senders.want("n3", 0.0)
-    senders.drop_all()
-    assert senders.start_wanted(50, 4, MEMBERS, 0.0) == []
-    assert senders.next_messages("n2", 6) == []
-
-
 def test_a_speed_limit_spaces_the_chunks_and_is_no_stall(senders: SnapshotSenders) -> None:
-    senders.want("n2", 0.0)
-    senders.start_wanted(50, 4, MEMBERS, 0.0)
+    senders.request("n2", 0.0)
+    senders.start_requested(50, 4, MEMBERS, 0.0)
     (first,) = senders.next_messages("n2", 6, 0.0, bytes_per_s=1)
     assert senders.due_at == len(first.chunk) > 60
     assert senders.progress()["n2"][0] == len(first.chunk)
     assert senders.take_due(60.0) == []
-    assert not senders.want("n2", 60.0)
+    assert not senders.request("n2", 60.0)
     now = senders.due_at
     assert senders.take_due(now) == ["n2"]
-    assert [message.sequence for message in senders.next_messages("n2", 6, now, bytes_per_s=1)] == [1]
+    assert [message.chunk_number for message in senders.next_messages("n2", 6, now, bytes_per_s=1)] == [1]
     assert senders.take_due(1000.0) == [], "the window is full, so only an acknowledgement can release a chunk"
 
 

@@ -1,7 +1,8 @@
-"""What a replica does itself in nearly every turn, beside what the engine would have done: no difference may show."""
+"""The fast paths, and our commit rule, have the same effect as pysyncobj's own code on the same random inputs."""
 
 from __future__ import annotations
 
+import math
 import random
 
 import pytest
@@ -10,8 +11,8 @@ from property_tests import examples
 from replication.batching.appends import SharedAppends
 from replication.membership import ChangeKind, MembershipChange
 from replication.messages import SHARED_ACKNOWLEDGEMENT, SHARED_APPEND, Kind, LogEntry, Message
-from replication.raft.engine import ReplicaNode
-from replication.raft.progress import Progress
+from replication.raft.engine import _Node
+from replication.raft.follower import Follower
 from replication.raft.replica import RaftReplica
 from simulation.lone import SETTINGS, Lone
 
@@ -21,25 +22,25 @@ SEEDS = examples(150)
 STEPS = 120
 
 
-class EngineReplica(RaftReplica):
-    """A replica that leaves appends, copies, commit and apply to the engine, and has messages of its own.
+class SlowFollower(Follower):
+    """Passes every append to pysyncobj."""
 
-    docs/decisions/0021 says what another one does in the stead of that.
-    """
-
-    def _goes_on(self, node: ReplicaNode, message: Message) -> bool:
+    def _continues_log(self, leader: str, term: int, index: int, log_term: int) -> bool:
         return False
 
-    def _deliver_acknowledgement(self, node: ReplicaNode, progress: Progress) -> None:
-        index = min(progress.acknowledged_index, self.journal.durable_index)
-        self._copies_wait |= index < progress.acknowledged_index
-        if index > self.match_index[node] and progress.counts:
-            next_index = self.next_index[node]
-            self.to_engine(node, {"type": "next_node_idx", "next_node_idx": index + 1, "reset": False, "success": True})
-            self.next_index[node] = max(next_index, index + 1)
 
-    def _advance(self) -> None:
-        self.run_engine()
+class ReferenceReplica(RaftReplica):
+    """Commits by pysyncobj's rule."""
+
+    def _commit_and_apply(self) -> bool:
+        if self.leader is not None:
+            for peer, progress in self.leader.replicator.followers.items():
+                self.engine._SyncObj__raftMatchIndex[_Node(peer)] = progress.match_index
+                self.engine._SyncObj__lastResponseTime[_Node(peer)] = math.inf
+            self.engine.doTick()
+        can_apply = self.commit_index > self.applied_index
+        self._apply()
+        return can_apply
 
 
 class Pair:
@@ -48,9 +49,10 @@ class Pair:
     def __init__(self, seed: int) -> None:
         self.randomness = random.Random(seed)
         self.ones = [Lone(peers := self.randomness.choice((2, 2, 3, 4))), Lone(peers)]
-        self.ones[1].replica.__class__ = EngineReplica
+        self.ones[1].replica.__class__ = ReferenceReplica
+        self.ones[1].replica.follower.__class__ = SlowFollower
         first = self.ones[0]
-        first.replica.share = self._share
+        first.replica.share_appends(self._share)
         self.shared = SharedAppends(
             {1: first.replica},
             lambda _target, _group_id, _message: None,
@@ -70,7 +72,7 @@ class Pair:
 
     def _answer(self, leader: str, message: Message) -> None:
         for _, term, index, is_read in SHARED_ACKNOWLEDGEMENT.iter_unpack(message.chunk):
-            answer = Message(Kind.APPEND_OK, term, index=index, sequence=int(is_read), sent_at=message.sent_at)
+            answer = Message(Kind.APPEND_OK, term, index=index, serves_reads=is_read, sent_at=message.sent_at)
             self.ones[0].sent.append((leader, answer, True))
             self.taken += 1
 
@@ -111,12 +113,14 @@ class Pair:
         """A follower has the log up to somewhere; it may have lost its disk, or speak of a term that is over."""
         replica, draw = self.ones[0].replica, self.randomness
         term = replica.term - (draw.random() < 0.1)
-        self.receive(Message(Kind.APPEND_OK, term, index=self.somewhere(), flag=draw.random() < 0.05))
+        self.receive(Message(Kind.APPEND_OK, term, index=self.somewhere(), is_rebuilding=draw.random() < 0.05))
 
     def reject(self) -> None:
         """A follower lacks an entry."""
         index = self.somewhere()
-        self.receive(Message(Kind.APPEND_REJECTED, self.ones[0].replica.term, index=index, sequence=max(1, index - 1)))
+        self.receive(
+            Message(Kind.APPEND_REJECTED, self.ones[0].replica.term, index=index, retry_index=max(1, index - 1))
+        )
 
     def somewhere(self) -> int:
         """An index that is in the log."""
@@ -141,7 +145,7 @@ class Pair:
         index = replica.journal.last_index + draw.randint(0, 3)
         if index > replica.commit_index:
             message = Message(
-                Kind.SNAPSHOT_CHUNK, replica.term, index=index, log_term=replica.term, flag=draw.random() < 0.5
+                Kind.SNAPSHOT_CHUNK, replica.term, index=index, log_term=replica.term, is_last_chunk=draw.random() < 0.5
             )
             message.membership = replica.membership
             self.receive(message, replica.leader_id or "n2")
@@ -178,7 +182,7 @@ class Pair:
         term = self.ones[0].replica.term + 1
         for kind in (Kind.PRE_VOTE_GRANTED, Kind.VOTE_GRANTED):
             for peer in self.ones[0].peers:
-                self.receive(Message(kind, term, sequence=self.ones[0].replica.candidacy), peer)
+                self.receive(Message(kind, term, candidacy=self.ones[0].replica.election.candidacy), peer)
 
     def receive(self, message: Message, sender: str = "") -> None:
         """Both get the message, one of them as it comes with those of other groups if it can."""
@@ -189,8 +193,8 @@ class Pair:
             payloads = [message.entries[0][0]]
             shared = Message(Kind.APPENDS, 0, sent_at=message.sent_at, chunk=chunk, payloads=payloads)
             self.shared.arrived(sender, shared)
-        elif message.kind is Kind.APPEND_OK and not message.flag:
-            chunk = SHARED_ACKNOWLEDGEMENT.pack(1, term, index, message.sequence == 1)
+        elif message.kind is Kind.APPEND_OK and not message.is_rebuilding:
+            chunk = SHARED_ACKNOWLEDGEMENT.pack(1, term, index, message.serves_reads)
             self.shared.arrived(sender, Message(Kind.APPENDS_OK, 0, sent_at=message.sent_at, chunk=chunk))
         else:
             self.ones[0].replica.receive(sender, message)
@@ -206,19 +210,19 @@ class Pair:
             seen.append(
                 (
                     sent,
-                    replica.standing(),
+                    replica.status(),
                     (replica.commit_index, replica.applied_index, replica.is_ready_leader),
-                    (replica.election_deadline, replica.heartbeat_due),
+                    (replica.engine.election_deadline, replica.next_event_at()),
                     (replica.journal.entries, replica.journal.durable_index),
                     (one.machine.applied, ended),
-                    {node.id: (index, replica.match_index[node]) for node, index in replica.next_index.items()},
+                    {peer: (it.next_index, it.match_index) for peer, it in replica._followers().items()},
                     replica.membership,
                 )
             )
         assert seen[0] == seen[1]
 
 
-def test_steps_without_the_engine_do_what_its_own_do() -> None:
+def test_fast_paths_have_the_same_effect_as_the_engine() -> None:
     committed = led = taken = 0
     for seed in range(SEEDS):
         print("seed", seed)

@@ -14,8 +14,8 @@ from node.leader.pending import PendingValues
 from node.leader.proposals import Proposals
 from node.machine.indexes import IndexRecords
 from node.machine.state import PartitionState
-from replication.log.marks import RebuildRequests
-from replication.raft.replica import RaftReplica
+from replication.raft.leader import Leader
+from replication.raft.rebuild import RebuildRequests
 from simulation.knobs import Fault, IndexLimits, Load
 from wire import log_pb2
 
@@ -45,7 +45,7 @@ def answer_failed_condition_at_once(patch: Patch) -> None:
 
 def forget_to_tell(patch: Patch) -> None:
     """Whoever waits on a leadership that is over waits for ever."""
-    patch.setattr(RaftReplica, "leadership_lost", lambda self: self.on_leadership_lost())
+    patch.setattr(Leader, "close", lambda self: (0, 0))
     # It would notice.
     patch.setattr(Leadership, "close", lambda self: None)
 

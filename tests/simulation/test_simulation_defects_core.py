@@ -10,10 +10,12 @@ from node.background import replica_mover
 from node.machine.state import PartitionState
 from node.storage import identity
 from replication.log.journal import GroupJournal
-from replication.raft import replica as raft
-from replication.raft.election import ElectingReplica
-from replication.raft.members import MemberReplica
+from replication.raft import leader
+from replication.raft.election import Election
+from replication.raft.engine import Engine
+from replication.raft.members import Members
 from replication.raft.replica import RaftReplica
+from replication.raft.replicator import Replicator
 from simulation.run import run_seed
 from topology.base.ring import PARTITIONS_MAX
 
@@ -30,12 +32,12 @@ def count_unsynced_leader_copy(patch):
 def read_from_an_old_state(patch):
     """A leader answers strong reads by its own belief, even before it has committed an entry."""
     patch.setattr(RaftReplica, "read_barrier", lambda self, callback: callback(self.commit_index))
-    patch.setattr(ElectingReplica, "_heard_from_quorum", lambda self, within_s: True)
+    patch.setattr(Replicator, "has_quorum", lambda self, within_s: True)
 
 
 def trust_leases_too_long(patch):
-    original = raft.lease_end
-    patch.setattr(raft, "lease_end", lambda *arguments: original(*arguments) + 0.2)
+    original = leader.lease_end
+    patch.setattr(leader, "lease_end", lambda *arguments: original(*arguments) + 0.2)
 
 
 def forget_applied_index(patch):
@@ -54,14 +56,14 @@ def keep_deferred_rows_after_a_recovery(patch):
 
 
 def apply_entries_before_their_commit(patch):
-    original = RaftReplica.apply_committed
+    original = Engine.apply_committed
 
-    def apply_committed(self):
-        committed, self.commit_index = self.commit_index, self.journal.last_index
-        original(self)
+    def apply_committed(self, *arguments):
+        committed, self.commit_index = self.commit_index, self._journal.last_index
+        original(self, *arguments)
         self.commit_index = committed
 
-    patch.setattr(RaftReplica, "apply_committed", apply_committed)
+    patch.setattr(Engine, "apply_committed", apply_committed)
 
 
 def start_an_empty_disk_without_marks(patch):
@@ -70,17 +72,17 @@ def start_an_empty_disk_without_marks(patch):
 
 
 def vote_twice(patch):
-    original = ElectingReplica._on_vote_request
+    original = Election.on_vote_request
 
-    def on_vote_request(self, node, message):
-        self._SyncObj__votedForNodeId = None
-        original(self, node, message)
+    def on_vote_request(self, *arguments, **options):
+        self._engine._SyncObj__votedForNodeId = None
+        original(self, *arguments, **options)
 
-    patch.setitem(raft._HANDLERS, raft.Kind.VOTE_REQUEST, on_vote_request)
+    patch.setattr(Election, "on_vote_request", on_vote_request)
 
 
 def change_two_members_at_once(patch):
-    patch.setattr(MemberReplica, "is_membership_committed", property(lambda self: True))
+    patch.setattr(Members, "is_committed", property(lambda self: True))
 
 
 def install_snapshots_without_members(patch):
@@ -102,13 +104,13 @@ def leave_the_data_of_deleted_replicas(patch):
 
 def campaign_only_once(patch):
     """A restart cures this one, so it shows only while nothing is restarted."""
-    original = ElectingReplica._start_pre_vote
+    original = Election.start_pre_vote
 
     def start_pre_vote(self, now):
-        if self.term <= vars(self).setdefault("first_term", self.term):
+        if self._engine.term <= vars(self).setdefault("first_term", self._engine.term):
             original(self, now)
 
-    patch.setattr(ElectingReplica, "_start_pre_vote", start_pre_vote)
+    patch.setattr(Election, "start_pre_vote", start_pre_vote)
 
 
 DEFECTS = {

@@ -439,7 +439,7 @@ def test_a_recovery_finds_its_voters_if_only_an_older_replica_remembers_the_end_
     stores = {node_id: machines[node_id].cut_store(cluster.world.now) for node_id in ("n1", "n2")}
     stores["n3"] = machines["n3"].cut_store(began_s)
     cluster.settle()
-    known = machines["n3"].process.host.group(partition).known_membership
+    known = machines["n3"].process.host.group(partition).recovery.known_membership
     assert known.voters == ("n1", "n2", "n3")
     put_known_membership(stores["n3"], partition, known)
     stores["n3"].write_batch()
@@ -463,7 +463,9 @@ def test_a_cluster_is_not_at_rest_while_a_follower_has_a_partial_snapshot(start_
     cluster = start_cluster()
     follower = next(one for one in cluster.machines.values() if one.node_id != cluster.leaders()[1]).process
     group = follower.host.group(1)
-    group._receiver.take(group.leader_id, Message(Kind.SNAPSHOT_CHUNK, group.term, index=group.commit_index + 1))
+    group.follower.snapshot.stage(
+        group.leader_id, Message(Kind.SNAPSHOT_CHUNK, group.term, index=group.commit_index + 1)
+    )
     assert "has a partial snapshot" in cluster.unrest()
 
 

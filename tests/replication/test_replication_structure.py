@@ -1,0 +1,55 @@
+"""The parts of a replica stay separate: each field has one writer, and a leader's state ends with its leadership."""
+
+from __future__ import annotations
+
+import ast
+import gc
+import weakref
+from pathlib import Path
+
+import pytest
+from syntax_trees import parse_source
+
+from replication.messages import Kind
+from simulation.lone import Lone
+
+pytestmark = pytest.mark.unit
+
+SOURCES = sorted((Path(__file__).parents[2] / "replication").rglob("*.py"))
+RAFT = [path for path in SOURCES if path.parent.name == "raft"]
+
+
+def nodes(path: Path) -> list[ast.AST]:
+    return list(ast.walk(parse_source(path.read_text(encoding="utf-8"), str(path))))
+
+
+def test_each_part_assigns_only_its_own_fields() -> None:
+    assert len(RAFT) > 10
+    foreign = [
+        f"{path.name}:{node.lineno}"
+        for path in RAFT
+        for node in nodes(path)
+        if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store)
+        if ast.unparse(node.value) not in ("self", "syncobj")
+    ]
+    assert not foreign
+
+
+def test_only_the_engine_knows_the_private_names_of_pysyncobj() -> None:
+    assert [path.name for path in SOURCES if "_SyncObj__" in path.read_text(encoding="utf-8")] == ["engine.py"]
+
+
+@pytest.mark.interpreted
+@pytest.mark.parametrize("kind", [Kind.STALE_TERM, Kind.APPEND, Kind.SNAPSHOT_CHUNK, Kind.VOTE_REQUEST])
+def test_a_deposed_leader_is_freed_without_the_garbage_collector(kind: Kind) -> None:
+    """Its snapshots in progress hold scans of the store."""
+    lone = Lone()
+    term = lone.elect()
+    parts = [weakref.ref(lone.replica.leader), weakref.ref(lone.replica.leader.replicator.snapshots)]
+    gc.disable()
+    try:
+        lone.receive(kind, term + 1, index=9, log_term=term, is_transfer=True)
+        assert lone.replica.leader is None
+        assert [part() for part in parts] == [None, None]
+    finally:
+        gc.enable()
