@@ -309,7 +309,7 @@ def _faults(document: Document, given: Any) -> tuple[list[ChaosFault], list[Prob
             problems += [_problem(document, details, path) for details in error.errors(include_url=False)]
             continue
         made.append(fault)
-        if fault.needs_length and fault.for_ is None:
+        if fault.needs_duration and fault.for_ is None:
             problems.append(Problem(line, path, "`for:` is required; set it to the fault's duration in seconds"))
         if fault.is_permanent and fault.for_ is not None:
             reason = f"{type_name} is never undone and ends by itself; remove `for:`"

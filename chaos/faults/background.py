@@ -27,7 +27,7 @@ class _LocalFault(ChaosFault):
 class KillWorkers(_LocalFault):
     """Send SIGKILL to the worker processes of all routers. Workers run backups, restores and functions."""
 
-    needs_length: ClassVar[bool] = False
+    needs_duration: ClassVar[bool] = False
 
     fault: Literal["kill_workers"]
 
@@ -55,16 +55,16 @@ class ArchiveAway(_LocalFault):
             raise NotSupported("cannot access the archive of a cluster that runs in containers")
         folder = arena.target.archive_folder()
         folder.mkdir(exist_ok=True)
-        state.kept["moved"] = folder, folder.rename(folder.with_suffix(".away"))
+        state.saved["moved"] = folder, folder.rename(folder.with_suffix(".away"))
         folder.touch()
 
     def heal(self, arena: Arena, state: FaultState) -> None:
         del arena
-        if "moved" in state.kept:
-            folder, away = state.kept["moved"]
+        if "moved" in state.saved:
+            folder, away = state.saved["moved"]
             folder.unlink(missing_ok=True)
             away.rename(folder)
-            del state.kept["moved"]
+            del state.saved["moved"]
 
 
 def _workers(target: Target) -> list[psutil.Process]:

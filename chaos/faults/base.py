@@ -87,7 +87,7 @@ class ChaosFault(Section):
     """
 
     # Faults that end by themselves need no `for`.
-    needs_length: ClassVar[bool] = True
+    needs_duration: ClassVar[bool] = True
     # Uses the fault-injection service of the nodes.
     needs_injection: ClassVar[bool] = False
     # Only a target whose networks can be disconnected has it.
@@ -150,7 +150,7 @@ class FaultState:
         # Rule ids by node.
         self.rules: dict[str, list[str]] = {}
         # Anything else a fault must remember.
-        self.kept: dict[str, Any] = {}
+        self.saved: dict[str, Any] = {}
 
     @property
     def subject(self) -> str:

@@ -26,10 +26,10 @@ class Disconnect(ChaosFault):
         zones = list(dict.fromkeys(view.az_of(name) for name in arena.pick(self.victim)))
         state.victims = [name for az in zones for name in view.in_az(az)]
         state.display_name = f"networks of {', '.join(zones)}"
-        state.kept["zones"] = zones
+        state.saved["zones"] = zones
         for az in zones:
             arena.target.cut_az(az)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
         """Connect them again."""
-        on_each(state.kept.get("zones", ()), arena.target.join_az)
+        on_each(state.saved.get("zones", ()), arena.target.join_az)

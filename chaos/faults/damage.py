@@ -31,7 +31,7 @@ EXIT_WAIT_STEPS = 40
 class Damage(ChaosFault):
     """Kill a node and corrupt or remove its files. It must be rebuilt from its peers and never serve corrupt data."""
 
-    needs_length: ClassVar[bool] = False
+    needs_duration: ClassVar[bool] = False
     hits_nodes: ClassVar[bool] = True
 
     fault: Literal["damage"]
@@ -48,7 +48,7 @@ class Damage(ChaosFault):
         """Kill, damage, start, and wait until the node has noticed and its replicas are whole again."""
         node = nodes_only(arena, arena.pick(self.victim))[0]
         state.victims = [node]
-        state.kept["logged"] = len(arena.target.log_text(node))
+        state.saved["logged"] = len(arena.target.log_text(node))
         arena.target.kill([node])
         yield
         if self.file == "disk":
@@ -97,7 +97,7 @@ def _restart_if_exited(arena: Arena, node: str) -> Steps:
 
 def _has_detected_damage(arena: Arena, state: FaultState, node: str) -> bool:
     """Has the node said since its damage that its store is damaged?"""
-    return DAMAGE_EVENT in arena.target.log_text(node)[state.kept.get("logged", 0) :]
+    return DAMAGE_EVENT in arena.target.log_text(node)[state.saved.get("logged", 0) :]
 
 
 def largest(folder: Path, pattern: str) -> Path:

@@ -79,7 +79,7 @@ class ClockSkew(_MachineFault):
 class Stall(_MachineFault):
     """Block the victims' event loops once, as a long garbage collection pause or CPU steal would."""
 
-    needs_length: ClassVar[bool] = False
+    needs_duration: ClassVar[bool] = False
 
     fault: Literal["stall"]
     ms: SpanField

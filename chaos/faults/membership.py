@@ -21,7 +21,7 @@ REPLACE_AFTER_MS_MAX = 60_000
 class MembershipStep(ChaosFault):
     """A permanent change of the cluster's nodes."""
 
-    needs_length: ClassVar[bool] = False
+    needs_duration: ClassVar[bool] = False
     is_permanent: ClassVar[bool] = True
 
     def heal(self, arena: Arena, state: FaultState) -> None:

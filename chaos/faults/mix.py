@@ -56,13 +56,13 @@ class Mix(ChaosFault):
     def inject(self, arena: Arena, state: FaultState) -> Steps | None:
         """Choose, and inject that."""
         chosen = self.make(arena.rng.choice(self.of))
-        state.kept["chosen"] = chosen
+        state.saved["chosen"] = chosen
         state.is_from_mix = True
         state.type_name = str(getattr(chosen, "fault", ""))
         return chosen.inject(arena, state)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
         """Heal what was chosen."""
-        chosen: ChaosFault | None = state.kept.get("chosen")
+        chosen: ChaosFault | None = state.saved.get("chosen")
         if chosen is not None:
             chosen.heal(arena, state)

@@ -106,7 +106,7 @@ class Cut(_LinkFault):
 class Reset(_LinkFault):
     """Reset the victims' connections. They reconnect immediately."""
 
-    needs_length: ClassVar[bool] = False
+    needs_duration: ClassVar[bool] = False
 
     fault: Literal["reset"]
 

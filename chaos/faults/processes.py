@@ -37,14 +37,14 @@ class Pause(ChaosFault):
 
     def inject(self, arena: Arena, state: FaultState) -> None:
         state.victims = running_only(arena, arena.pick(self.victim), "pause")
-        state.kept["paused"] = []
+        state.saved["paused"] = []
         for name in state.victims:
-            state.kept["paused"].append(name)
+            state.saved["paused"].append(name)
             arena.target.pause(name)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
         """SIGCONT, where the process is still there."""
-        paused: list[str] = state.kept.get("paused", [])
+        paused: list[str] = state.saved.get("paused", [])
 
         def resume(name: str) -> None:
             if arena.target.is_running(name):
@@ -72,7 +72,7 @@ class Stop(ChaosFault):
 class RollingRestart(ChaosFault):
     """Gracefully restart all nodes, or all processes, one at a time, and wait for each to catch up."""
 
-    needs_length: ClassVar[bool] = False
+    needs_duration: ClassVar[bool] = False
 
     fault: Literal["rolling_restart"]
     of: Literal["nodes", "all"] = "nodes"
@@ -86,7 +86,7 @@ class RollingRestart(ChaosFault):
                 arena.note(f"rolling restart: {member.name} is already down")
                 continue
             state.victims.append(member.name)
-            state.kept["away"] = [member.name]
+            state.saved["away"] = [member.name]
             arena.target.terminate(member.name)
             yield
             arena.ensure_running([member.name])
@@ -98,13 +98,13 @@ class RollingRestart(ChaosFault):
 
     def heal(self, arena: Arena, state: FaultState) -> None:
         """The one that may be down now; those before it may be down by another fault, which brings them back."""
-        arena.ensure_running(state.kept.get("away", []))
+        arena.ensure_running(state.saved.get("away", []))
 
 
 class RestartAll(ChaosFault):
     """Simulate a power outage by killing all processes at once and then restarting them."""
 
-    needs_length: ClassVar[bool] = False
+    needs_duration: ClassVar[bool] = False
 
     fault: Literal["restart_all"]
 

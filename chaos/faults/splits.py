@@ -21,7 +21,7 @@ SPLIT_TIMEOUT_S = 60.0
 class SplitPartition(ChaosFault):
     """Split a partition in the middle of its range, and wait until the catalog has the new one."""
 
-    needs_length: ClassVar[bool] = False
+    needs_duration: ClassVar[bool] = False
     is_permanent: ClassVar[bool] = True
 
     fault: Literal["split"]

@@ -98,9 +98,9 @@ def main(options: Sequence[str], cache: Path | None = None) -> int:
 
 def wait_until_served(compose: Sequence[str], environment: Mapping[str, str], support: SupportImages) -> int:
     """Whoever started it in the background asks it next: return when the clients' port answers; the exit status."""
-    door = "balancer" if "balancer" not in support.missing else "r1"
+    entry_service = "balancer" if "balancer" not in support.missing else "r1"
     try:
-        address = run([*compose, "port", door, "8000"], environment=environment).split()[0]
+        address = run([*compose, "port", entry_service, "8000"], environment=environment).split()[0]
         tls = None
         if str(SECURE) in compose:
             read_bundle = [*compose, "exec", "-T", "r1", "cat", f"{DIRECTORY}/certificates/router/ca.crt"]

@@ -67,8 +67,8 @@ class Scripted(ChaosFault):
         CLOCK.advance(self.healing_s)
         if self.fails_in == "heal":
             raise TargetError("it cannot be mended")
-        if self.fails_in == "heal once" and not state.kept:
-            state.kept["failed"] = True
+        if self.fails_in == "heal once" and not state.saved:
+            state.saved["failed"] = True
             # Not only what a target raises: also a defect keeps no other fault from being healed.
             raise ValueError("not yet")
 
