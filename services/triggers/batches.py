@@ -1,6 +1,6 @@
-"""Which records go together, and what follows when they fail. Pure: time is an argument.
+"""Groups stream records into batches, and decides how failed batches are retried. Pure: time is an argument.
 
-Invariant: records leave a lane only from its front, so those of one item are never overtaken.
+Invariant: records leave a lane only from its front, so the records of an item are never reordered.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import orjson
 
 from dynamo.streams.names import PLACES
 
-# Lambda's 6 MB, less what stands around and between the records.
+# Lambda's payload limit of 6 MB, minus space for the JSON around and between the records.
 BATCH_BYTES_MAX: Final = 6 * 1024 * 1024 - 16 * 1024
 PAUSE_S_MIN: Final = 0.1
 PAUSE_S_MAX: Final = 30.0
@@ -23,7 +23,7 @@ PAUSE_S_MAX: Final = 30.0
 
 @dataclass(frozen=True, slots=True)
 class DeliveryPolicy:
-    """How one stream is delivered; -1 is no limit."""
+    """The batching and retry settings for one stream. A limit of -1 means unlimited."""
 
     batch_size: int = 100
     batch_bytes: int = BATCH_BYTES_MAX
@@ -32,18 +32,18 @@ class DeliveryPolicy:
     retries_max: int = -1
     age_s_max: int = -1
     bisects: bool = False
-    # The length of tumbling windows; 0: none. A batch has the records of one window only.
+    # The length of tumbling windows, or 0 if they are disabled. A batch never spans two windows.
     tumbling_ms: int = 0
 
 
 def written_ms_of(sequence_number: int) -> int:
-    """When the change with this number was made."""
+    """Return the time of the change with this sequence number."""
     return sequence_number // PLACES >> 16
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A sequence number, the JSON to send, and when it was read."""
+    """A stream record that awaits delivery: its sequence number, the JSON to send, and the time when it was read."""
 
     number: int
     body: bytes
@@ -53,33 +53,32 @@ class Record:
 
     @property
     def written_ms(self) -> int:
-        """When the change was made."""
         return written_ms_of(self.number)
 
 
 @dataclass(frozen=True, slots=True)
 class DeliveryFailure:
-    """Why a batch was not taken whole."""
+    """The reason why the receiver did not accept a whole batch."""
 
     reason: str
-    # So many records at its beginning were taken.
+    # The number of records at the start of the batch that were accepted.
     taken: int = 0
-    # False: the receiver is busy or away, which says nothing about the records.
+    # Whether this counts against the retry limit. False if the receiver was only busy or unreachable.
     is_attempt: bool = True
 
 
 def event_of(batch: Sequence[Record]) -> bytes:
-    """What a function is called with."""
+    """Build the Lambda event for a batch."""
     return b'{"Records":[%b]}' % b",".join(record.body for record in batch)
 
 
 def pause_s(failures: int) -> float:
-    """How long to wait after so many failures in a row."""
+    """Return the backoff delay after this many consecutive failures."""
     return min(PAUSE_S_MAX, PAUSE_S_MIN * (1 << min(failures - 1, 16)))
 
 
 def reported_failure(response: bytes, batch: Sequence[Record]) -> DeliveryFailure | None:
-    """What a function's answer means under ReportBatchItemFailures."""
+    """Interpret a function's response under ReportBatchItemFailures. Returns None if all records succeeded."""
     places = {str(record.number): place for place, record in enumerate(batch)}
     try:
         parsed = orjson.loads(response.strip() or b"null")
@@ -93,27 +92,26 @@ def reported_failure(response: bytes, batch: Sequence[Record]) -> DeliveryFailur
 
 
 class Lane:
-    """The unfinished records of some items of a shard, oldest first."""
+    """An ordered queue of the unfinished records for a subset of a shard's items."""
 
     def __init__(self, policy: DeliveryPolicy) -> None:
         self.records: deque[Record] = deque()
         self.size_bytes = 0
-        # Of the first batch.
+        # The number of failed attempts to deliver the first batch.
         self.attempts = 0
         self.last_reason = ""
         self._failures = 0
         self._retry_s = 0.0
         self._policy = policy
-        # The lengths of batches that are cut already: one that failed comes again without newer records.
+        # The lengths of the batches that are already fixed. A failed batch is retried without adding newer records.
         self._cuts: list[int] = []
 
     def add(self, record: Record) -> None:
-        """A newer record."""
         self.records.append(record)
         self.size_bytes += len(record.body)
 
     def wait_s(self, now_s: float, *, may_grow: bool) -> float | None:
-        """How long until a batch is due; None: there is no record."""
+        """Return the time until the next batch is due, or None if the lane is empty."""
         policy = self._policy
         if not self.records:
             return None
@@ -129,7 +127,7 @@ class Lane:
         return length_ms > 0 and record.written_ms // length_ms > self.records[0].written_ms // length_ms
 
     def batch(self) -> list[Record]:
-        """The records to send next: at least one."""
+        """Return the batch to send next, which has at least one record."""
         if not self._cuts:
             count = size_bytes = 0
             for record in islice(self.records, self._policy.batch_size):
@@ -141,9 +139,9 @@ class Lane:
         return list(islice(self.records, self._cuts[0]))
 
     def records_to_discard(self, now_ms: int, horizon: int) -> tuple[list[Record], str]:
-        """The first records of the batch that are to be given up, and Lambda's word for why.
+        """Return the records at the start of the batch that must be discarded, and Lambda's name for the reason.
 
-        Those before the sequence number `horizon` are trimmed: they still get one try, since they were read.
+        Records before the sequence number `horizon` were trimmed. They were already read, so they get one attempt.
         """
         policy, batch = self._policy, self.batch()
         if 0 <= policy.retries_max < self.attempts:
@@ -156,7 +154,7 @@ class Lane:
         return list(takewhile(is_old, batch)), "RecordAgeExceeded"
 
     def finish(self, count: int) -> None:
-        """The first records of the batch were delivered or given up."""
+        """Remove the first `count` records of the batch, which were delivered or discarded."""
         for _ in range(count):
             self.size_bytes -= len(self.records.popleft().body)
         self._cuts[0] -= count
@@ -165,16 +163,16 @@ class Lane:
             self.attempts, self._failures, self._retry_s, self.last_reason = 0, 0, 0.0, ""
 
     def postpone(self, now_s: float) -> None:
-        """Wait before anything else is done with the batch, longer each time."""
+        """Delay the next attempt at the batch, with exponential backoff."""
         self._failures += 1
         self._retry_s = now_s + pause_s(self._failures)
 
     def retry_now(self) -> None:
-        """End the pause after a failure."""
+        """End the current backoff delay."""
         self._retry_s = 0.0
 
     def fail(self, failure: DeliveryFailure, now_s: float) -> None:
-        """The batch was not taken whole."""
+        """Handle a failed delivery: remove the accepted records, then bisect the batch or schedule a retry."""
         self.finish(failure.taken)
         self.last_reason = failure.reason
         left = self._cuts[0]

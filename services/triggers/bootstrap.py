@@ -36,7 +36,7 @@ _LIBRARY_FOLDERS = {Path(os.__file__).parent.name, *_PACKAGE_FOLDERS}
 
 
 class LambdaContext:
-    """The second argument of a handler."""
+    """The `context` argument that Lambda passes to a handler."""
 
     client_context = tenant_id = None
 
@@ -52,8 +52,8 @@ class LambdaContext:
         self._deadline_ms = deadline_ms
 
     def get_remaining_time_in_millis(self) -> int:
-        """Milliseconds until the process is killed."""
-        # The machine's own clock: runtime.clock cannot be imported here, and a user's code is never simulated.
+        """Return the milliseconds left until the process is killed."""
+        # Use the system clock: runtime.clock cannot be imported here, and user code never runs in the simulation.
         return max(0, self._deadline_ms - int(time.time() * 1000))
 
     def log(self, message: object) -> None:
@@ -61,7 +61,7 @@ class LambdaContext:
         sys.stdout.write(str(message))
 
     def w3c(self) -> dict[str, str]:
-        """The caller's trace context. A stream has none."""
+        """Return the caller's W3C trace context, which is empty for stream events."""
         return {}
 
 
@@ -71,7 +71,7 @@ class _LogHandler(logging.StreamHandler):  # type: ignore[type-arg]
     request_id = ""
 
     def filter(self, record: logging.LogRecord) -> bool:
-        # Functions refer to these in formats of their own.
+        # Functions may use these fields in their own log formats.
         vars(record).update(aws_request_id=self.request_id, tenant_id=None)
         return bool(super().filter(record))
 
@@ -110,7 +110,7 @@ class _SdkFinder:
 
 
 class _CallingLines:
-    """Tells the router's request log which line sends a DynamoDB request. As a finder, it only waits for botocore."""
+    """Adds the calling source line to each DynamoDB request, for the request log. Hooks into botocore's import."""
 
     def __init__(self, project: str) -> None:
         self._project = project
@@ -130,7 +130,7 @@ class _CallingLines:
 
 @cache
 def _own_path(filename: str, *roots: str) -> str:
-    """A source file's path in the first root that has it; empty for a library, also one installed in that root."""
+    """Return a source file's path relative to the first root that contains it, or "" for library files."""
     file = Path(filename)
     root = next((Path(one) for one in roots if one and Path(one) in file.parents), None)
     if root is None or filename == __file__ or not _LIBRARY_FOLDERS.isdisjoint(file.parts):
@@ -142,13 +142,13 @@ def _own_path(filename: str, *roots: str) -> str:
 
 
 def _import_root(file: Path, project: Path | None) -> Path:
-    """The folder that the imports of a handler given as a file are relative to."""
+    """Return the directory that belongs on `sys.path` for a handler that is given as a file."""
     root = file.parent
     while root not in (project, root.parent) and (root / "__init__.py").exists():
         root = root.parent
     if root != file.parent:
         return root
-    # A package without __init__.py: only the imports show how far up it starts.
+    # The file may be in a package without __init__.py. Only its imports show where that package starts.
     folders, depth = [folder.name for folder in file.parents][:-1], 0
     for node in ast.walk(ast.parse(file.read_bytes(), str(file))):
         if isinstance(node, ast.ImportFrom) and node.level:
@@ -156,7 +156,7 @@ def _import_root(file: Path, project: Path | None) -> Path:
         elif isinstance(node, (ast.Import, ast.ImportFrom)):
             names = [node.module or ""] if isinstance(node, ast.ImportFrom) else [one.name for one in node.names]
             for package in {name.partition(".")[0] for name in names}.intersection(folders):
-                # Unless the name means a sibling of the file or an installed module.
+                # Skip names that refer to a sibling of the file or to an installed module.
                 is_sibling = importlib.machinery.PathFinder.find_spec(package, [str(file.parent)]) is not None
                 if not is_sibling and package not in sys.modules and importlib.util.find_spec(package) is None:
                     depth = max(depth, folders.index(package) + 1)
@@ -164,7 +164,7 @@ def _import_root(file: Path, project: Path | None) -> Path:
 
 
 def _package_of(file: Path, root: Path) -> str:
-    """The package that the file belongs to; empty if there is none, or if its name means another package."""
+    """Return the package that the file belongs to, or "" if there is none or its name resolves to another package."""
     parts = file.parent.relative_to(root).parts if root in file.parents else ()
     if not parts or any("." in part for part in (*parts, file.stem)) or parts[0] in sys.modules:
         return ""
@@ -173,7 +173,7 @@ def _package_of(file: Path, root: Path) -> str:
 
 
 def _add_siblings(file: Path, package: str) -> str:
-    """Let the modules next to the file be imported by their bare names; the package that the file is then part of."""
+    """Make the modules next to the file importable by their bare names. Return the package to import the file in."""
     folder, top = str(file.parent), package.partition(".")[0]
     is_regular = bool(package) and (file.parent / "__init__.py").exists()
     if top and importlib.machinery.PathFinder.find_spec(top, [folder]) is not None:
@@ -183,7 +183,7 @@ def _add_siblings(file: Path, package: str) -> str:
         else:
             package = ""
     if is_regular:
-        # They come before the root's modules, but must not hide the standard library: app/types.py is not `types`.
+        # Siblings precede the root's modules, but must not hide the standard library: app/types.py is not `types`.
         root = sys.path.pop(0)
         at = next((at for at, one in enumerate(sys.path) if Path(one).name in _PACKAGE_FOLDERS), len(sys.path))
         sys.path[at:at] = [folder, root]
@@ -205,7 +205,7 @@ def _import_file(file: Path, root: Path) -> ModuleType:
 
 
 def _load(settings: dict[str, str]) -> tuple[Callable[[object, LambdaContext], object], list[str]]:
-    """The handler, and the source files of the project that were imported with it."""
+    """Import the handler. Return it with the project's source files that were imported."""
     source, name = settings["source"], settings["handler"]
     project = Path(settings["root"]) if settings["root"] else None
     is_file = Path(source).is_absolute()
@@ -275,7 +275,7 @@ def main() -> None:
     """Respond to calls until the worker is gone."""
     settings = json.loads(sys.argv.pop())
     calls, responses = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(0), "wb")
-    # A function that reads its standard input must not take the next call.
+    # Redirect stdin, so that a function that reads it cannot consume the next call.
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
 
     def respond(line: bytes) -> None:

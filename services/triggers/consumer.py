@@ -1,4 +1,4 @@
-"""One stream on its way to a receiver: a consumer for each shard whose turn has come."""
+"""Delivers one stream to a receiver, by running a consumer for each shard whose parent is finished."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from services.triggers.lineage import ENDED, advance_checkpoints, missed_shards
 from services.triggers.shards import Delivery, ShardConsumer
 
 TICK_S: Final = 0.25
-# Without a shard that ends, only to learn what was trimmed.
+# The interval between DescribeStream calls while no shard ends. These calls only detect trimming.
 DESCRIBE_S: Final = 10.0
 _BEYOND_ALL_NUMBERS: Final = 10**40
 
@@ -27,7 +27,7 @@ class StreamConsumer:
         self._describe_at_s = 0.0
 
     async def run(self) -> None:
-        """Until a disabled stream is delivered to its end, or the lease is stopping."""
+        """Deliver until the stream is disabled and fully delivered, or until the lease is stopping."""
         delivery = self._delivery
         async with asyncio.TaskGroup() as group:
             while not delivery.lease.stopping.is_set():
@@ -40,14 +40,14 @@ class StreamConsumer:
                 consumer.wake()
 
     def retry_now(self) -> None:
-        """End the pauses after failures: the receiver has changed."""
+        """End all backoff delays. Called when the receiver has changed."""
         for consumer in self._running.values():
             consumer.retry_now()
 
     async def _follow_shards(self, group: asyncio.TaskGroup) -> bool:
-        """Begin the shards whose turn has come; whether all are finished for good."""
+        """Start consumers for the shards that are ready. Return whether the stream is disabled and fully delivered."""
         context = self._delivery.context
-        # Before the question: only then does the answer have every shard that there will be.
+        # Read the status before DescribeStream. Only then does DISABLED imply that the response has all shards.
         stream = context.copy.streams.get(self._arn)
         status = stream.status if stream is not None else ""
         self._describe_at_s = context.clock.monotonic() + DESCRIBE_S

@@ -18,7 +18,7 @@ JSON_HEADERS: Final = {"Content-Type": "application/json"}
 
 
 class Endpoint:
-    """A URL with its own threads, so that a server that hangs delays no other. They exit when it is dropped."""
+    """A URL with its own thread pool, so that a hanging server delays no other. The threads exit with the object."""
 
     def __init__(self, url: str, *, concurrency: int = 8, timeout_s: float = 30.0) -> None:
         self._client = HttpClient(url, timeout_s, connect_timeout_s=CONNECT_S_MAX, bytes_max=RESPONSE_BYTES_MAX)

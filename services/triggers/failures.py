@@ -1,6 +1,6 @@
-"""What a failure destination is told of records that were given up: Lambda's invocation record.
+"""Reports discarded records to a failure destination, in the format of Lambda's invocation record.
 
-Invariant: a file is whole and on the disk before the checkpoint moves; the same batch always has the same file.
+Invariant: a file is complete and durable before the checkpoint moves. A batch always maps to the same file name.
 """
 
 from __future__ import annotations
@@ -24,19 +24,19 @@ from topology.settings.functions import is_url
 
 @dataclass(frozen=True, slots=True)
 class Discarded:
-    """Records of one lane, and why they are given up."""
+    """Records of one lane that are being discarded, with the reason."""
 
     shard_id: str
     records: list[Record]
     condition: str
     attempts: int
     reason: str
-    # The event that failed, if it is not made of the records: the final call of a tumbling window.
+    # Set only for the final call of a tumbling window, whose event is not built from the records.
     event: bytes = b""
 
 
 async def notify(target: str, job: Job, discarded: Discarded, now_ms: int) -> None:
-    """POST to a URL, or write into a folder, there with the records. Raises OSError."""
+    """POST the invocation record to a URL, or write it with the payload into a directory. Raises OSError."""
     message = _message(job, discarded, now_ms)
     if is_url(target):
         response = await Endpoint(target).post(orjson.dumps(message))

@@ -1,4 +1,4 @@
-"""The job of an event source mapping: a stream delivered to a Python file or a URL, in Lambda's events."""
+"""The job of an event source mapping, which delivers a stream as Lambda events to a Python function or a URL."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ from services.triggers.window_states import WindowStates
 from services.triggers.windows import STATE_BYTES_MAX, Invoke, Windows
 from topology.settings.functions import is_url
 
-# How events name the service as the one who deleted an expired item.
+# The userIdentity in the events of items that were deleted by TTL expiry.
 SERVICE_IDENTITY: Final = {"type": "Service", "principalId": "dynamodb.amazonaws.com"}
 UPKEEP_S: Final = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class _Shared:
-    """What all mappings of one worker share."""
+    """The state that all mappings of one worker share."""
 
     processes: ProcessLimit
     emulators: dict[str, asyncio.Lock] = field(default_factory=dict)
@@ -86,7 +86,7 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 def _may_be_encrypted(context: Context, stream_arn: str) -> bool:
-    """The catalog does not say whether a deleted table was encrypted, while its stream can still be read."""
+    """Whether the stream's table is encrypted. A deleted table counts as encrypted if the cluster has a root key."""
     tables, stream = context.copy.tables, context.copy.streams.get(stream_arn)
     table = tables.by_id.get(stream.table_id) if stream else None
     return bool(table.encryption if table else tables.encryption.root_key_id)
@@ -95,7 +95,7 @@ def _may_be_encrypted(context: Context, stream_arn: str) -> bool:
 async def consumer_of(
     context: Context, lease: Lease, names: Names, invoke: Invoke, status: TriggerStatus
 ) -> StreamConsumer:
-    """The consumer that delivers a mapping's stream to `invoke`. Raises DynamoError."""
+    """Build the consumer that delivers a mapping's stream to `invoke`. Raises DynamoError."""
     job, spec = lease.job, lease.job.spec
     tumbling_ms = spec.get("TumblingWindowInSeconds", 0) * 1000
     policy = DeliveryPolicy(
@@ -126,7 +126,7 @@ async def _maintain_pool(pool: ProcessPool, consumer: StreamConsumer, status: Tr
 
 
 class _Function:
-    """services.triggers.shards.Receiver."""
+    """The Receiver that filters records and invokes a function with them."""
 
     def __init__(self, context: Context, job: Job, names: Names, invoke: Invoke, status: TriggerStatus) -> None:
         self._clock = context.clock

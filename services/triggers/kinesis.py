@@ -1,6 +1,6 @@
-"""The job of a Kinesis streaming destination: a hidden stream delivered with PutRecords.
+"""The job of a Kinesis streaming destination, which delivers a hidden stream with PutRecords.
 
-Invariant: requests are signed with the credentials of the settings; no others are ever looked for.
+Invariant: requests are signed with the credentials in the settings. No other credential source is ever consulted.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _HEADERS: Final = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target":
 
 
 async def follow_catalog(context: Context, jobs: list[Job]) -> None:
-    """One job for each hidden stream of a destination, as long as the catalog has that."""
+    """Keep one job for each hidden stream of a Kinesis destination, as long as that stream is in the catalog."""
     known = {job.spec["EventSourceArn"]: job for job in jobs}
     streams = context.copy.streams
     for arn, stream in streams.items():
@@ -44,7 +44,7 @@ async def follow_catalog(context: Context, jobs: list[Job]) -> None:
             await context.jobs.add(Job(KINESIS, f"k-{stream.stream_id}", spec | {"TableId": stream.table_id}))
     for arn in known.keys() - streams.keys():
         try:
-            # This copy of the catalog may be older than the job.
+            # Confirm that the stream is gone, because this copy of the catalog may be older than the job.
             await context.client.shards(arn)
         except DynamoError as error:
             if error.code == "ResourceNotFoundException":
@@ -60,7 +60,7 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 class _Kinesis:
-    """services.triggers.shards.Receiver."""
+    """The Receiver that sends records to a Kinesis stream."""
 
     def __init__(self, context: Context, lease: Lease, status: TriggerStatus) -> None:
         self._copy = context.copy
@@ -73,7 +73,7 @@ class _Kinesis:
         self._status = status
 
     def _precision(self) -> str:
-        """Remembered, for the last records of a table may be sent when it is gone."""
+        """Return the timestamp precision. It is saved, because records may still be sent after the table is deleted."""
         table = self._copy.tables.by_id.get(self._job.spec["TableId"])
         if table is not None and (entry := destinations_of(table).get(self._arn)):
             self._job.progress[PRECISION] = entry[PRECISION]
@@ -124,7 +124,7 @@ class _Kinesis:
         self._status.error(f"{len(discarded.records)} records were trimmed before Kinesis accepted them")
 
     def _signed_headers(self, body: bytes) -> dict[str, str]:
-        # Here, for they take time and memory that a worker without Kinesis need not spend.
+        # Imported lazily, so that a worker without Kinesis destinations does not spend the time and memory.
         from botocore import auth, awsrequest, credentials  # type: ignore[import-untyped]
 
         request = awsrequest.AWSRequest("POST", self._settings.endpoint, data=body, headers=_HEADERS)

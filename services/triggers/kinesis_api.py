@@ -1,4 +1,4 @@
-"""Enable, Disable, Update and DescribeKinesisStreamingDestination (API reference).
+"""The operations Enable-, Disable-, Update- and DescribeKinesisStreamingDestination.
 
 A destination is an entry in the table's settings and a hidden stream, which a worker reads (services.triggers.kinesis).
 Invariant: both change in one catalog command.
@@ -20,9 +20,9 @@ from topology.catalog.streams import StreamInfo
 from topology.catalog.tables import TableInfo
 
 PRECISION: Final = "ApproximateCreationDateTimePrecision"
-# The consumer of the hidden stream is this and the ARN of the Kinesis stream.
+# The hidden stream's consumer name is this prefix followed by the ARN of the Kinesis stream.
 CONSUMER_PREFIX: Final = "kinesis "
-# Those that were changed longest ago are forgotten.
+# Beyond this number, the least recently changed destinations are dropped from the table's settings.
 DESTINATIONS_LISTED_MAX: Final = 10
 _SETTING: Final = "KinesisDestinations"
 _STATUS: Final = "DestinationStatus"
@@ -30,12 +30,12 @@ _ARN: Final = re.compile(r"arn:aws[a-z-]*:kinesis:[a-z0-9-]+:[0-9]{12}:stream/[a
 
 
 def destinations_of(table: TableInfo) -> dict[str, dict[str, str]]:
-    """By the ARN of the Kinesis stream."""
+    """Return the table's Kinesis destinations, keyed by the ARN of the Kinesis stream."""
     return {one["StreamArn"]: one for one in table.settings.get(_SETTING, ())}
 
 
 def enable_destination(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException, ResourceInUseException, LimitExceededException."""
+    """Add a destination and its hidden stream. Without `kinesis.endpoint`, the destination becomes ENABLE_FAILED."""
     arn = request["StreamArn"]
     if not _ARN.fullmatch(arn):
         raise validation(f"Invalid StreamArn: {arn} is not the ARN of a Kinesis data stream")
@@ -63,13 +63,13 @@ def enable_destination(services: Services, call: Call, request: dict[str, Any]) 
 
 
 def disable_destination(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException. What was written before is still delivered."""
+    """Disable a destination. Changes that were written before this call are still delivered."""
 
     def plan(table: TableInfo) -> TableChange:
         change = _with(table, _active(table, request["StreamArn"], "DISABLE") | {_STATUS: "DISABLED"})
         stream = _newest_stream(services, table, request["StreamArn"])
         if stream is None or not stream.is_recording:
-            # The table is the one that a conflict brought, and newer than the copy.
+            # `table` came with a conflict response, and is newer than the streams in the catalog copy.
             raise NeedsCatalog
         change.disable_streams.append(stream.stream_id)
         return change
@@ -78,7 +78,6 @@ def disable_destination(services: Services, call: Call, request: dict[str, Any])
 
 
 def update_destination(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ValidationException, ResourceNotFoundException."""
     precision = request.get("UpdateKinesisStreamingConfiguration", {}).get(PRECISION)
     if precision is None:
         raise validation(f"Streaming destination cannot be updated with given parameters: {PRECISION} is required")
@@ -93,7 +92,6 @@ def update_destination(services: Services, call: Call, request: dict[str, Any]) 
 
 
 def describe_destinations(services: Services, call: Call, request: dict[str, Any]) -> None:
-    """Raises ResourceNotFoundException."""
     table = find_any(services, call, request["TableName"])
     shown = []
     for arn, entry in destinations_of(table).items():

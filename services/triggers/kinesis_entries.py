@@ -1,4 +1,4 @@
-"""The entries of PutRecords requests: how binary values are written, and which entries are sent again after a refusal.
+"""Encodes binary values for PutRecords, and decides which entries to resend after Kinesis rejects some.
 
 Invariant: the last copy of each of an item's records reaches Kinesis in the order of the changes.
 """
@@ -14,16 +14,16 @@ from runtime.clock import Clock
 from runtime.json_type import Json
 from services.triggers.batches import DeliveryFailure, Record
 
-# For this long after a refusal, a request has at most one record of each item. A refused entry then has no later entry
-# of the same item that Kinesis would get twice.
+# For this long after a rejection, a request has at most one record per item. A rejected entry then has no later entry
+# for the same item that Kinesis would receive twice.
 CAUTION_S: Final = 10.0
 
-# One PutRecords request. The result has an error code for each entry, empty if it was accepted.
+# Sends one PutRecords request. Returns an error code for each entry, which is empty if the entry was accepted.
 PutRecords = Callable[[list[Record]], Awaitable[list[str] | DeliveryFailure]]
 
 
 def encode_binaries_again(values: Iterable[Json]) -> None:
-    """Change attribute values in place: DynamoDB applies base64 twice to the binary values that it sends to Kinesis."""
+    """Base64-encode binary values again, in place. DynamoDB encodes them twice when it sends them to Kinesis."""
     for value in values:
         if "B" in value:
             value["B"] = b64encode(value["B"].encode()).decode()
@@ -55,7 +55,7 @@ class EntrySender:
         return failure and replace(failure, taken=taken)
 
     def forget(self, records: list[Record]) -> None:
-        """These records are finished."""
+        """Stop tracking records that were delivered or discarded."""
         self._accepted.difference_update(records)
 
     async def _send_once(self, entries: list[Record]) -> DeliveryFailure | None:

@@ -1,7 +1,7 @@
-"""Which shards may be read: parents before children. Pure.
+"""Decides which shards may be read, so that parents are finished before their children. Pure.
 
-A checkpoint is the first sequence number that is not finished, or ENDED. Invariant: a shard with a checkpoint says that
-all its ancestors are finished, so theirs are dropped and checkpoints do not grow with the age of a stream.
+A checkpoint is the first unfinished sequence number, or ENDED. Invariant: a shard's checkpoint implies that all its
+ancestors are finished. Their checkpoints are dropped, so the set does not grow with the age of the stream.
 """
 
 from __future__ import annotations
@@ -15,10 +15,12 @@ ENDED: Final = "ended"
 
 
 def advance_checkpoints(checkpoints: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> dict[str, str]:
-    """The checkpoints with those of shards whose turn has come. `shards`: of DescribeStream, parents first."""
+    """Return the checkpoints, extended to the shards that are ready. `shards` is DescribeStream's list, parents
+    first.
+    """
     parents = {shard["ShardId"]: shard.get("ParentShardId") for shard in shards}
     finished = _finished(checkpoints, parents)
-    # A trimmed shard whose last records are still being delivered may be the ancestor of any that has lost its parent.
+    # A trimmed shard that is still being delivered may be the ancestor of any shard whose parent is no longer listed.
     orphans_wait = any(shard not in parents and shard not in finished for shard in checkpoints)
     childless = parents.keys() - parents.values()
     kept = {shard: at for shard, at in checkpoints.items() if at != ENDED or shard in childless}
@@ -26,14 +28,13 @@ def advance_checkpoints(checkpoints: Mapping[str, str], shards: Sequence[Mapping
         shard, parent = one["ShardId"], one.get("ParentShardId")
         if shard not in finished and (parent in finished or (parent not in parents and not orphans_wait)):
             first = int(one["SequenceNumberRange"]["StartingSequenceNumber"])
-            # That is behind what was trimmed. Who comes from a parent has missed it, and is told so at place 0.
+            # `first` is past any trimmed records. After a parent, start at place 0 so that GetRecords reports the gap.
             kept.setdefault(shard, str(first - first % PLACES if checkpoints else first))
     return kept
 
 
 def missed_shards(before: Mapping[str, str], after: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> set[str]:
-    """The unread, trimmed parents of the shards that `advance_checkpoints` started when it turned `before` into
-    `after`.
+    """Return the trimmed, unread parents of the shards that have a checkpoint in `after` but not in `before`.
 
     Reading the child does not always reveal the gap: the missed records can be in a partition that it was split from.
     """

@@ -1,7 +1,7 @@
-"""The operations of Lambda on event source mappings and their tags.
+"""Lambda's operations on event source mappings and their tags.
 
-Called by services.triggers.rest with requests that satisfy the service model. Invariant: a mapping is stored together
-with its first checkpoints, so LATEST is the moment of the call, however late a worker comes.
+Requests already satisfy the service model. Invariant: a mapping is stored together with its first checkpoints, so
+LATEST means the time of the call, however late a worker starts the job.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ MAPPINGS_MAX: Final = 100
 
 
 class Mappings:
-    """Every operation takes the region and the request, and raises DynamoError with a code of Lambda."""
+    """Every operation takes the region and the request, and raises DynamoError with one of Lambda's error codes."""
 
     def __init__(self, cluster: Cluster, names: Names) -> None:
         self._copy = cluster.copy
@@ -39,7 +39,6 @@ class Mappings:
         self._clock = cluster.clock
 
     async def create(self, region: str, request: Json) -> Json:
-        """CreateEventSourceMapping."""
         spec = specs.revised(specs.DEFAULTS, request, region, self._clock.wall_ms())
         if specs.region_of(spec) != region:
             raise invalid(f"The event source must be in region {region}")
@@ -51,11 +50,10 @@ class Mappings:
         return configuration(job)
 
     async def get(self, region: str, request: Json) -> Json:
-        """GetEventSourceMapping."""
         return configuration(await self._find(region, request))
 
     async def page(self, region: str, request: Json) -> Json:
-        """ListEventSourceMappings."""
+        """Handle ListEventSourceMappings."""
         wanted = specs.function_arn(request["FunctionName"], region) if "FunctionName" in request else ""
         jobs = [
             job
@@ -71,11 +69,9 @@ class Mappings:
         return {"EventSourceMappings": [configuration(job) for job in page], **more}
 
     async def update(self, region: str, request: Json) -> Json:
-        """UpdateEventSourceMapping."""
         return await self._revise(await self._find(region, request), request)
 
     async def delete(self, region: str, request: Json) -> Json:
-        """DeleteEventSourceMapping."""
         job = await self._find(region, request)
         await self._jobs.remove(job)
         # The mapping is gone either way, and the next deletion tries again.
@@ -84,17 +80,16 @@ class Mappings:
         return configuration(job) | {"State": "Deleting"}
 
     async def tags(self, region: str, request: Json) -> Json:
-        """ListTags."""
         return {"Tags": (await self._find(region, request)).spec.get("Tags", {})}
 
     async def change_tags(self, region: str, request: Json) -> Json:
-        """TagResource and UntagResource."""
+        """Handle TagResource and UntagResource."""
         job = await self._find(region, request)
         kept = {key: value for key, value in job.spec.get("Tags", {}).items() if key not in request.get("TagKeys", ())}
         return await self._revise(job, {"Tags": kept | request.get("Tags", {})})
 
     async def status(self) -> Json:
-        """All mappings and Kinesis destinations of all regions, with what their workers said last."""
+        """Return the last saved status of all mappings and Kinesis destinations in all regions."""
         jobs = await self._jobs.all_of(MAPPING) + await self._jobs.all_of(KINESIS)
         rows = [specs.status_row(job, self._clock.wall_ms()) for job in jobs]
         return {"triggers": sorted(rows, key=lambda row: (row["table"], row["function"]))}
@@ -121,7 +116,7 @@ class Mappings:
         return configuration(changed)
 
     def _check_names(self, spec: Json, request: Json) -> None:
-        """Only those that the request gives: a mapping whose function is gone can still be disabled."""
+        """Check only the names in the request, so that a mapping whose function is gone can still be disabled."""
         if "FunctionName" in request:
             _require("Function", self._names.function, spec["FunctionArn"])
         if "DestinationConfig" in request and specs.destination_of(spec):
@@ -130,7 +125,7 @@ class Mappings:
     async def _first_checkpoints(self, spec: Json) -> Json:
         arn = spec["EventSourceArn"]
         shards: list[Json] = []
-        # Unknown: the cluster's level has no streams yet.
+        # UnknownOperationException means that the cluster's level does not support streams yet.
         with ignoring("ResourceNotFoundException", "UnknownOperationException"):
             shards = await self._client.shards(arn)
         if self._copy.level < STREAMS_LEVEL:
@@ -151,8 +146,8 @@ class Mappings:
             raise invalid(needs_finished_upgrade("TumblingWindowInSeconds"))
 
     async def _remove_unowned_states(self) -> None:
-        """Those of all deleted mappings, since a worker may store one more state after its mapping was deleted."""
-        # The names first: the mapping of each was created before it.
+        """Delete the window states of all deleted mappings, because a worker may store one even after the deletion."""
+        # List the states before the mappings, so that the state of a newly created mapping is not taken for unowned.
         names = await self._states.names()
         ids = {job.id for job in await self._jobs.all_of(MAPPING)}
         await self._states.remove(sorted(name for name in names if name.partition("/")[0] not in ids))

@@ -1,6 +1,6 @@
-"""What the names of functions and failure destinations mean: cluster.yaml first, then files in the data folder.
+"""Resolves the names of functions and failure destinations, from cluster.yaml or else from the data directory.
 
-`trizone trigger add` writes those files, routers and workers read them. Invariant: a request gives a name and no more.
+`trizone trigger add` writes the files in the data directory. Invariant: a request supplies only a name, never a target.
 """
 
 from __future__ import annotations
@@ -16,28 +16,28 @@ Named = TypeVar("Named", FunctionSettings, DestinationSettings)
 
 
 def name_in(arn: str) -> str:
-    """The name of the function, queue, topic or bucket, without a version or alias."""
+    """Return the name of the function, queue, topic or bucket in an ARN, without a version or alias."""
     return arn.split(":")[6 if arn.startswith("arn:aws:lambda:") else 5]
 
 
 def qualifier_in(function_arn: str) -> str:
-    """The function's version or alias; empty if the ARN has none."""
+    """Return the version or alias in a function's ARN, or "" if it has none."""
     return "".join(function_arn.split(":")[7:])
 
 
 class Names:
-    """Reads files: not for an event loop. Paths in what it returns are absolute."""
+    """Looks up functions and destinations, with absolute paths. Reads files, so it must not run on an event loop."""
 
     def __init__(self, settings: ClusterSettings, folder: Path) -> None:
         self._settings = settings
         self._folder = folder
 
     def function(self, name: str) -> FunctionSettings:
-        """Raises LookupError with the reason."""
+        """Look up a function by name. Raises LookupError with the reason."""
         return self.located(self._find(FunctionSettings, self._settings.functions, name))
 
     def located(self, function: FunctionSettings) -> FunctionSettings:
-        """The function with absolute paths. The default root is the folder that its target is relative to."""
+        """Return the function with absolute paths. The default root is the folder that its target is relative to."""
         if is_url(function.target):
             return function
         base, file = self._base(), Path(function.target.rpartition(":")[0])
@@ -50,12 +50,12 @@ class Names:
         return function.model_copy(update={key: str(base / path) for key, path in paths.items()})
 
     def destination(self, name: str) -> DestinationSettings:
-        """Raises LookupError with the reason."""
+        """Look up a failure destination by name. Raises LookupError with the reason."""
         found = self._find(DestinationSettings, self._settings.failure_destinations, name)
         return found if is_url(found.target) else found.model_copy(update={"target": str(self._base() / found.target)})
 
     def path_of(self, kind: type[FunctionSettings | DestinationSettings], name: str) -> Path:
-        """The file that registers a name."""
+        """Return the path of the file that registers a name."""
         return self._folder / ("functions" if kind is FunctionSettings else "failure_destinations") / f"{name}.json"
 
     def _find(self, kind: type[Named], configured: Sequence[Named], name: str) -> Named:
@@ -72,7 +72,9 @@ class Names:
         return found
 
     def _base(self) -> Path:
-        """Where relative paths begin: beside the file that `trizone up` was given, else in the data folder."""
+        """Return the base for relative paths: the directory of the file given to `trizone up`, or the data
+        directory.
+        """
         try:
             return Path((self._folder / "settings-file").read_text(encoding="utf-8").removesuffix("\n")).parent
         except (OSError, ValueError):

@@ -1,7 +1,7 @@
 """The permissions that requests about event source mappings need.
 
-The worker reads a mapping's stream with the cluster's own rights. So whoever creates or changes a mapping must be
-allowed to read that stream.
+The worker reads a mapping's stream with the cluster's own permissions. A caller that creates or changes a mapping must
+therefore be allowed to read that stream.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _UPDATE: Final = "UpdateEventSourceMapping"
 
 
 async def authorize(cluster: Cluster, caller: Caller, region: str, operation: str, request: Json) -> None:
-    """`operation` is one of Lambda's, or STATUS. Raises AccessDeniedException with Lambda's status."""
+    """Authorize a Lambda operation or STATUS. Raises AccessDeniedException with HTTP status 403, as Lambda does."""
     if caller is UNRESTRICTED:
         return
     if operation in (_CREATE, _UPDATE):
@@ -43,7 +43,7 @@ async def authorize(cluster: Cluster, caller: Caller, region: str, operation: st
 
 
 def needs_of(operation: str, region: str, request: Json, stored: Json) -> Iterator[Need]:
-    """`stored` is the spec of the mapping that the request names; empty if there is none."""
+    """Yield the permissions that a request needs. `stored` is the spec of the mapping that it names, or empty."""
     if operation == STATUS:
         yield Need(STATUS, "*")
         return

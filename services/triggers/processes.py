@@ -1,7 +1,7 @@
-"""A Python function in processes of its own (services.triggers.bootstrap), started on demand and stopped when idle.
+"""Runs a Python function in child processes (services.triggers.bootstrap) that start on demand and stop when idle.
 
-Invariant: whatever a function does, a call ends in time with a result or a Failure; a process that hung is never used
-again.
+Invariants: whatever the function does, a call ends within its timeout with a result or a DeliveryFailure. A process
+that has hung is never reused.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from services.triggers.programs import Program
 
 IDLE_S_MAX: Final = 30.0
 IMPORT_S_MAX: Final = 30.0
-# After each read of output: a function that prints without end waits, and the worker does not.
+# The pause after each read of output, so that a function that prints endlessly is throttled instead of the worker.
 OUTPUT_PAUSE_S: Final = 0.01
 OUTPUT_BYTES_MAX: Final = 64 * 1024
 CREDENTIALS_MS: Final = 3_600_000
@@ -32,7 +32,7 @@ CREDENTIALS_MARGIN_MS: Final = 300_000
 
 
 def _modification_times(files: Iterable[str]) -> dict[str, int]:
-    """In nanoseconds, and 0 for a missing file. Blocks."""
+    """Return each file's modification time in nanoseconds, or 0 if it is missing. Blocks."""
     times = dict.fromkeys(files, 0)
     for file in times:
         with suppress(OSError):
@@ -41,7 +41,7 @@ def _modification_times(files: Iterable[str]) -> dict[str, int]:
 
 
 class _Output:
-    """Reads what a process prints."""
+    """Reads a process's output and passes it to a callback."""
 
     def __init__(self, pipe: IO[bytes], printed: Callable[[bytes], None]) -> None:
         self._pipe = pipe
@@ -110,7 +110,7 @@ class _Process:
         if isinstance(imported, DeliveryFailure):
             await self.end()
             return DeliveryFailure(f"the function cannot be imported: {imported.reason}")
-        # The times from before the import win, so that an edit during the import is not missed.
+        # Prefer the times from before the import, so that an edit during the import is not missed.
         self.sources = await asyncio.to_thread(_modification_times, json.loads(imported)) | sources
         return None
 
@@ -175,7 +175,7 @@ class ProcessLimit:
     """Bounds the function processes of a worker. At the limit, the longest idle one is stopped, or the call waits."""
 
     def __init__(self, processes_max: int) -> None:
-        # When each became idle, oldest first.
+        # The time at which each idle process became idle, oldest first.
         self.idle_since_s: dict[_Process, float] = {}
         self._processes_max = processes_max
         self._busy = 0
@@ -183,7 +183,7 @@ class ProcessLimit:
 
     @asynccontextmanager
     async def slot(self) -> AsyncIterator[None]:
-        """Hold the right to have one busy process. Callers get it in order of arrival."""
+        """Reserve a slot for one busy process. Callers get slots in order of arrival."""
         async with self._slots:
             self._busy += 1
             try:
@@ -192,7 +192,7 @@ class ProcessLimit:
                 self._busy -= 1
 
     async def evict_if_full(self) -> None:
-        """Call with a slot, before starting a process."""
+        """Stop the longest-idle process if the limit is exceeded. Call this with a slot, before starting a process."""
         if self._busy + len(self.idle_since_s) > self._processes_max:
             await self.end(next(iter(self.idle_since_s)))
 
@@ -213,7 +213,7 @@ class ProcessPool:
         self._printed = printed
         self._clock = clock
         self._slots = asyncio.Semaphore(size)
-        # Those of every process so far, with the modification times that `has_changed` saw last.
+        # The source files of all processes so far, with the modification times that `has_changed` last saw.
         self._sources: dict[str, int] = {}
 
     def _idle(self) -> list[_Process]:
@@ -231,7 +231,7 @@ class ProcessPool:
             try:
                 yield process
             except BaseException:
-                # Its response would be taken for that of the next call.
+                # Otherwise its late response would be mistaken for the response to the next call.
                 await process.end()
                 raise
             self._sources = self._sources | process.sources
@@ -244,7 +244,7 @@ class ProcessPool:
             return await process.load()
 
     async def invoke(self, event: bytes) -> bytes | DeliveryFailure:
-        """The function's result as JSON."""
+        """Call the function, and return its result as JSON."""
         async with self._process() as process:
             return await process.invoke(event)
 

@@ -24,7 +24,7 @@ _CREDENTIAL_FILES: Final = ("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "B
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """What the processes of one function run."""
+    """Everything needed to start a process for one function."""
 
     command: list[str]
     folder: Path
@@ -39,7 +39,7 @@ class Program:
 def program_of(
     function: FunctionSettings, arn: str, router: RouterSettings, inherited: Mapping[str, str], cluster: ClusterSettings
 ) -> Program:
-    """For a function whose paths are absolute (services.triggers.names)."""
+    """Build the Program for a function whose paths are absolute (services.triggers.names)."""
     source, handler = handler_in(function.target)
     file = Path(source) if Path(source).is_absolute() else None
     botocore = find_spec("botocore")
@@ -59,7 +59,7 @@ def program_of(
 
 
 def _identity(function: FunctionSettings, inherited: Mapping[str, str], cluster: ClusterSettings) -> dict[str, str]:
-    """The inherited variables. On a cluster with an access file, none of them may lead to the operator's keys."""
+    """Return the inherited environment. With an access file, it must give no access to the operator's credentials."""
     kept = {key: value for key, value in inherited.items() if key != "TRIZONE_FAULT_TOKEN"}
     if cluster.security.access_file:
         return {
@@ -67,14 +67,14 @@ def _identity(function: FunctionSettings, inherited: Mapping[str, str], cluster:
             **dict.fromkeys(_CREDENTIAL_FILES, os.devnull),
             "AWS_EC2_METADATA_DISABLED": "true",
         }
-    # A made-up token would invalidate real keys.
+    # A dummy session token would invalidate real keys.
     has_keys = "AWS_ACCESS_KEY_ID" in inherited or "AWS_ACCESS_KEY_ID" in function.env
     credentials = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", *(() if has_keys else ("AWS_SESSION_TOKEN",)))
     return dict.fromkeys(credentials, "local") | kept
 
 
 def _endpoints(router: RouterSettings, cluster: ClusterSettings) -> dict[str, str]:
-    """The variables that point boto3 at this cluster."""
+    """Return the environment variables that point boto3 at this cluster."""
     names = ("AWS_ENDPOINT_URL_DYNAMODB", "AWS_ENDPOINT_URL_DYNAMODB_STREAMS")
     if not cluster.security.certificates:
         return dict.fromkeys(names, http_url(router.bind_host, router.http_port))
@@ -83,7 +83,7 @@ def _endpoints(router: RouterSettings, cluster: ClusterSettings) -> dict[str, st
 
 
 def _environment(function: FunctionSettings, arn: str, base: Mapping[str, str]) -> dict[str, str]:
-    """`base`, then Lambda's variables, then the function's own."""
+    """Merge `base`, Lambda's variables and the function's own variables, in increasing order of precedence."""
     return {
         **base,
         **dict.fromkeys(("AWS_REGION", "AWS_DEFAULT_REGION"), arn.split(":")[3]),

@@ -1,4 +1,4 @@
-"""Deliveries to a function as the request log sees them, and the `duplicate` fault."""
+"""Reports deliveries to the router's request log, and injects the `duplicate` fault."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Reporter:
         self._may_repeat = not spec.get("TumblingWindowInSeconds")
 
     async def deliver(self, send: Send, batch: list[Record]) -> DeliveryFailure | None:
-        """The outcome of the first call. The batch stays delivered even if a duplicate fails."""
+        """Deliver and report a batch. Returns the outcome of the first call, even if an injected duplicate fails."""
         failure, report = await self._call(send, batch)
         if await self._router.report(report._replace(may_repeat=self._may_repeat and failure is None)):
             await self._repeat(send, batch)

@@ -1,6 +1,6 @@
-"""Lambda's REST protocol on the router's HTTP endpoint: from method and path to an operation, and back.
+"""Serves Lambda's REST API on the router's HTTP endpoint, by mapping methods and paths to operations.
 
-Called by router.http.protocol for every path but `/`. Invariant: what is taken is answered, errors in Lambda's form.
+Invariant: every accepted request gets a response, and errors use Lambda's format.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _PATH: Final = re.compile(
 )
 # Every other path of Lambda's API starts with a date.
 _OTHER_PATH: Final = re.compile(r"/20\d\d-\d\d-\d\d/")
-# By method and the parameter in the path: the operation's name, its status, and what does it.
+# Maps the HTTP method and path parameter to the operation's name, its success status, and its handler.
 _ROUTES: Final[dict[tuple[bytes, str | None], tuple[str, int, Callable[[Mappings, str, Json], Awaitable[Json]]]]] = {
     (b"POST", None): ("CreateEventSourceMapping", 202, Mappings.create),
     (b"GET", None): ("ListEventSourceMappings", 200, Mappings.page),
@@ -54,7 +54,7 @@ class RestApi:
         self._calls = CallRunner("Lambda", "ServiceException", _fail, tasks)
 
     def take(self, exchange: Exchange, method: bytes, target: bytes) -> bool:
-        """Begin to answer a request; False: it is none of these calls."""
+        """Start handling a request. Returns False if the request is not for this API."""
         path, _, query = target.decode("latin-1").partition("?")
         found = _PATH.fullmatch(path)
         if found is None and _OTHER_PATH.match(path) and method != b"HEAD":
@@ -79,7 +79,7 @@ class RestApi:
             await permissions.authorize(self._cluster, exchange.caller, exchange.region, permissions.STATUS, {})
             response = await self._mappings.status()
         else:
-            # The first call reads the service model from the disk.
+            # Use a thread, because the first call loads the service model from disk.
             request = await asyncio.to_thread(_request, name, path, query, exchange.body)
             await permissions.authorize(self._cluster, exchange.caller, exchange.region, name, request)
             response = await run(self._mappings, exchange.region, request)
@@ -87,7 +87,7 @@ class RestApi:
 
 
 def _request(operation: str, path: re.Match[str], query: str, body: bytes) -> Json:
-    """Body, query and path as one request that satisfies the service model. Raises DynamoError."""
+    """Combine body, query and path into one request, and validate it against the service model. Raises DynamoError."""
     try:
         given = {**orjson.loads(body or b"{}")}
         for name, values in parse_qs(query).items():
@@ -108,7 +108,7 @@ def _request(operation: str, path: re.Match[str], query: str, body: bytes) -> Js
 def _fail(exchange: Exchange, error: DynamoError) -> None:
     is_ours = error.status >= 500
     code = "ServiceException" if is_ours else error.code
-    # The model spells the member in two ways.
+    # The service model capitalizes this member only for some errors.
     member = (
         "Message" if code in ("ServiceException", "ResourceNotFoundException", "ResourceInUseException") else "message"
     )
@@ -117,7 +117,7 @@ def _fail(exchange: Exchange, error: DynamoError) -> None:
 
 
 def _respond(exchange: Exchange, status: int, body: bytes, headers: bytes = b"") -> None:
-    """Without CORS headers: pages of other sites are not to read what functions print."""
+    """Send a response without CORS headers, so that pages of other sites cannot read what functions print."""
     server = exchange.connection.server
     exchange.encoded = server.responses.any(
         status, body, keep_alive=exchange.keep_alive, content_type=REST_TYPE, headers=headers

@@ -20,8 +20,8 @@ class FunctionRole:
         self._accounts: Accounts | None = None
 
     def variables(self, now_ms: int, expires_ms: int) -> dict[str, str]:
-        """The environment variables with new credentials. Blocks. Raises LookupError with the reason."""
-        # Like a router, it keeps the last good version of the file.
+        """Return environment variables with new credentials. Blocks. Raises LookupError with the reason."""
+        # Like a router, keep using the last valid version of the file.
         with suppress(OSError, InvalidFile):
             self._accounts = load_accounts(self.access_file.read_bytes(), str(self.access_file))
         if self._accounts is None:

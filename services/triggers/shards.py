@@ -1,6 +1,6 @@
-"""One shard on its way to a receiver: a reader that fills lanes, and a sender for each lane.
+"""Delivers one shard to a receiver. A reader task fills the lanes, and each lane has its own sender task.
 
-Invariant: the checkpoint never passes a record that is not delivered, filtered out, or given up and reported.
+Invariant: the checkpoint passes a record only once it is delivered, filtered out, or discarded and reported.
 """
 
 from __future__ import annotations
@@ -34,51 +34,51 @@ QUIET_POLL_S: Final = 0.25
 QUIET_S: Final = 10.0
 # A write gets its time before it is committed. A window stays open this long after its end for writes in flight.
 WINDOW_GRACE_MS: Final = 2000
-# A full page has more, even of the smallest records.
+# A page below this size cannot be full, even if it has the smallest possible records.
 SHORT_PAGE_BYTES: Final = 2000
-# Long filters over large items can take seconds for a page, in which leases must be renewed.
+# Yield to the event loop this often. Filtering a page of large items can take seconds, and leases must be renewed.
 SLICE_S: Final = 0.02
 READ_RETRY_S: Final = 0.25
-# Reading pauses at two batches a lane, but not below this, and at the bytes of one full batch.
+# Reading pauses at two batches per lane (but at least this many records), or at the byte limit of one batch.
 READ_AHEAD_RECORDS_MIN: Final = 1000
 
 
 class Receiver(Protocol):
-    """A function, or Kinesis."""
+    """The destination of a stream's records: a function or a Kinesis stream."""
 
     def encode(self, record: Json) -> bytes | None:
-        """A record of GetRecords as it is sent, or None to leave it out. It may be changed."""
+        """Encode a record from GetRecords for sending, or return None to skip it. May modify `record`."""
         ...
 
     async def send(self, batch: list[Record]) -> DeliveryFailure | None:
-        """Deliver a batch."""
+        """Deliver a batch. Returns None on success."""
         ...
 
     async def report(self, discarded: Discarded) -> None:
-        """Tell the failure destination, if there is one. Raises OSError, LookupError."""
+        """Notify the failure destination, if there is one. Raises OSError and LookupError."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """What the shards of one stream share."""
+    """The state that the shard consumers of one stream share."""
 
     context: Context
     lease: Lease
     policy: DeliveryPolicy
     receiver: Receiver
     status: TriggerStatus
-    # Only for a mapping that has tumbling windows, or had them when it last ran.
+    # Set only for a mapping that has tumbling windows, or had them when it last ran.
     windows: Windows | None = None
-    # Only for a function on a cluster with fault injection.
+    # Set only for a function on a cluster with fault injection.
     reporter: Reporter | None = None
 
 
 class ShardConsumer:
-    """From a shard's checkpoint to its end."""
+    """Delivers one shard from its checkpoint to its end."""
 
     def __init__(self, delivery: Delivery, shard_id: str) -> None:
-        # Records before this sequence number are trimmed.
+        # Records before this sequence number have been trimmed from the stream.
         self.horizon = 0
         self._delivery = delivery
         self._shard_id = shard_id
@@ -96,17 +96,17 @@ class ShardConsumer:
 
     @property
     def lag_ms(self) -> int:
-        """The age of the oldest record that is not finished."""
+        """The age of the oldest unfinished record."""
         now_ms = self._clock.wall_ms()
         return max([0, *(now_ms - lane.records[0].written_ms for lane in self._lanes if lane.records)])
 
     def wake(self) -> None:
-        """Let every lane look at what has changed."""
+        """Wake the sender of every lane, so that it reevaluates its state."""
         for signal in self._signals.values():
             signal.set()
 
     def retry_now(self) -> None:
-        """End the pauses after failures."""
+        """End all backoff delays."""
         for lane in self._lanes:
             lane.retry_now()
         if self._window:
@@ -114,7 +114,7 @@ class ShardConsumer:
         self.wake()
 
     async def run(self) -> None:
-        """Until the shard is finished, or the lease is stopping and the calls under way have ended."""
+        """Deliver until the shard is finished, or until the lease is stopping and the calls in flight have ended."""
         if self._window:
             await self._window.load()
         async with asyncio.TaskGroup() as group:
@@ -141,7 +141,7 @@ class ShardConsumer:
         self._has_space.set()
 
     def _iterator(self, *, skips_trimmed: bool) -> str:
-        """Made anew for every read, so that none expires however long a function holds the shard up."""
+        """Build a new iterator for each read, so that it cannot expire while a function blocks the shard."""
         _, shard_ms, partition = self._shard_id.split("-")
         position, place = divmod(self._unread, PLACES)
         arn = self._lease.job.spec["EventSourceArn"]
@@ -175,7 +175,7 @@ class ShardConsumer:
                 self.wake()
             elif self._delivery.policy.tumbling_ms:
                 await self._notice_end_of_window()
-            # Also after a short page: reading a trickle record by record would take the cores from the writers.
+            # Pause after short pages too, because reading a trickle record by record would take CPU from writers.
             if sum(record["dynamodb"]["SizeBytes"] for record in page["Records"]) < SHORT_PAGE_BYTES:
                 await asyncio.sleep(POLL_S if self._clock.monotonic() < quiet_from_s else QUIET_POLL_S)
 
@@ -184,7 +184,7 @@ class ShardConsumer:
         return (at_ms // length_ms + 1) * length_ms
 
     async def _notice_end_of_window(self) -> None:
-        """Ask the leader: an empty page proves nothing, since a replica may lag or the stream may be delayed."""
+        """Ask the leader whether the window has ended. An empty page may only mean replica lag or a delayed stream."""
         until_ms = self._clock.wall_ms() - WINDOW_GRACE_MS
         is_waiting = self._has_open_window() or self._lanes[0].records
         if not is_waiting or until_ms < self._window_end_ms(self._read_until_ms):
@@ -213,7 +213,7 @@ class ShardConsumer:
             self._read_until_ms = written_ms_of(number)
 
     def _window_to_close(self, lane: Lane) -> ShardWindow | None:
-        """The open window, if its final call comes before anything else."""
+        """Return the open window if its final call must be made before the lane's next batch."""
         read_until_ms = math.inf if self._is_read else self._read_until_ms
         finished_until_ms = lane.records[0].written_ms if lane.records else read_until_ms
         return self._window if self._window and self._window.is_over(finished_until_ms) else None
@@ -230,7 +230,7 @@ class ShardConsumer:
         while (lane.records or not self._is_read or self._has_open_window()) and not self._lease.stopping.is_set():
             now_s = self._clock.monotonic()
             if closing := self._window_to_close(lane):
-                # There are several lanes only if an update has just turned windows off. The others wait for the first.
+                # There are several lanes only if an update has just disabled windows. The first lane closes the window.
                 wait_s = closing.wait_s(now_s) if lane is self._lanes[0] else None
             else:
                 wait_s = lane.wait_s(now_s, may_grow=self._may_grow(lane))

@@ -1,7 +1,7 @@
-"""An event source mapping as it is asked for, stored and shown. Pure.
+"""Validates, stores and describes the configuration of an event source mapping. Pure.
 
-Invariant: what Lambda accepts for a DynamoDB stream is accepted and described, or refused with a message that names
-Trizone.
+Invariant: anything that Lambda accepts for a DynamoDB stream is either accepted and described, or rejected with a
+message that names Trizone.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from runtime.json_type import Json
 from services.jobs.table import LEASE_S, Job
 from services.triggers.names import name_in
 
-# Kinds of jobs.
+# The job kinds of triggers.
 MAPPING: Final = "mapping"
 KINESIS: Final = "kinesis"
 MAPPINGS_PATH: Final = "/2015-03-31/event-source-mappings"
@@ -34,7 +34,7 @@ DEFAULTS: Final[Json] = {
     "TumblingWindowInSeconds": 0,
     "DestinationConfig": {"OnFailure": {}},
 }
-# What a worker tells of a trigger, beside its checkpoints.
+# The initial value of the status that a worker saves with a trigger's checkpoints.
 FIRST_STATUS: Final[Json] = {
     "result": "No records processed",
     **dict.fromkeys(("delivered", "filtered", "discarded", "calls", "errors", "lag_ms"), 0),
@@ -51,12 +51,11 @@ _DESTINATION: Final = re.compile(r"arn:[^:]+:(sqs|sns|s3):[^:]*:[^:]*:[^:]+")
 
 
 def invalid(message: str) -> DynamoError:
-    """InvalidParameterValueException."""
     return DynamoError("InvalidParameterValueException", message)
 
 
 def function_arn(given: str, region: str) -> str:
-    """The ARN for a FunctionName. Raises InvalidParameterValueException."""
+    """Return the full ARN for a FunctionName. Raises InvalidParameterValueException."""
     parts = _FUNCTION.fullmatch(given)
     if parts is None or parts["region"] not in (None, region):
         raise invalid(f"The function must be in region {region}")
@@ -64,7 +63,7 @@ def function_arn(given: str, region: str) -> str:
 
 
 def qualified_name(function_arn: str) -> str:
-    """What identifies a function: its name with the version or alias. Its account is only repeated in descriptions."""
+    """Return the function's name with its version or alias. This identifies a function; the account is ignored."""
     return function_arn.split(":", 6)[6]
 
 
@@ -73,12 +72,12 @@ def mapping_arn(region: str, job_id: str) -> str:
 
 
 def mapping_id_in(request: Json) -> str:
-    """The UUID of the mapping that a request names; empty if it names none."""
+    """Return the UUID of the mapping that a request names, or "" if it names none."""
     return str(request.get("UUID") or request.get("Resource", "").rpartition(":event-source-mapping:")[2])
 
 
 def region_of(spec: Json) -> str:
-    """That of the stream, and so of the mapping."""
+    """Return the mapping's region, which is the region of its stream."""
     return str(spec["EventSourceArn"].split(":")[3])
 
 
@@ -87,18 +86,18 @@ def patterns_of(spec: Json) -> list[str]:
 
 
 def destination_of(spec: Json) -> str:
-    """The ARN of the failure destination, or an empty text."""
+    """Return the ARN of the failure destination, or "" if there is none."""
     return str(spec["DestinationConfig"].get("OnFailure", {}).get("Destination", ""))
 
 
 def revised(before: Json, request: Json, region: str, now_ms: int) -> Json:
-    """The spec after a request that satisfies the service model. Raises InvalidParameterValueException."""
+    """Apply a create or update request to a spec, and validate the result. Raises InvalidParameterValueException."""
     spec = before | {name: one for name, one in request.items() if name in _STORED} | {"LastModified": now_ms / 1000}
     _check_source(spec.get("EventSourceArn", ""), request)
     if request.get("KMSKeyArn"):
         raise invalid("KMSKeyArn is not supported by this version of Trizone: it cannot encrypt filter criteria.")
     for name in sorted(request.keys() - _STORED - {"UUID", "FunctionName", "Enabled"}):
-        # Tools that manage infrastructure send empty values for what they do not use.
+        # Infrastructure tools send empty values for parameters that they do not use.
         if not _is_empty(request[name]):
             raise invalid(f"Unsupported {name} parameter for given event source mapping type.")
     if "FunctionName" in request:
@@ -155,7 +154,7 @@ def _check(spec: Json) -> None:
 
 
 def state_of(job: Job) -> str:
-    """State: it is settled when a worker has followed the last change."""
+    """Return the mapping's State. It is transitional until a worker has applied the last change."""
     if not job.is_active:
         return "Disabling" if job.owner else "Disabled"
     if job.started_revision == job.revision:
@@ -164,7 +163,7 @@ def state_of(job: Job) -> str:
 
 
 def configuration(job: Job) -> Json:
-    """EventSourceMappingConfiguration."""
+    """Build the mapping's EventSourceMappingConfiguration."""
     return {name: value for name, value in job.spec.items() if name != "Tags"} | {
         "UUID": job.id,
         "EventSourceMappingArn": mapping_arn(region_of(job.spec), job.id),
@@ -176,11 +175,11 @@ def configuration(job: Job) -> Json:
 
 
 def status_row(job: Job, now_ms: int) -> Json:
-    """A mapping or a Kinesis destination for `trizone trigger` and the console. Without a worker lag is not known."""
+    """Describe a mapping or Kinesis destination for `trizone trigger` and the console. Lag is None without a worker."""
     spec = job.spec
     status = FIRST_STATUS | job.progress.get("status", {})
     worker = job.owner if now_ms - job.renewed_at_ms < LEASE_S * 1000 else ""
-    # What a failed call printed, such as its traceback, is not news once the function works again.
+    # Hide the output of a failed call, such as its traceback, once the function works again.
     output = (
         "" if status["errors"] and status["last_output_at_ms"] <= status["last_error_at_ms"] else status["last_output"]
     )

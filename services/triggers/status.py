@@ -1,6 +1,6 @@
-"""What people are told of a trigger; it is saved with the checkpoints.
+"""Tracks the user-visible status of a trigger, which is saved with its checkpoints.
 
-Invariant: however much a function says, status and log grow by a bounded amount a second.
+Invariant: however much a function prints, the status and the log grow by a bounded amount per second.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ WITHHELD: Final = "[not logged, because the table is encrypted; the trigger's st
 
 
 class TriggerStatus:
-    """`fields` is a part of the job's progress."""
+    """Updates a trigger's status in `fields`, which is part of the job's progress, and logs errors and output."""
 
     def __init__(self, job: Job, clock: Clock, is_encrypted: Callable[[], bool] = lambda: False) -> None:
         """While the table `is_encrypted`, errors and output are kept out of the log, because they may quote items."""
@@ -37,11 +37,11 @@ class TriggerStatus:
         self._id = job.id
         self._clock = clock
         self._second = self._lines = self._characters = 0
-        # By lane: one that succeeds must not hide that another is stuck.
+        # The current problem of each lane, so that a lane that succeeds cannot hide another that is stuck.
         self._problems: dict[object, str] = {}
 
     def error(self, reason: str, lane: object = None) -> None:
-        """Something failed; with `lane` it is the result until that lane goes on."""
+        """Record an error. If `lane` is given, the error remains the trigger's result until that lane recovers."""
         reason = reason[:TEXT_CHARACTERS_MAX]
         self.fields["errors"] += 1
         self.fields.update(result=f"PROBLEM: {reason}", last_error=reason, last_error_at_ms=self._clock.wall_ms())
@@ -51,7 +51,7 @@ class TriggerStatus:
             log.warning(FAILED, trigger=self._id, reason=WITHHELD if self._is_encrypted() else reason)
 
     def declined(self, reason: str) -> None:
-        """This worker cannot run the trigger. That is the result until a worker can."""
+        """Record that this worker cannot run the trigger. This remains the result until some worker can."""
         self.error(reason)
         self._progress["declined"] = True
 
@@ -61,7 +61,7 @@ class TriggerStatus:
         return bool(self._problems)
 
     def finished(self, lane: object, *, delivered: int = 0, discarded: int = 0) -> None:
-        """A lane goes on."""
+        """Clear a lane's problem, and count the records that it has delivered or discarded."""
         self._problems.pop(lane, None)
         self.fields["delivered"] += delivered
         self.fields["discarded"] += discarded
@@ -69,12 +69,12 @@ class TriggerStatus:
             self.fields["result"] = next(iter(self._problems.values()), "OK")
 
     def recovered(self, reader: object) -> None:
-        """What `error` was told of this reader is over."""
+        """Clear the problem that `error` recorded for this reader."""
         if self._problems.pop(reader, None):
             self.fields["result"] = next(iter(self._problems.values()), "OK")
 
     def printed(self, output: bytes) -> None:
-        """The function has printed these lines."""
+        """Record and log output of the function."""
         lines = output.decode(errors="replace").rstrip().splitlines()
         if lines:
             self.fields.update(last_output=lines[-1][:TEXT_CHARACTERS_MAX], last_output_at_ms=self._clock.wall_ms())
@@ -84,7 +84,7 @@ class TriggerStatus:
             log.info(PRINTED, trigger=self._id, text=text)
 
     def _loggable(self, line: str) -> str | None:
-        """As much of a line as the limits allow in this second. The first line beyond them becomes a notice."""
+        """Truncate a line to this second's log limits. Returns None once the limit notice has been logged."""
         second = int(self._clock.monotonic())
         if second != self._second:
             self._second, self._lines, self._characters = second, 0, 0

@@ -27,7 +27,7 @@ _ERROR_MEMBERS: Final = frozenset({"errorType", "errorMessage", "stackTrace", "t
 
 
 def error_of(response: Response) -> str:
-    """Why the response means that the call failed; empty if it succeeded."""
+    """Return the error that a response indicates, or "" if the call succeeded."""
     if response.status // 100 != 2 or response.headers.get("X-Amz-Function-Error"):
         return str(response)
     if timed_out := _TIMED_OUT.match(response.body):
@@ -39,7 +39,7 @@ def error_of(response: Response) -> str:
     if not isinstance(document, dict):
         return ""
     texts = [document[name] for name in ("errorType", "errorMessage") if isinstance(document.get(name), str)]
-    # Some runtimes omit one of the two members. One of them among a function's own members is an ordinary result.
+    # Some runtimes omit one of the two members. A single one next to unrelated members is an ordinary result.
     is_error = len(texts) == 2 or document.keys() <= _ERROR_MEMBERS
     return ": ".join(filter(None, texts)) if is_error else ""
 
@@ -65,7 +65,7 @@ class UrlFunction:
         self._emulator = nullcontext() if function.concurrency else emulators.setdefault(url.netloc, asyncio.Lock())
 
     async def invoke(self, event: bytes) -> bytes | DeliveryFailure:
-        """The function's result."""
+        """Call the function and return its result."""
         try:
             response = await self._post(event)
         except HttpError as error:
@@ -75,7 +75,7 @@ class UrlFunction:
         return response.body
 
     async def _post(self, event: bytes) -> Response:
-        """Try the paths until the server knows one, starting with the one that it knew last."""
+        """Try each path until the server recognizes one, starting with the path that worked last."""
         for path in list(self._paths):
             async with self._emulator if path == EMULATOR_PATH else nullcontext():
                 response = await self._endpoints[path].post(event)

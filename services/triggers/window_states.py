@@ -35,15 +35,14 @@ class WindowStates:
             await self._client.call("PutItem", TableName=TABLE, Item=item)
 
     async def read(self, name: str) -> bytes:
-        """The state; empty if there is none with this name."""
+        """Return the state with this name, or b"" if there is none."""
         return b"".join([b64decode(item["data"]["B"]) async for item in self._items(f"{name}/")])
 
     async def names(self, prefix: str = "") -> set[str]:
-        """The names of all states that start with `prefix`, including partly written ones."""
+        """Return the names of all states that start with `prefix`, including partly written ones."""
         return {item["id"]["S"].rpartition("/")[0] async for item in self._items(prefix, ProjectionExpression="id")}
 
     async def remove(self, names: Iterable[str]) -> None:
-        """Delete these states."""
         for name in names:
             async for item in self._items(f"{name}/", ProjectionExpression="id"):
                 await self._client.call("DeleteItem", TableName=TABLE, Key={"kind": _KIND, **item})

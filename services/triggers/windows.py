@@ -39,15 +39,15 @@ class Window:
 
     start_ms: int
     end_ms: int
-    # The sequence numbers of its first and last record, as text like checkpoints.
+    # The sequence numbers of the window's first and last record. They are strings, like checkpoints.
     first: str
     last: str
-    # Empty for the empty state.
+    # The name of the stored state, or "" if the state is empty.
     state_name: str = ""
 
 
 def state_in(result: bytes) -> bytes | None:
-    """The `state` of a function's result as compact JSON; None if the result has none."""
+    """Return the `state` in a function's result as compact JSON, or None if the result has none."""
     try:
         # Not orjson, which would round integers of more than 64 bits.
         state = json.loads(result)["state"]
@@ -58,7 +58,7 @@ def state_in(result: bytes) -> bytes | None:
 
 
 class Windows:
-    """What the windows of one mapping share."""
+    """The state that the shard windows of one mapping share."""
 
     def __init__(
         self,
@@ -76,13 +76,13 @@ class Windows:
         self._serials = itertools.count()
 
     def new_state_name(self) -> str:
-        """One that no other holder of the lease uses."""
+        """Return a state name that no other lease holder can use."""
         return f"{self.job.id}/{self.job.lease_counter}/{next(self._serials)}"
 
     async def remove_leftovers(self) -> None:
         """Delete the states that earlier workers stored but never used, or replaced but never deleted."""
         unused = await self.states.names(f"{self.job.id}/") - {one["state_name"] for one in self.saved.values()}
-        # Not those of later workers: this one may have been deposed already.
+        # Keep the states of later lease holders, because this worker may already have been deposed.
         await self.states.remove(sorted(one for one in unused if int(one.split("/")[1]) < self.job.lease_counter))
 
 
@@ -95,7 +95,7 @@ class ShardWindow:
         self._window = Window(**windows.saved[shard_id]) if shard_id in windows.saved else None
         self._state = _EMPTY_STATE
         self._obsolete: list[str] = []
-        # Of the final call.
+        # The retry state of the final call.
         self._attempts = self._failures = 0
         self._retry_s = 0.0
         self._last_reason = ""
@@ -119,7 +119,7 @@ class ShardWindow:
         return is_reconfigured or len(self._state) > STATE_BYTES_MAX or delivered_until_ms >= window.end_ms
 
     def wait_s(self, now_s: float) -> float:
-        """How long until the final call may be tried again."""
+        """Return the time until the final call may be retried."""
         return max(0.0, self._retry_s - now_s)
 
     def retry_now(self) -> None:
@@ -180,13 +180,13 @@ class ShardWindow:
         self._set(None, _EMPTY_STATE)
 
     async def remove_obsolete_states(self) -> None:
-        """Call when the progress has been saved. What cannot be deleted now is left to the next worker."""
+        """Delete replaced states. Call after saving the progress. Failed deletions are left to the next worker."""
         names, self._obsolete = self._obsolete, []
         with suppress(DynamoError):
             await self._windows.states.remove(names)
 
     def _limit_reached(self, window: Window) -> str:
-        """Lambda's word for why the final call is not tried again; empty if it is."""
+        """Return Lambda's name for the limit that rules out another final call, or "" if none is reached."""
         policy = self._windows.policy
         if 0 <= policy.retries_max < self._attempts:
             return "RetryAttemptsExhausted"
@@ -209,7 +209,7 @@ class ShardWindow:
             self._windows.saved[self._shard_id] = asdict(window)
 
     def _event(self, window: Window, batch: list[Record]) -> bytes:
-        """Without records it is that of the final call."""
+        """Build the Lambda event for a batch. An empty batch gives the event of the final call."""
         return orjson.dumps(
             {
                 "Records": [orjson.Fragment(record.body) for record in batch],
