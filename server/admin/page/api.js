@@ -17,12 +17,12 @@ const regionHeader = (region) => (region ? { "X-Trizone-Region": region } : {});
 
 async function post(path, body, headers) {
   try {
-    const answer = await fetch(path, {
+    const response = await fetch(path, {
       method: "POST",
       headers: { "Content-Type": "application/json", "X-Trizone-Console": token, ...headers },
       body: JSON.stringify(body),
     });
-    return { answer, text: await answer.text() };
+    return { response, text: await response.text() };
   } catch {
     throw new ApiError(0, "NoConnection", "Cannot connect to the router.");
   }
@@ -31,14 +31,14 @@ async function post(path, body, headers) {
 // Runs a DynamoDB operation. Throws an ApiError with DynamoDB's error code and message.
 export async function dynamodb(operation, request, region) {
   const began = performance.now();
-  const { answer, text } = await post(`/api/dynamodb/${operation}`, request, regionHeader(region));
+  const { response, text } = await post(`/api/dynamodb/${operation}`, request, regionHeader(region));
   const value = text ? JSON.parse(text) : {};
-  if (!answer.ok) {
+  if (!response.ok) {
     const code = (value.__type ?? "Refused").split("#").at(-1);
     const reasons = value.ThrottlingReasons ?? value.throttlingReasons;
-    throw new ApiError(answer.status, code, value.message ?? value.Message ?? value.error ?? "", reasons);
+    throw new ApiError(response.status, code, value.message ?? value.Message ?? value.error ?? "", reasons);
   }
-  return { value, tookMs: performance.now() - began, servedBy: answer.headers.get("X-Trizone-Served-By") };
+  return { value, tookMs: performance.now() - began, servedBy: response.headers.get("X-Trizone-Served-By") };
 }
 
 // Returns a function that runs operations in one region and resolves to their responses.
@@ -75,9 +75,9 @@ export const signIn = (code) => report("/api/sign-in", { code });
 export const signOut = () => report("/api/sign-out");
 
 export async function session() {
-  const answer = await fetch("/api/session");
-  const value = await answer.json();
-  if (!answer.ok) throw new ApiError(answer.status, "Refused", value.error);
+  const response = await fetch("/api/session");
+  const value = await response.json();
+  if (!response.ok) throw new ApiError(response.status, "Refused", value.error);
   return value;
 }
 
@@ -85,17 +85,17 @@ export async function session() {
 export const failureText = (error) => (error.status === 403 ? error.message : `Showing the last known state. ${error.message}`);
 
 async function report(path, request = {}, region = "") {
-  const { answer, text } = await post(path, request, regionHeader(region));
+  const { response, text } = await post(path, request, regionHeader(region));
   const value = JSON.parse(text);
-  if (!answer.ok) throw new ApiError(answer.status, "Refused", value.error);
+  if (!response.ok) throw new ApiError(response.status, "Refused", value.error);
   return value;
 }
 
 // Injects a fault. Resolves to each node's error, or "" if the node accepted the request.
-export async function breakSomething(request, faultToken) {
-  const { answer, text } = await post("/api/faults", request, faultToken ? { "X-Trizone-Fault-Token": faultToken } : {});
+export async function injectFault(request, faultToken) {
+  const { response, text } = await post("/api/faults", request, faultToken ? { "X-Trizone-Fault-Token": faultToken } : {});
   const value = JSON.parse(text);
-  if (!answer.ok) throw new ApiError(answer.status, "Refused", value.error);
+  if (!response.ok) throw new ApiError(response.status, "Refused", value.error);
   return value.nodes;
 }
 

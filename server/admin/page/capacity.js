@@ -11,15 +11,15 @@ import { ThrottlingPanel } from "./throttling.js";
 
 // Time windows, keyed by their length in seconds. A long window is expensive to read, so it is refreshed less often.
 const WINDOWS = {
-  60: { text: "1 minute", againMs: 2000 },
-  300: { text: "5 minutes", againMs: 2000 },
-  900: { text: "15 minutes", againMs: 2000 },
-  3600: { text: "1 hour", againMs: 10_000 },
-  86400: { text: "24 hours", againMs: 300_000 },
+  60: { text: "1 minute", pollMs: 2000 },
+  300: { text: "5 minutes", pollMs: 2000 },
+  900: { text: "15 minutes", pollMs: 2000 },
+  3600: { text: "1 hour", pollMs: 10_000 },
+  86400: { text: "24 hours", pollMs: 300_000 },
 };
 const DEFAULT_WINDOW_S = 900;
-const SWITCHES_AGAIN_MS = 2000;
-const LIST_AGAIN_MS = 10_000;
+const SWITCHES_POLL_MS = 2000;
+const LIST_POLL_MS = 10_000;
 const KINDS = { reads: "Reads", writes: "Writes" };
 const RANKINGS = { keys: "partition key", items: "partition and sort key" };
 
@@ -53,7 +53,7 @@ export class CapacityView {
     root.append(
       h("section", { class: "panel choice", "aria-label": "Diagnosis" }, h("div", { class: "fields" }, this.region, Object.values(this.fields)), this.sentence, this.trouble),
       this.throttling.element, this.details.element);
-    document.addEventListener("visibilitychange", () => this.wanted && this.ask());
+    document.addEventListener("visibilitychange", () => this.wanted && this.poll());
   }
 
   go(table, index = "") {
@@ -68,21 +68,21 @@ export class CapacityView {
     this.names = null;
     this.refreshAt = 0;
     this.showInstead("Loading…");
-    this.ask();
+    this.poll();
   }
 
-  async ask() {
+  async poll() {
     clearTimeout(this.timer);
     const round = (this.round = {});
     if (this.root.hidden || document.hidden) return;
-    await Promise.all([this.throttling.ask(), performance.now() >= this.refreshAt && this.refresh(() => round === this.round)]);
-    if (round === this.round) this.timer = setTimeout(() => this.ask(), SWITCHES_AGAIN_MS);
+    await Promise.all([this.throttling.poll(), performance.now() >= this.refreshAt && this.refresh(() => round === this.round)]);
+    if (round === this.round) this.timer = setTimeout(() => this.poll(), SWITCHES_POLL_MS);
   }
 
   async refresh(isCurrent) {
     const { table, index, region } = this.wanted;
     const isListDue = !this.names?.length || performance.now() >= this.listAt;
-    if (isListDue) this.listAt = performance.now() + LIST_AGAIN_MS;
+    if (isListDue) this.listAt = performance.now() + LIST_POLL_MS;
     // A principal that may not list tables can still name one in the address.
     const [names, report, description] = await Promise.allSettled([
       isListDue ? tableNames(region) : this.names,
@@ -90,7 +90,7 @@ export class CapacityView {
       table && callsIn(region)("DescribeTable", { TableName: table }),
     ]);
     if (!isCurrent()) return;
-    if (report.value) this.refreshAt = performance.now() + WINDOWS[this.window.value].againMs - SWITCHES_AGAIN_MS;
+    if (report.value) this.refreshAt = performance.now() + WINDOWS[this.window.value].pollMs - SWITCHES_POLL_MS;
     const isGone = ["ResourceNotFoundException", "ValidationException"].includes(description.reason?.code);
     this.names = names.value ?? this.names;
     if (description.value) this.indexes = (description.value.Table.GlobalSecondaryIndexes ?? []).map((one) => one.IndexName);

@@ -70,8 +70,8 @@ export class Charts {
 
 // Returns the reason why the staleness of some follower is unknown, or "" if it is known for all.
 function unknownStaleness(snapshot) {
-  const unheard = new Set(snapshot.partitions.flatMap((one) => one.replicas).filter((one) => one.role === "unknown").map((one) => one.node));
-  if (unheard.size) return `${listed([...unheard].sort())} unreachable`;
+  const unreachable = new Set(snapshot.partitions.flatMap((one) => one.replicas).filter((one) => one.role === "unknown").map((one) => one.node));
+  if (unreachable.size) return `${listed([...unreachable].sort())} unreachable`;
   return snapshot.partitions.some((one) => !one.leader) ? "no leader to compare with" : "";
 }
 

@@ -63,17 +63,17 @@ export class DaxView extends PolledView {
   async flush() {
     if (this.isFlushing) return;
     this.isFlushing = true;
-    this.tell("Flushing…", "more");
+    this.showOutcome("Flushing…", "more");
     try {
       await flushDax();
-      this.tell(`Flushed at ${clock(Date.now())}.`, "more");
+      this.showOutcome(`Flushed at ${clock(Date.now())}.`, "more");
     } catch (error) {
-      this.tell(error.message, "error");
+      this.showOutcome(error.message, "error");
     }
     this.isFlushing = false;
   }
 
-  tell(text, style) {
+  showOutcome(text, style) {
     this.outcome.className = style;
     setText(this.outcome, text);
   }

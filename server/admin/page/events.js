@@ -10,7 +10,7 @@ export class Events {
   constructor(root) {
     this.root = root;
     this.lastNumber = null;
-    this.unsaid = [];
+    this.unannounced = [];
   }
 
   update({ history }) {
@@ -27,11 +27,11 @@ export class Events {
 
   add({ kind, text }, atMs = Date.now()) {
     this.list({ kind, text }, atMs);
-    this.unsaid.push(text);
+    this.unannounced.push(text);
     // Announce events in batches, because each announcement interrupts the previous one.
     this.timer ??= setTimeout(() => {
-      byId("announcer").textContent = this.unsaid.join(". ");
-      this.unsaid = [];
+      byId("announcer").textContent = this.unannounced.join(". ");
+      this.unannounced = [];
       this.timer = null;
     }, ANNOUNCE_MS);
   }

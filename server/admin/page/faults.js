@@ -1,6 +1,6 @@
 // The controls for injecting faults, and the instructions for restarting a killed node.
 
-import { ApiError, breakSomething } from "./api.js";
+import { ApiError, injectFault } from "./api.js";
 import { h } from "./dom.js";
 import { listed } from "./format.js";
 
@@ -45,11 +45,11 @@ export class FaultControls {
     const request = { action, target, seconds: Number(this.seconds.value), ms: Number(this.delay.value) };
     const token = sessionStorage.getItem("fault-token");
     try {
-      const nodes = await breakSomething(request, token);
+      const nodes = await injectFault(request, token);
       const refused = Object.entries(nodes).filter(([, why]) => why);
       const isDone = Object.keys(nodes).length > refused.length;
       // Nodes report link faults and healing themselves. A killed or paused node cannot, so add the event here.
-      if (!isDone || action === "kill" || action === "pause") this.events.add({ kind: "bad", text: said(request, isDone) });
+      if (!isDone || action === "kill" || action === "pause") this.events.add({ kind: "bad", text: requestText(request, isDone) });
       for (const [node, why] of refused) this.events.add({ kind: "bad", text: `fault request to ${node} failed: ${why}` });
     } catch (error) {
       if (error instanceof ApiError && error.status === 401) this.askToken(request, token && error.message);
@@ -78,7 +78,7 @@ export class FaultControls {
   }
 }
 
-function said({ action, target, seconds, ms }, isDone) {
+function requestText({ action, target, seconds, ms }, isDone) {
   const what = {
     kill: `kill ${target}`,
     pause: `pause ${target} for ${seconds} s`,

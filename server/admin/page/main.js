@@ -52,10 +52,10 @@ function showSnapshot(snapshot) {
   byId("operations").replaceChildren(operationTable(snapshot.traffic));
   byId("numbers").replaceChildren(replicaTable(snapshot));
   streams.update(snapshot);
-  backups.ask();
-  regions.ask();
-  encryption.ask();
-  dax.ask();
+  backups.poll();
+  regions.poll();
+  encryption.poll();
+  dax.poll();
   for (const view of [data, capacity]) showRegions(view.region, snapshot.regions);
 }
 
@@ -70,12 +70,12 @@ function showView() {
   }
   if (view === "data") data.open(...rest.map(decodeURIComponent));
   if (view === "capacity") capacity.open(...rest.map(decodeURIComponent));
-  requests.ask();
-  transactions.ask();
-  backups.ask();
-  regions.ask();
-  encryption.ask();
-  dax.ask();
+  requests.poll();
+  transactions.poll();
+  backups.poll();
+  regions.poll();
+  encryption.poll();
+  dax.poll();
 }
 
 const THEMES = { system: "light dark", light: "light", dark: "dark" };

@@ -88,11 +88,11 @@ export class ClusterMap {
     setText(membership, node.membership === "active" ? "" : node.membership);
     setText(state, node.state === "up" ? `leads ${node.leads}` : node.state);
     const others = this.snapshot.nodes.filter((one) => one.id !== node.id && one.state === "up" && !one.retired).map((one) => one.id);
-    const unheard = others.filter((id) => !node.peers.includes(id));
+    const unreachable = others.filter((id) => !node.peers.includes(id));
     const outage = this.snapshot.history.outages[node.id];
     let text = outage && `${node.state} since ${when(outage.since_ms)}${outage.may_be_older ? " or earlier" : ""}: ${node.reason}`;
-    if (node.state === "up") text = unheard.length ? `cannot reach ${listed(unheard)}` : `up for ${duration(node.uptime_s)}`;
-    more.classList.toggle("bad", !node.retired && (node.state !== "up" || unheard.length > 0));
+    if (node.state === "up") text = unreachable.length ? `cannot reach ${listed(unreachable)}` : `up for ${duration(node.uptime_s)}`;
+    more.classList.toggle("bad", !node.retired && (node.state !== "up" || unreachable.length > 0));
     setText(more, text);
     for (const button of buttons ? buttons.children : []) button.disabled = node.state !== "up";
   }

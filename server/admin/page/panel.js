@@ -30,18 +30,18 @@ export class Panel {
 // Fetches a report while the view is visible, one request at a time, and passes it to the subclass's `show`.
 export class PolledView {
   constructor(root, fetchReport) {
-    Object.assign(this, { root, fetchReport, askAt: 0, trouble: h("p", { class: "error", role: "alert" }) });
+    Object.assign(this, { root, fetchReport, pollAt: 0, trouble: h("p", { class: "error", role: "alert" }) });
   }
 
-  async ask() {
-    if (this.root.hidden || document.hidden || performance.now() < this.askAt) return;
-    this.askAt = Infinity;
+  async poll() {
+    if (this.root.hidden || document.hidden || performance.now() < this.pollAt) return;
+    this.pollAt = Infinity;
     try {
       this.show(await this.fetchReport());
     } catch (error) {
       setText(this.trouble, this.errorText(error));
     }
-    this.askAt = performance.now() + POLL_PAUSE_MS;
+    this.pollAt = performance.now() + POLL_PAUSE_MS;
   }
 
   errorText(error) {

@@ -31,7 +31,7 @@ function placeOf(number, total, isNarrow) {
 }
 
 // Returns the distance in direction (dx, dy) from `point`, relative to a box's center, to the box's padded edge.
-function wayOut(point, dx, dy) {
+function distanceToEdge(point, dx, dy) {
   const along = (size, at, step) => (size / 2 + GAP - at * Math.sign(step)) / Math.abs(step);
   return Math.min(along(BOX.width, point.x, dx), along(BOX.height, point.y, dy));
 }
@@ -41,7 +41,7 @@ function arrow(pair, from, to, pick) {
   const [dx, dy] = [(to.x - from.x) / length, (to.y - from.y) / length];
   const aside = { x: ASIDE * dy, y: -ASIDE * dx };
   const at = (way, side = 0) => [from.x + aside.x + way * dx + side * dy, from.y + aside.y + way * dy - side * dx];
-  const [begin, end] = [wayOut(aside, dx, dy), length - wayOut(aside, -dx, -dy)];
+  const [begin, end] = [distanceToEdge(aside, dx, dy), length - distanceToEdge(aside, -dx, -dy)];
   const text = ["replicating", "unknown", "lost"].includes(pair.state) ? lagText(pair) : `${pair.state}, ${lagText(pair)}`;
   const width = text.length * LETTER_WIDTH + 14;
   // Place the label near the target. In the middle, the labels of opposite or crossing arrows would overlap.
@@ -57,8 +57,8 @@ function arrow(pair, from, to, pick) {
 }
 
 function box(region, { x, y }) {
-  const room = BOX.width - 16;
-  const fitted = region.name.length * LETTER_WIDTH > room && { textLength: room, lengthAdjust: "spacingAndGlyphs" };
+  const widthMax = BOX.width - 16;
+  const fitted = region.name.length * LETTER_WIDTH > widthMax && { textLength: widthMax, lengthAdjust: "spacingAndGlyphs" };
   return svg("g", { class: "region", "data-tone": region.is_lost ? "lost" : "well" },
     svg("rect", { x: x - BOX.width / 2, y: y - BOX.height / 2, ...BOX, rx: 8 }),
     svg("text", { x, y: y - 9, class: "name", ...fitted }, region.name),

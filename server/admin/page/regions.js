@@ -84,7 +84,7 @@ export class RegionsView extends PolledView {
     setText(this.refusal, "");
     const { missed } = await setLink({ first, second, ...wanted });
     setText(this.refusal, Object.entries(missed).map(([name, why]) => `${name} did not receive this change. Apply it again when the region is reachable. ${why}`).join(" "));
-    if (this.askAt !== Infinity) this.askAt = 0;
-    this.ask();
+    if (this.pollAt !== Infinity) this.pollAt = 0;
+    this.poll();
   }
 }

@@ -7,7 +7,7 @@ import { shown } from "./expressions.js";
 import { count, cut, milliseconds, plural, when } from "./format.js";
 import { cell, figure } from "./panel.js";
 
-const AGAIN_MS = 1000;
+const POLL_MS = 1000;
 const ROWS_MAX = 500;
 const CELL_CHARACTERS_MAX = 120;
 const HEADINGS = ["Time", "Operation", "Table", "Key or expression", "Outcome", "Fault", "Units", "Duration", "Calling line"]
@@ -58,20 +58,20 @@ export class RequestsView {
     root.append(h("section", { class: "panel records" },
       h("div", { class: "panel-head" }, h("h2", {}, "Requests to this router"), h("div", { class: "tools" }, h("label", { class: "check" }, "Filter", this.filter), this.pause)),
       this.trouble, this.status, this.list));
-    setInterval(() => this.ask(), AGAIN_MS);
+    setInterval(() => this.poll(), POLL_MS);
   }
 
   togglePause() {
     this.isPaused = !this.isPaused;
     setText(this.pause, this.isPaused ? "Resume" : "Pause");
     this.show();
-    this.ask();
+    this.poll();
   }
 
   // The cursor never reaches a restarted router: the new process refuses this page's token, and the page reloads.
-  async ask() {
-    if (this.root.hidden || document.hidden || this.isPaused || this.isAsking) return;
-    this.isAsking = true;
+  async poll() {
+    if (this.root.hidden || document.hidden || this.isPaused || this.isPolling) return;
+    this.isPolling = true;
     let found;
     try {
       found = await requests({ after: this.cursor, last: ROWS_MAX });
@@ -80,8 +80,8 @@ export class RequestsView {
       setText(this.trouble, error.status === 400 ? error.message : failureText(error));
       this.status.hidden = !this.rows.children.length;
     }
-    this.isAsking = false;
-    if (found?.has_more) this.ask();
+    this.isPolling = false;
+    if (found?.has_more) this.poll();
   }
 
   add(found) {

@@ -23,7 +23,7 @@ export class Results {
     const current = (this.current = { read, position });
     const request = { ...read.request, ...position };
     this.element.setAttribute("aria-busy", "true");
-    const content = await dynamodb(read.operation, request, this.region).then((answer) => this.page(current, answer), (error) => [alertOf(errorText(error))]);
+    const content = await dynamodb(read.operation, request, this.region).then((response) => this.page(current, response), (error) => [alertOf(errorText(error))]);
     if (current !== this.current) return;
     const hadFocus = this.element.contains(document.activeElement);
     const sent = h("details", {}, h("summary", {}, "Request"), h("pre", {}, `${read.operation} ${JSON.stringify(request, null, 2)}`));

@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 import { bytes, count, listed, milliseconds, when } from "./format.js";
 import { Panel, cell, figure } from "./panel.js";
 
-const AGAIN_MS = 1000;
+const POLL_MS = 1000;
 const NUMBERS = ["Lag", "Delivered", "Discarded", "Errors", "Size"];
 const TRIGGERS = ["Table", "Function", "State", "Worker", "Lag", "Delivered", "Discarded", "Errors", "Last message"];
 const STREAMS = ["Table", "Region", "Created", "View type", "Status", "Size", "Open shards"];
@@ -36,7 +36,7 @@ export class StreamsView {
     this.root = root;
     this.triggers = new Panel(root, "Triggers", TRIGGERS, NUMBERS);
     this.streams = new Panel(root, "Streams", STREAMS, NUMBERS);
-    this.askAt = 0;
+    this.pollAt = 0;
   }
 
   update({ streams }) {
@@ -44,17 +44,17 @@ export class StreamsView {
     const held = Object.entries(streams.node_bytes).map(([node, size]) => `${node} ${bytes(size)}`).join(", ");
     const empty = streams.is_hidden ? "Streams are hidden, because your policies do not let you describe all tables." : "No table has a stream.";
     this.streams.show(streams.largest.map(streamRow), streams.largest.length ? `Uncompressed size of stream records per node: ${held}` : empty);
-    if (performance.now() >= this.askAt) this.load();
+    if (performance.now() >= this.pollAt) this.load();
   }
 
   async load() {
-    this.askAt = Infinity;
+    this.pollAt = Infinity;
     try {
       const rows = (await triggers()).triggers.map(triggerRow);
       this.triggers.show(rows, rows.length ? "" : "No triggers. Add one with: trizone trigger add TABLE file.py:handler");
     } catch (error) {
       this.triggers.show([], error.message);
     }
-    this.askAt = performance.now() + AGAIN_MS;
+    this.pollAt = performance.now() + POLL_MS;
   }
 }

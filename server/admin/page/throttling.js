@@ -34,7 +34,7 @@ export class ThrottlingPanel {
     if (this.report) this.show(this.report);
   }
 
-  async ask() {
+  async poll() {
     const changes = this.changes;
     try {
       const report = await throttling();

@@ -4,7 +4,7 @@ import { transactions } from "./api.js";
 import { h, setText, stackingTable } from "./dom.js";
 import { clock, listed, milliseconds, when } from "./format.js";
 
-const AGAIN_MS = 1000;
+const POLL_MS = 1000;
 const number = (text) => h("td", { class: "number" }, text);
 const shortId = (id) => h("th", { scope: "row" }, h("code", { title: id }, `…${id.slice(-8)}`));
 
@@ -51,11 +51,11 @@ export class TransactionsView {
     this.panels = new Map(PANELS.map((panel) => [panel.id, h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": panel.title })]));
     root.append(h("section", { class: "panel" }, h("h2", {}, "Transactions"), this.summary),
       ...PANELS.map((panel) => h("section", { class: "panel" }, h("h2", {}, panel.title), this.panels.get(panel.id))));
-    document.addEventListener("visibilitychange", () => this.ask());
+    document.addEventListener("visibilitychange", () => this.poll());
   }
 
   // Called whenever the view is shown or hidden.
-  ask() {
+  poll() {
     clearTimeout(this.timer);
     if (!this.root.hidden && !document.hidden) this.load();
   }
@@ -67,7 +67,7 @@ export class TransactionsView {
       setText(this.summary, error.message);
     }
     clearTimeout(this.timer);
-    this.timer = setTimeout(() => this.ask(), AGAIN_MS);
+    this.timer = setTimeout(() => this.poll(), POLL_MS);
   }
 
   show(found) {
