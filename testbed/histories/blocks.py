@@ -43,9 +43,9 @@ class _Order:
 
 @dataclass(frozen=True, slots=True)
 class _State:
-    """All blocks before `passed` but for `waiting` are taken, and none after."""
+    """All blocks before `admitted` but for `waiting` are taken, and none after."""
 
-    passed: int
+    admitted: int
     waiting: tuple[int, ...]
     has_value: bool
 
@@ -60,7 +60,7 @@ def order_blocks(blocks: Sequence[Block]) -> CheckResult:
             return _violation(order, state)
         has_value = not order.blocks[chosen[-1]].ends_empty
         waiting = [position for position in state.waiting if position not in chosen]
-        state = _admit_blocks(order, state.passed, waiting, has_value=has_value)
+        state = _admit_blocks(order, state.admitted, waiting, has_value=has_value)
     return CheckResult(verdict=Verdict.LINEARIZABLE, method=_METHOD)
 
 
@@ -75,23 +75,23 @@ def _prepare(blocks: Sequence[Block]) -> _Order:
     return order
 
 
-def _admit_blocks(order: _Order, passed: int, waiting: list[int], *, has_value: bool) -> _State:
+def _admit_blocks(order: _Order, admitted: int, waiting: list[int], *, has_value: bool) -> _State:
     """Pass all blocks that no untaken block holds back, and the one that must end first, when only it is in its way."""
     while True:
-        one, two = _two_earliest(order, passed, waiting)
+        one, two = _two_earliest(order, admitted, waiting)
         limit = order.must_end(one)
-        if one >= passed and one < len(order.blocks):
+        if one >= admitted and one < len(order.blocks):
             # A block does not hold back itself.
             limit = max(limit, min(order.ready_from[one], order.must_end(two)))
-        up_to = bisect.bisect_right(order.ready_from, limit, lo=passed)
-        if up_to == passed:
-            return _State(passed, tuple(waiting), has_value)
-        waiting = [*waiting, *range(passed, up_to)]
-        passed = up_to
+        up_to = bisect.bisect_right(order.ready_from, limit, lo=admitted)
+        if up_to == admitted:
+            return _State(admitted, tuple(waiting), has_value)
+        waiting = [*waiting, *range(admitted, up_to)]
+        admitted = up_to
 
 
-def _two_earliest(order: _Order, passed: int, waiting: Sequence[int]) -> tuple[int, int]:
-    candidates = [*waiting, order.first[passed], order.second[passed]]
+def _two_earliest(order: _Order, admitted: int, waiting: Sequence[int]) -> tuple[int, int]:
+    candidates = [*waiting, order.first[admitted], order.second[admitted]]
     one = min(candidates, key=order.must_end)
     candidates.remove(one)
     return one, min(candidates, key=order.must_end)
@@ -99,7 +99,7 @@ def _two_earliest(order: _Order, passed: int, waiting: Sequence[int]) -> tuple[i
 
 def _ready(order: _Order, state: _State) -> list[int]:
     """The waiting blocks that nothing untaken has to precede, in order of when they must end."""
-    one, two = _two_earliest(order, state.passed, state.waiting)
+    one, two = _two_earliest(order, state.admitted, state.waiting)
     limit, own_limit = order.must_end(one), order.must_end(two)
     ready = [
         position
@@ -131,12 +131,12 @@ def _of_kind(order: _Order, ready: Sequence[int], *, starts_empty: bool, ends_em
 
 
 def _is_done(order: _Order, state: _State) -> bool:
-    return state.passed == len(order.blocks) and all(order.blocks[one].is_optional for one in state.waiting)
+    return state.admitted == len(order.blocks) and all(order.blocks[one].is_optional for one in state.waiting)
 
 
 def _violation(order: _Order, state: _State) -> CheckResult:
     """The block that must end first of those left, and one that can come neither before nor after it."""
-    left = [*state.waiting, *range(state.passed, len(order.blocks))]
+    left = [*state.waiting, *range(state.admitted, len(order.blocks))]
     mandatory = [position for position in left if not order.blocks[position].is_optional]
     first = min(mandatory, key=order.must_end)
     block = order.blocks[first]

@@ -163,7 +163,7 @@ class Clients:
         return True
 
     def _failed(self, kind: str, request: Request, due_s: float, failed: CallFailed) -> None:
-        self._generator.refused(request, failed.code, failed.response)
+        self._generator.on_failure(request, failed.code, failed.response)
         if self._ledger is not None:
             for number in request.inserts:
                 self._ledger.insert(number, UNKNOWN if failed.is_unknown else ABSENT)

@@ -156,7 +156,7 @@ class Generator:
         if "Attributes" in response:
             self._cache_revision(request.updates[0], response["Attributes"])
 
-    def refused(self, request: Request, code: str, response: Document) -> None:
+    def on_failure(self, request: Request, code: str, response: Document) -> None:
         """Learn from a refusal: a condition that failed shows the item as it is."""
         if code == CONDITION_FAILED and request.updates:
             self._cache_revision(request.updates[0], response.get("Item") or {})

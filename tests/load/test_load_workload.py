@@ -89,9 +89,9 @@ def test_the_file_in_the_documentation_loads() -> None:
 )
 def test_mistakes_are_named_with_their_line(old: str, new: str, expected: str) -> None:
     assert workload.load(GOOD, "mine.yaml").keys.hot_items == 0.1
-    with pytest.raises(WorkloadError) as refused:
+    with pytest.raises(WorkloadError) as on_failure:
         workload.load(GOOD.replace(old, new), "mine.yaml")
-    assert any(line.startswith(expected) for line in str(refused.value).splitlines()), str(refused.value)
+    assert any(line.startswith(expected) for line in str(on_failure.value).splitlines()), str(on_failure.value)
 
 
 def test_operations_come_as_often_as_their_weights_say_and_a_seed_repeats_them() -> None:
@@ -131,7 +131,7 @@ def test_a_conditional_update_holds_only_if_nobody_changed_what_was_seen() -> No
     one = generator(named("mixed").model_copy(update={"records": 3}))
     first = request_of(one, "conditional_update")
     assert first.body["ConditionExpression"] == "attribute_exists(pk)"
-    one.refused(first, CONDITION_FAILED, {"Item": {"rev": {"N": "41"}}})
+    one.on_failure(first, CONDITION_FAILED, {"Item": {"rev": {"N": "41"}}})
     later = (request_of(one, "conditional_update") for _ in range(500))
     again = next(request for request in later if request.updates == first.updates)
     assert again.body["ConditionExpression"] == "rev = :seen"
