@@ -135,7 +135,7 @@ class Run:
         target = self._target
         target.start()
         self.live.phase = "waiting for the cluster to become healthy"
-        target.wait_whole(HEALTHY_TIMEOUT_S)
+        target.wait_healthy(HEALTHY_TIMEOUT_S)
         self._cluster = _describe(target)
         self._load = WorkloadRunner(
             target, self._scenario.workload, self._seed, self._log, encrypts_all=self._scenario.encrypts_all
@@ -165,7 +165,7 @@ class Run:
         if self._locks is not None:
             self._locks.stop()
         self.live.phase = "checking the client history"
-        target.wait_whole(HEALTHY_TIMEOUT_S)
+        target.wait_healthy(HEALTHY_TIMEOUT_S)
         self._collect_exits()
         self._verdicts += self._load.check()
         self._verdicts += [

@@ -86,7 +86,7 @@ class Writer:
 def catch_up(target: LocalTarget, writes: int) -> tuple[float, float, float, bool]:
     """(seconds of writing, seconds until the node answered, seconds until it had caught up, a snapshot was needed)."""
     make_table(target)
-    target.wait_whole(HEALTHY_TIMEOUT_S)
+    target.wait_healthy(HEALTHY_TIMEOUT_S)
     target.kill([VICTIM])
     address = target.http_address("r1")
     began_s = time.monotonic()

@@ -49,7 +49,7 @@ class Target(Protocol):
     def start(self) -> None:
         """Start everything and wait until it serves. Raises TargetError."""
 
-    def wait_whole(self, timeout_s: float) -> None:
+    def wait_healthy(self, timeout_s: float) -> None:
         """Until every process serves, every partition has a leader and no replica lags. Raises TargetError."""
 
     def close(self) -> None:

@@ -130,7 +130,7 @@ class ComposeTarget:
             self._exit_watcher = ExitWatcher(self.name)
             self._await("the cluster is ready", lambda: self._is_healthy(allow_lag=True), START_TIMEOUT_S)
 
-    def wait_whole(self, timeout_s: float) -> None:
+    def wait_healthy(self, timeout_s: float) -> None:
         """Until every process serves, every partition has a leader and no replica lags."""
         self._await("all processes are ready and all replicas have caught up", self._is_healthy, timeout_s)
 

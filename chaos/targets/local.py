@@ -61,7 +61,7 @@ class LocalTarget:
             raise TargetError(str(error)) from error
         self._track([member.name for member in self.members])
 
-    def wait_whole(self, timeout_s: float) -> None:
+    def wait_healthy(self, timeout_s: float) -> None:
         """Until every process serves, every partition has a leader and no replica lags."""
         # This updates the cluster's record of its nodes, which may still list removed ones.
         self._call(self._cluster.layout)

@@ -39,11 +39,11 @@ class RegionsTarget(LocalTarget):
         for other in self.others.values():
             other.start()
 
-    def wait_whole(self, timeout_s: float) -> None:
+    def wait_healthy(self, timeout_s: float) -> None:
         """Until each region is whole by itself."""
-        super().wait_whole(timeout_s)
+        super().wait_healthy(timeout_s)
         for other in self.others.values():
-            other.wait_whole(timeout_s)
+            other.wait_healthy(timeout_s)
 
     def close(self) -> None:
         """Close every region, also when one fails to."""

@@ -71,7 +71,7 @@ def test_throttling_is_counted_on_each_side_of_the_split_of_the_hot_partition():
 )
 def test_the_throttling_must_exist_before_the_split_and_end_after_it(measured, missed):
     wanted = scenario.Expectations(throttled_percent_after_split=2)
-    judged = expect.evaluate(wanted, expect.Measurements(converged_s=0, relief=measured))
+    judged = expect.evaluate(wanted, expect.Measurements(converged_s=0, hot_writes=measured))
     assert [one.category for one in judged if not one.held] == missed
 
 

@@ -89,7 +89,7 @@ def test_clients_of_the_one_port_do_without_a_router(
             containers.start_process(router)
         else:
             containers.resume(router)
-    containers.wait_whole(60)
+    containers.wait_healthy(60)
     wait_until(lambda: servers_up(containers) == 2, timeout_s=30, what="the balancer uses both routers again")
 
 
@@ -105,7 +105,7 @@ def test_a_router_that_is_cut_off_with_its_az_gets_no_clients(containers: Compos
             once.close()
     finally:
         containers.join_az("az-a")
-    containers.wait_whole(60)
+    containers.wait_healthy(60)
 
 
 def servers_up(containers: ComposeTarget) -> float:

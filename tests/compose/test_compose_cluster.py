@@ -66,7 +66,7 @@ def test_an_encrypted_table_needs_no_setup_and_survives_a_restart(containers: Co
     one.put_item(TableName="encrypted", Item={"pk": {"S": "a"}})
     containers.kill(["n1"])
     containers.start_process("n1")
-    containers.wait_whole(WHOLE_TIMEOUT_S)
+    containers.wait_healthy(WHOLE_TIMEOUT_S)
     assert other.describe_table(TableName="encrypted")["Table"]["SSEDescription"]["Status"] == "ENABLED"
     assert other.scan(TableName="encrypted", ConsistentRead=True)["Items"] == [{"pk": {"S": "a"}}]
     mode = docker("exec", containers.container("n1"), "stat", "--format=%a %u", "/var/lib/trizone-keys/root.key")
@@ -110,7 +110,7 @@ def under_load(
             timeout_s=60,
             what="every key is written again",
         )
-    containers.wait_whole(WHOLE_TIMEOUT_S)
+    containers.wait_healthy(WHOLE_TIMEOUT_S)
     with HttpConnection(*address) as http:
         load.check_final(http)
     say(str(load.report()))
@@ -175,7 +175,7 @@ def test_a_container_that_is_stopped_hands_over(containers: ComposeTarget, table
     assert '"event":"node_drained"' in containers.log_text("n1")
     assert containers.ended() == []
     containers.start_process("n1")
-    containers.wait_whole(WHOLE_TIMEOUT_S)
+    containers.wait_healthy(WHOLE_TIMEOUT_S)
 
 
 def test_an_end_that_nobody_asked_for_is_told_once(containers: ComposeTarget) -> None:
@@ -184,7 +184,7 @@ def test_an_end_that_nobody_asked_for_is_told_once(containers: ComposeTarget) ->
     assert told == [ProcessExit("r2", -9)]
     assert containers.ended() == []
     containers.start_process("r2")
-    containers.wait_whole(WHOLE_TIMEOUT_S)
+    containers.wait_healthy(WHOLE_TIMEOUT_S)
 
 
 def test_the_image_knows_the_streams_service(containers: ComposeTarget) -> None:
