@@ -43,7 +43,7 @@ def shared_table(
         wall_s=lambda: scene.clients.routers[ROUTERS[0]].clock.wall_ms() / 1000,
         sleep=asyncio.sleep,
         gather=asyncio.gather,
-        draw=random.Random(f"{scene.world.seed}/features"),
+        rng=random.Random(f"{scene.world.seed}/features"),
         patience_s=_PATIENCE_S,
     )
 

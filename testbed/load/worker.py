@@ -55,12 +55,12 @@ class Worker:
     async def load(self) -> None:
         """Write this worker's share of the first items."""
         config = self._config
-        loading = InitialLoader(self._driver, self._table, now)
+        loader = InitialLoader(self._driver, self._table, now)
         numbers = iter(range(config.worker, config.workload.records, config.workers))
-        task = asyncio.create_task(loading.run(self._generator, numbers, once=bool(config.ledger_file)))
+        task = asyncio.create_task(loader.run(self._generator, numbers, once=bool(config.ledger_file)))
         while not task.done():
             await asyncio.wait((task,), timeout=REPORT_S)
-            send_event("loading", items=loading.written, throttled=loading.was_throttled)
+            send_event("loading", items=loader.written, throttled=loader.was_throttled)
         try:
             task.result()
         except LoadingFailed as error:

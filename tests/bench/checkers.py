@@ -34,12 +34,10 @@ CASES = {
 def measured(name: str, histories: list[list[Call]], *, by_search: bool = False) -> None:
     """Judge all and print calls/s and verdicts."""
     began = time.perf_counter()
-    judgements: list[CheckResult] = [
-        search(calls) if by_search else check_linearizability(calls) for calls in histories
-    ]
+    results: list[CheckResult] = [search(calls) if by_search else check_linearizability(calls) for calls in histories]
     seconds = time.perf_counter() - began
     calls = sum(map(len, histories))
-    verdicts = Counter(judgement.verdict.name for judgement in judgements)
+    verdicts = Counter(result.verdict.name for result in results)
     print(f"{name:62} {calls:7} calls {seconds:7.2f} s {calls / seconds:9.0f} calls/s  {dict(verdicts)}", flush=True)
 
 
