@@ -1,4 +1,4 @@
-"""The time for deletions that cannot be undone, which must not depend on one machine's clock."""
+"""Provides the time for irreversible deletions, which must not depend on one machine's clock."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Final
 
 from services.jobs.cluster import Cluster
 
-# Asks the partitions for their time alone.
+# With this stream id, the partitions report only their time.
 _NO_RECORDING: Final = 0
 
 
@@ -16,10 +16,10 @@ async def _time_of_nodes_ms(cluster: Cluster) -> int:
 
 
 async def agreed_time_ms(cluster: Cluster) -> int:
-    """A time that both this machine and the nodes have reached."""
+    """Return a time that both this machine and the nodes have reached."""
     return min(await _time_of_nodes_ms(cluster), cluster.steady_clock.wall_ms())
 
 
 async def latest_time_ms(cluster: Cluster) -> int:
-    """The start of a waiting period, which must not be shortened by a clock that is behind."""
+    """Return the later of the nodes' and this machine's time, so that a slow clock cannot shorten a waiting period."""
     return max(await _time_of_nodes_ms(cluster), cluster.clock.wall_ms())

@@ -1,4 +1,4 @@
-"""The members with which exports, imports and bulk puts describe a bucket: its owner and its encryption. Pure."""
+"""Handles the bucket owner and encryption members of export, import and bulk put requests. Pure."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ def check_bucket(bucket: Json, level: int) -> None:
 
 
 def sse_algorithm(bucket: Json) -> str:
-    """S3SseAlgorithm, which a key alone implies. Empty: the bucket's default encryption applies."""
+    """Return the S3SseAlgorithm, which is KMS if only a key is given. "" means the bucket's default encryption."""
     return str(bucket.get("S3SseAlgorithm", "KMS" if "S3SseKmsKeyId" in bucket else ""))
 
 
 def bucket_options(bucket: Json) -> BucketOptions:
-    """What to pass on to S3."""
+    """Convert a request's bucket members into the options that are sent to S3."""
     owner = bucket.get("S3BucketOwner", "")
-    # The cluster's own account means "the caller's bucket", and no S3 server knows that number.
+    # The cluster's own account means "the caller's bucket". No S3 server would recognize that account id.
     return BucketOptions(
         "" if owner == own_account() else owner, _S3_ALGORITHMS[sse_algorithm(bucket)], bucket.get("S3SseKmsKeyId", "")
     )

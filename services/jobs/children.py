@@ -1,7 +1,7 @@
-"""A child process that cannot outlive this one: a router's worker, a worker's function.
+"""A child process that cannot outlive its parent. Used for a router's worker, and for a worker's functions.
 
-Its standard input is a socket for both directions, at whose end it is to exit. Invariant: the child and its process
-group are killed when this process ends in whatever way, even if the child hangs.
+The child's standard input is a bidirectional socket, and the child should exit at end of file. Invariant: the child and
+its process group are killed when the parent ends for any reason, even if the child hangs.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from runtime.system.lifeline import TiedProcess
 
 
 class Child:
-    """Made in a thread, for starting a program waits for the disk. One that is dropped is killed."""
+    """Starts a child process. This blocks on the disk, so use a thread. Garbage collection kills the child."""
 
     def __init__(self, command: Sequence[str], **options: Any) -> None:
-        """`options` are Popen's. Raises OSError."""
+        """`options` are passed to Popen. Raises OSError."""
         self.channel, theirs = socket.socketpair()
         with theirs:
             self.process = TiedProcess(command, stdin=theirs.fileno(), **options)
@@ -30,8 +30,8 @@ class Child:
         self.channel.setblocking(False)
 
     async def end(self) -> int:
-        """Kill what is left of it; its exit status. Called once."""
-        # Before it is reaped: until then its id is nobody else's.
+        """Kill the child and its process group, and return its exit status. Call this only once."""
+        # Kill before reaping, because the process id cannot be reused until then.
         with suppress(ProcessLookupError, PermissionError):
             os.killpg(self.process.pid, signal.SIGKILL)
         self.channel.close()

@@ -1,6 +1,6 @@
-"""DynamoDB's operations for coroutines in a process that has a router's core.
+"""An in-process DynamoDB client for coroutines, in a router or a worker.
 
-Invariant: a call runs the same operation as any client's; only here can its region be the hidden one.
+Invariant: its calls run the same operations as those of external clients. Only this client can use the system region.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from runtime.pages import Pages
 
 
 class AwaitedCall:
-    """router.operations.call.Call for a coroutine."""
+    """An implementation of router.operations.call.Call whose response can be awaited."""
 
     caller = UNRESTRICTED
     client_write: ClientWrite | None = None
@@ -41,32 +41,32 @@ class AwaitedCall:
         self.response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
     def succeed(self, body: bytes) -> None:
-        """Answer, unless the coroutine was cancelled."""
+        """Set the response, unless the waiting coroutine was cancelled."""
         if not self.response.done():
             self.response.set_result(body)
 
     def fail(self, error: DynamoError) -> None:
-        """The same with an error."""
+        """Set an error as the response, unless the waiting coroutine was cancelled."""
         if not self.response.done():
             self.response.set_exception(error)
 
 
 class LocalClient:
-    """A client without a connection."""
+    """A DynamoDB client that calls the router's operations directly, without a connection."""
 
     def __init__(self, operations: Operations, region: str = SYSTEM_REGION) -> None:
         self._operations = operations
         self._region = region
 
     async def call(self, operation: str, **request: Any) -> Json:
-        """The answer. Raises DynamoError; nothing is tried again here."""
+        """Run an operation and return its response. Raises DynamoError, and does not retry."""
         call = AwaitedCall(target_of(operation), orjson.dumps(request), self._region)
         self._operations.dispatch(call.target, call)
         response: Json = orjson.loads(await call.response or b"{}")
         return response
 
     async def call_now(self, operation: str, **request: Any) -> Json:
-        """Like `call`, but on the table that the copy of the catalog has now, and on no later one of its name."""
+        """Like `call`, but use the table in the current catalog copy, and never a recreated table of the same name."""
         call = AwaitedCall(target_of(operation), orjson.dumps(request), self._region)
         call.catalog_confirmed = True
         self._operations.run_native(operation, call, validator_for(operation).validate(orjson.loads(call.body)))
@@ -74,13 +74,13 @@ class LocalClient:
         return response
 
     async def next_sequence_number(self, stream_arn: str, shard_id: str, now_ms: int) -> int:
-        """A number above all records that the shard's leader has now, and below all later ones. Raises DynamoError."""
+        """Return a sequence number above the shard's existing records and below all future ones. Raises DynamoError."""
         found = await self.call("GetShardIterator", StreamArn=stream_arn, ShardId=shard_id, ShardIteratorType="LATEST")
         iterator = decode_iterator(found["ShardIterator"], now_ms)
         return sequence_number(iterator.position, iterator.place)
 
     async def shards(self, stream_arn: str) -> list[Json]:
-        """All shards of a stream, parents first. Raises DynamoError."""
+        """Return all shards of a stream, parents first. Raises DynamoError."""
         describe = partial(self.call, "DescribeStream", StreamArn=stream_arn)
         pages = Pages(describe, "LastEvaluatedShardId", "StreamDescription")
         return [shard async for page in pages for shard in page["Shards"]]

@@ -1,4 +1,4 @@
-"""The cluster as coroutines in a router or a worker see it. Everything raises DynamoError when it does not answer."""
+"""The cluster as an async API, for a router or a worker. Methods raise DynamoError if the cluster does not respond."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ _Part = TypeVar("_Part")
 
 
 def confirmed_call(region: str = SYSTEM_REGION) -> AwaitedCall:
-    """A call for running parts of an operation after the catalog has been read strongly."""
+    """Return a call for running part of an operation when the catalog has already been read strongly."""
     call = AwaitedCall(b"", b"", region)
     call.catalog_confirmed = True
     return call
 
 
 class PartitionMoved(DynamoError):
-    """A partition has split since the caller looked at the map, which now shows the split. Nothing happened."""
+    """The partition has split since the caller read the map, which now shows the split. The operation had no effect."""
 
     def __init__(self) -> None:
         error = failure_error(Failure.MOVED)
@@ -107,29 +107,29 @@ class Cluster:
         return part
 
     def new_id(self) -> str:
-        """The end of a new ARN. Ids sort by their time."""
+        """Return a new id for the end of an ARN. Ids sort by creation time."""
         return f"{self.clock.wall_ms():014}-{self.services.new_uuid()[:8]}"
 
     async def confirm(self) -> None:
-        """Return when `copy` has all that the catalog had at the call."""
+        """Read the catalog strongly: wait until `copy` includes every change committed before this call."""
         call = confirmed_call()
         self._reader.confirm(lambda error: call.succeed(b"") if error is None else call.fail(error))
         await call.response
 
     def authorize_again(self, call: Call, request: Json) -> None:
-        """A table can be replaced while a task waits. Call this before a lookup, with no await in between."""
+        """Repeat authorization, as the table may have been replaced. Do not await between this and the lookup."""
         if call.caller.is_checked:
             self.services.authorize(operation_of(call), call, request)
 
     async def wait_for(self, is_met: Callable[[], bool], timeout_ms: int) -> None:
-        """Return when `copy` meets a condition, or the time is over."""
+        """Wait until `is_met` returns true after a change of `copy`, or until the timeout."""
         ended = asyncio.Event()
         deadline_s = self.clock.monotonic() + timeout_ms / 1000
         self.copy.watch(lambda _tables: is_met(), lambda _in_time: ended.set(), deadline_s)
         await ended.wait()
 
     async def command(self, command: catalog_pb2.CatalogCommand) -> catalog_pb2.CatalogResult:
-        """The verdict on a command that may be repeated."""
+        """Submit an idempotent catalog command, wait for `copy` to catch up, and return the command's result."""
         call = confirmed_call()
         submit_command(self.services, call, command, lambda one: call.succeed(one.SerializeToString()), idempotent=True)
         result = catalog_pb2.CatalogResult.FromString(await call.response)
@@ -137,7 +137,7 @@ class Cluster:
         return result
 
     async def change_table(self, table: TableInfo, plan: ChangePlanner) -> None:
-        """Carry out a plan on this table, and on no later one of its name."""
+        """Apply a plan to this table. Fails if the table was deleted, even if another one now has its name."""
 
         def plan_for_same(now: TableInfo) -> TableChange | None:
             if now.table_id != table.table_id:
@@ -160,9 +160,9 @@ class Cluster:
         prefers_leader: bool = False,
         splits: int = 0,
     ) -> asyncio.Future[bytes]:
-        """Send an operation to a partition; the `item` of its result. Raises PartitionMoved.
+        """Send an operation to a partition. The future yields the result's `item`, or raises PartitionMoved.
 
-        An operation for a whole partition needs `splits`, from the map by which the caller chose its partitions.
+        An operation on a whole partition needs `splits`, from the map that the caller used to choose its partitions.
         """
         operation = _AwaitedOperation(kind, partition, table_id, key)
         operation.item, operation.issued_at, operation.prefers_leader = item, issued_at, prefers_leader
@@ -173,7 +173,7 @@ class Cluster:
 
     @property
     def partition_map(self) -> PartitionMap:
-        """The newest map. There is one as soon as any table is known."""
+        """The newest partition map. It is available as soon as any table is known."""
         partition_map = self.copy.partition_map
         assert partition_map is not None, "a table and the map come from the same catalog"
         return partition_map
@@ -181,18 +181,18 @@ class Cluster:
     async def submit_to_all(
         self, kind: int, table_id: int, item: bytes = b"", *, issued_at: int = 0
     ) -> dict[int, bytes]:
-        """Send a repeatable operation to every partition. The answers cover the ring once, with parents first."""
+        """Send an idempotent operation to every partition. The responses cover the ring once, parents first."""
         while True:
             splits = self.partition_map.splits
             pending = [
                 self.submit(kind, one, table_id, item, issued_at=issued_at, splits=splits[one]) for one in splits
             ]
-            # Each further round follows a split, and the number of partitions is limited.
+            # The loop ends, because each retry follows a split and the number of partitions is limited.
             with contextlib.suppress(PartitionMoved):
                 return dict(zip(splits, await asyncio.gather(*pending), strict=True))
 
     async def recording_states(self, stream_id: int) -> dict[int, data_pb2.RecordingState]:
-        """By partition, as their leaders say it."""
+        """Return each partition's state for a recording, as reported by its leader."""
         responses = await self.submit_to_all(data_pb2.RECORDING_STATE, stream_id)
         return {partition: data_pb2.RecordingState.FromString(response) for partition, response in responses.items()}
 

@@ -1,4 +1,4 @@
-"""What a worker passes to every job."""
+"""The context that a worker passes to every job."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Context:
     """The cluster, the data directory and the job list, as seen by one worker."""
 
     def __init__(self, cluster: Cluster, folder: Path, router_id: str, router: RouterChannel | None = None) -> None:
-        """`router` is given only if fault injection is enabled."""
+        """`router` is set only if fault injection is enabled."""
         self.router = router
         self.cluster = cluster
         self.folder = folder
@@ -47,7 +47,7 @@ class Context:
         self.client, self.jobs = cluster.client, cluster.jobs
 
     def with_threads(self, threads_max: int) -> Context:
-        """A copy whose users together occupy at most this many of the worker's threads."""
+        """Return a copy whose users together occupy at most this many of the worker's threads."""
         free = asyncio.Semaphore(threads_max)
 
         async def offload(work: Callable[..., T], /, *arguments: Any) -> T:

@@ -1,11 +1,9 @@
-"""How a worker tells its router about deliveries to stream functions, if fault injection is enabled.
+"""Lets a worker report deliveries to stream functions to its router, if fault injection is enabled.
 
-Each report is a line of JSON on a socket of their own. The router (services.interception.deliveries) responds to a
-report that `may_repeat` with one byte. After REPEAT, the worker owes it the report of the duplicate, or an empty line
-if it made none.
-
-Invariant: only a delivery that has succeeded waits for the router, for at most RESPONSE_TIMEOUT_S. After such a timeout
-none waits until the router responds again.
+Each report is a line of JSON on a dedicated socket. If the report has `may_repeat` set, the router responds with one
+byte. After REPEAT, the worker must send the report of the duplicate, or an empty line if it made none.
+Invariant: only a successful delivery waits for the router, for at most RESPONSE_TIMEOUT_S. After a timeout, no delivery
+waits until the router responds again.
 """
 
 from __future__ import annotations
@@ -19,7 +17,7 @@ import orjson
 REPEAT: Final = b"+"
 CONTINUE: Final = b"-"
 RESPONSE_TIMEOUT_S: Final = 2.0
-# While the router leaves this much unread, further deliveries are not reported.
+# Deliveries are not reported while more than this many bytes are waiting for the router to read them.
 UNREAD_BYTES_MAX: Final = 1024 * 1024
 
 
@@ -59,7 +57,10 @@ class RouterChannel(asyncio.Protocol):
                 self.end_duplicate(None)
 
     async def report(self, report: DeliveryReport) -> bool:
-        """Whether to deliver the batch again, and then call `end_duplicate`. Suspends only if it `may_repeat`."""
+        """Send a report, and return whether to deliver the batch again. If so, the caller must call `end_duplicate`.
+
+        Suspends only if `report.may_repeat` is set.
+        """
         if self._transport.is_closing() or self._transport.get_write_buffer_size() > UNREAD_BYTES_MAX:
             return False
         report = report._replace(may_repeat=report.may_repeat and not self._is_overdue)
@@ -78,7 +79,7 @@ class RouterChannel(asyncio.Protocol):
         return not decision.cancelled() and decision.result()
 
     def end_duplicate(self, report: DeliveryReport | None) -> None:
-        """`report` is None if the duplicate was given up."""
+        """Report the duplicate delivery. `report` is None if the duplicate was abandoned."""
         if not self._transport.is_closing():
             self._write(report)
 

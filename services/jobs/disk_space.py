@@ -17,7 +17,7 @@ RETRY_S: Final = 0.5
 
 
 async def wait_for_space(cluster: Cluster, job: Job) -> None:
-    """Return when the next batch may be written. The caller cancels this along with the job."""
+    """Wait until the next batch may be written. Has no timeout, so the caller must cancel it with the job."""
     problem = ""
     try:
         while cluster.copy.level >= DISK_SPACE_LEVEL:

@@ -12,7 +12,7 @@ from runtime.tasks import TaskOwner
 from services.jobs.cluster import Cluster, Handler, RegionHandler
 from services.jobs.kinds import Kind
 
-# Is offered a request with its method and path; returns whether it will respond.
+# Receives a request with its method and path, and returns whether it will handle the request.
 RestHandler = Callable[[Exchange, bytes, bytes], bool]
 
 
@@ -27,10 +27,10 @@ class Feature:
     operations: Mapping[str, Run] = field(default_factory=dict)
     # Operations that are rejected until the cluster has reached this level.
     levels: Mapping[str, int] = field(default_factory=dict)
-    # What other regions may call, by the name on the wire.
+    # The methods that other regions may call, keyed by their name on the wire.
     region_methods: Mapping[str, RegionHandler] = field(default_factory=dict)
-    # Builds the handler for HTTP paths other than `/`, and for the X-Amz-Target of another service than DynamoDB.
-    # The path argument is the cluster's data directory.
+    # Builds the handler for HTTP paths other than `/`, and for the X-Amz-Target of services other than DynamoDB. The
+    # path argument is the cluster's data directory.
     rest_api: Callable[[Cluster, Path, TaskOwner], RestHandler] | None = None
     # Classes of which every process has one instance, available as `Cluster.part`. They are created in the order of
     # `server.features.FEATURES`, so a constructor can use the parts before it.

@@ -18,15 +18,15 @@ ACTIVATION_S_MAX: Final = 10.0
 async def create_hidden_table(
     client: LocalClient, copy: CatalogCopy, now_s: Callable[[], float], name: str, keys: Mapping[str, str]
 ) -> None:
-    """Return once the table is active. `keys` maps its partition key and its sort key to their types.
+    """Create a table if necessary, and wait until it is active. Raises DynamoError.
 
-    Raises DynamoError.
+    `keys` maps the names of the partition key and the sort key to their types.
     """
     place = SYSTEM_REGION, name
     if place in copy.tables.active:
         return
     if copy.level < STREAMS_LEVEL:
-        # Older routers would let clients at the table.
+        # Older routers would let clients access the table.
         raise service_unavailable(needs_finished_upgrade("Background jobs"))
     try:
         await client.call(

@@ -36,7 +36,7 @@ _NAME_CHARACTERS_MAX: Final = 100
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JsonService:
     name: str
-    # What precedes the operation's name in X-Amz-Target.
+    # The text that precedes the operation's name in X-Amz-Target.
     target_prefix: bytes
     internal_error_code: str
     # Takes the caller, the region, the operation's name and the body. Returns the response, or raises DynamoError.
@@ -62,7 +62,7 @@ def parse_body(service: Service, operation: str, body: bytes) -> Json:
 
 
 def read_body(shape: Shape, body: bytes) -> Json:
-    """A request whose members have the right types. Raises SerializationException."""
+    """Parse a JSON body, and check the types of its members. Raises SerializationException."""
     try:
         given = orjson.loads(body or b"{}")
     except ValueError:
@@ -77,7 +77,6 @@ def read_body(shape: Shape, body: bytes) -> Json:
 
 
 def check_constraints(shape: Shape, request: Json) -> None:
-    """Raises ValidationException."""
     if found := violations(shape, request):
         raise violation_error(found)
 
@@ -113,14 +112,14 @@ class CallRunner:
 
 
 class JsonEndpoint:
-    """A service with another protocol overrides `operation_of`, `serve` and `fail`."""
+    """Serves one AWS JSON service. For another protocol, override `operation_of`, `serve` and `fail`."""
 
     def __init__(self, service: JsonService, tasks: TaskOwner) -> None:
         self.service = service
         self._calls = CallRunner(service.name, service.internal_error_code, self.fail, tasks)
 
     def take(self, exchange: Exchange, method: bytes, path: bytes) -> bool:
-        """Start to respond to a request; False if it is not for this service."""
+        """Start handling a request. Returns False if the request is not for this service."""
         service = self.service
         if method != b"POST" or (operation := self.operation_of(path, exchange.target)) is None:
             return False
@@ -134,7 +133,7 @@ class JsonEndpoint:
         return True
 
     def operation_of(self, path: bytes, target: bytes) -> bytes | None:
-        """None if the request is not for this service."""
+        """Return the name of the requested operation, or None if the request is not for this service."""
         prefix = self.service.target_prefix
         return target.removeprefix(prefix) if path == b"/" and target.startswith(prefix) else None
 

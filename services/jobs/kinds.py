@@ -12,12 +12,12 @@ from services.jobs.leases import Lease
 from services.jobs.table import Job
 from topology.settings.cluster import DAY_MS
 
-# How long DynamoDB describes finished exports and imports.
+# How long finished exports and imports can still be described, as in DynamoDB.
 DESCRIBED_MS: Final = 90 * DAY_MS
 
 
 class Declined(Exception):
-    """This worker lacks something that a job needs: it lets go for a while, and another may have it."""
+    """This worker lacks something that the job needs. It releases the lease, so that another worker can take it."""
 
 
 Work = Callable[[Context, Lease], Awaitable[None]]
@@ -25,7 +25,9 @@ Work = Callable[[Context, Lease], Awaitable[None]]
 
 @dataclass(frozen=True, slots=True)
 class UrgentWork:
-    """Short work that a job may need before its turn. It sets `Lease.stopping` to return the job to its queue."""
+    """Short work that a queued job may need before its turn. It sets `Lease.stopping` to return the job to its
+    queue.
+    """
 
     is_due: Callable[[Context, Job], bool]
     run: Work
@@ -33,13 +35,13 @@ class UrgentWork:
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of job."""
+    """Defines how the worker runs and cleans up the jobs of one kind."""
 
-    # Returns when the job is done for good, or soon after `Lease.stopping` is set. May be cancelled at any time.
+    # Returns when the job is finished, or soon after `Lease.stopping` is set. May be cancelled at any time.
     run: Work
-    # Adds and removes jobs that follow from the catalog; it gets those that there are.
+    # Adds and removes jobs to match the catalog. It is called with the existing jobs of this kind.
     follow_catalog: Callable[[Context, list[Job]], Awaitable[None]] | None = None
-    # So long a job stays when it is done; 0: until somebody removes it.
+    # How long a finished job is kept. 0 keeps it until it is removed explicitly.
     kept_ms: int = 0
     # The job is deleted as soon as it is done.
     is_discarded: bool = False
@@ -49,7 +51,7 @@ class Kind:
 
 
 def cancel_on_stop(run: Callable[[Context, Lease], Coroutine[None, None, None]]) -> Work:
-    """Cancel `run` when `Lease.stopping` is set. For work whose saved progress is valid at every `await`."""
+    """Wrap `run` to be cancelled when `Lease.stopping` is set. Its saved progress must be valid at every `await`."""
 
     async def until_stopped(context: Context, lease: Lease) -> None:
         async with asyncio.TaskGroup() as group:
@@ -62,10 +64,10 @@ def cancel_on_stop(run: Callable[[Context, Lease], Coroutine[None, None, None]])
 
 
 def cancellable(run: Work, is_cancelled: Callable[[Context, Job], bool]) -> Kind:
-    """A queued kind of job that users can cancel. A cancelled job ends without waiting for its turn."""
+    """Return a queued kind of job that users can cancel. A cancelled job ends without waiting for its turn."""
 
     async def end(context: Context, lease: Lease) -> None:
-        # An outdated copy of the catalog may lack the job's table only because that is new.
+        # The job's table may be missing from an outdated copy of the catalog only because the table is new.
         await context.cluster.confirm()
         if is_cancelled(context, lease.job):
             await run(context, lease)

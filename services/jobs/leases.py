@@ -1,7 +1,7 @@
-"""The right to work on a job, and the saving of its progress.
+"""Leases, which give one worker the right to run a job and to save its progress.
 
-Invariants: every write of a holder is conditional on the counter that it got, so a deposed one changes nothing; a
-holder that cannot renew gives up before another may take over; no two machines' clocks are compared.
+Invariants: every write of a holder is conditional on its lease counter, so a deposed holder changes nothing. A holder
+that cannot renew stops before another worker may take over. Clocks of different machines are never compared.
 """
 
 from __future__ import annotations
@@ -21,18 +21,21 @@ RETRY_S: Final = 0.1
 
 
 class LeaseLost(Exception):
-    """The job was removed, another worker has it, or the cluster did not answer for too long."""
+    """The job was removed, another worker took its lease, or the cluster did not respond for too long."""
 
 
 class LeaseWatch:
-    """Which leases a worker may take. Pure."""
+    """Tracks lease renewals, to decide which leases a worker may take. Pure."""
 
     def __init__(self, owner: str) -> None:
         self._owner = owner
         self._since_s: dict[tuple[str, str, int], float] = {}
 
     def free(self, jobs: Iterable[Job], now_s: float) -> list[Job]:
-        """Those of all `jobs` that nobody else renews. A router has one worker: its predecessor is not waited for."""
+        """Return the jobs whose lease is free or expired. `jobs` must be all unfinished jobs.
+
+        A lease under this router's own name is free, because a router has only one worker at a time.
+        """
         seen = {(job.kind, job.id, job.renewals): job for job in jobs}
         self._since_s = {key: self._since_s.get(key, now_s) for key in seen}
         return [
@@ -41,11 +44,11 @@ class LeaseWatch:
 
 
 class Lease:
-    """The work changes `job.progress` in place; every renewal saves it."""
+    """A worker's lease on a job. The job changes `job.progress` in place, and every renewal saves it."""
 
     def __init__(self, table: JobTable, job: Job, clock: Clock) -> None:
         self.job = job
-        # Asks the work to return at the next point where nothing would have to be done twice.
+        # Asks the job to return at the next point where no work would have to be repeated.
         self.stopping = asyncio.Event()
         self._table = table
         self._clock = clock
@@ -55,7 +58,7 @@ class Lease:
         self._saved = asyncio.Event()
 
     async def take(self, owner: str) -> bool:
-        """False: the job has changed since it was read. Raises DynamoError."""
+        """Try to take the lease. Returns False if the job has changed since it was read. Raises DynamoError."""
         self._until_s = self._clock.monotonic() + HELD_S
         changes = {"owner": owner, "lease_counter": self.job.lease_counter + 1, "started_revision": self.job.revision}
         taken = await self._table.update(self.job, changes | self._renewal(), same=("renewals", "revision"))
@@ -63,17 +66,17 @@ class Lease:
         return taken is not None
 
     def check(self) -> None:
-        """Raises LeaseLost. Called before an effect outside the cluster: this process may have been paused."""
+        """Raise LeaseLost if the lease has expired. Call before external effects: the process may have been paused."""
         if self._clock.monotonic() >= self._until_s:
             raise LeaseLost
 
     async def save(self) -> None:
-        """Return when the progress as it is now is durable. Those who wait share one write."""
+        """Wait until the current progress is durable. Concurrent callers share one write."""
         self._wanted.set()
         await self._saved.wait()
 
     async def keep(self) -> None:
-        """Renew and save until cancelled. Raises LeaseLost."""
+        """Renew the lease and save the progress until cancelled. Raises LeaseLost."""
         while True:
             await take_signal(self._wanted, RENEW_S)
             saved, self._saved = self._saved, asyncio.Event()
@@ -81,7 +84,7 @@ class Lease:
             saved.set()
 
     async def release(self, *, is_done: bool) -> None:
-        """Save and let go. Raises LeaseLost, DynamoError."""
+        """Save the progress and release the lease. Raises LeaseLost and DynamoError."""
         await self._write("")
         if is_done:
             await self._table.update(self.job, {"is_active": False}, same=("lease_counter", "revision"))
@@ -97,7 +100,7 @@ class Lease:
             changes = {"owner": owner, "progress": self.job.progress, **self._renewal()}
             try:
                 async with asyncio.timeout(self._until_s - sent_s):
-                    # Rising: a write that was given up may still arrive, and must not undo a later one.
+                    # `rising` keeps a timed-out write that arrives late from undoing a later one.
                     written = await self._table.update(self.job, changes, same=("lease_counter",), rising="renewals")
             except (DynamoError, TimeoutError):
                 await asyncio.sleep(RETRY_S)

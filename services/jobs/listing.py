@@ -1,7 +1,7 @@
-"""What exports, imports and bulk operations have in common: client tokens, and lists in pages.
+"""Client tokens and pagination for exports, imports and bulk operations.
 
-Invariants: a token names one job of a kind in a region for eight hours; a page goes on behind the last job that was
-given, whatever has been added or removed since.
+Invariants: a token identifies one job of a kind in a region for eight hours. A page continues after the last job that
+was returned, regardless of which jobs were added or removed since.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from services.jobs.table import Job, JobTable
 
 TOKEN_MS: Final = 8 * 3_600_000
 PAGE_JOBS_MAX: Final = 25
-# The service model wants a NextToken of seven or more groups of 16 hexadecimal digits.
+# The service model requires a NextToken of seven or more groups of 16 hexadecimal digits.
 _SEAL_BYTES: Final = 56
 _GROUP_BYTES: Final = 8
 
@@ -36,7 +36,7 @@ def _digest(value: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class TokenClaim:
-    """The ClientToken of a request. Its job must have `spec_members` in its spec."""
+    """A request's claim on its ClientToken. The job of the request must have `spec_members` in its spec."""
 
     token: str
     parameters: str
@@ -45,18 +45,17 @@ class TokenClaim:
 
     @classmethod
     def of(cls, request: Json, region: str, now_ms: int, conflict_code: str, owner: str = "") -> TokenClaim:
-        """That of a request as it came, before any default is filled in. Each `owner` has tokens of its own."""
+        """Build the claim of a request before any defaults are filled in. Tokens are scoped to their `owner`."""
         scope = [region, owner] if owner else [region]
         token = _digest([*scope, request["ClientToken"]]) if request.get("ClientToken") else ""
         return cls(token, _digest(request), now_ms, conflict_code)
 
     @property
     def spec_members(self) -> Json:
-        """Members for the job's spec."""
         return {"claim": [self.token, self.parameters, self.now_ms]} if self.token else {}
 
     def existing_job(self, jobs: Iterable[Job]) -> Job | None:
-        """The job that this request has begun before. Raises the conflict if another request had the token."""
+        """Return the job that this request already started, or None. Raises if a different request used the token."""
         for job in jobs:
             token, parameters, since_ms = job.spec.get("claim", (None, "", 0))
             if token == self.token and self.now_ms - since_ms < TOKEN_MS:
@@ -67,7 +66,7 @@ class TokenClaim:
         return None
 
     async def add(self, table: JobTable, job: Job, check: Callable[[list[Job]], None] = lambda _others: None) -> Job:
-        """Add `job` as `JobTable.add` does, unless a repeat was faster; the one that counts."""
+        """Add `job` and return it. If a concurrent retry of the request added a job first, return that job instead."""
 
         def check_all(others: list[Job]) -> None:
             if (existing_job := self.existing_job(others)) is not None:
@@ -82,12 +81,12 @@ class TokenClaim:
 
 
 def job_id_in(arn: str) -> str:
-    """The end of an ARN; of any other text too something that can be looked for, and is not found."""
+    """Return the job id at the end of an ARN. For malformed input, the result is safe to look up and matches no job."""
     return arn[-len("01489173575360-b308cd7d") :]
 
 
 def jobs_in(jobs: Iterable[Job], region: str, table_arn: str | None = None) -> list[Job]:
-    """Those of a region's tables, or of one of them."""
+    """Return the jobs of a region's tables, or only of the table `table_arn`."""
     return [
         job
         for job in jobs
@@ -98,7 +97,7 @@ def jobs_in(jobs: Iterable[Job], region: str, table_arn: str | None = None) -> l
 def page_of(
     jobs: Iterable[Job], size: int | None, next_token: str | None, order: Callable[[Job], str] = lambda job: job.id
 ) -> tuple[list[Job], Json]:
-    """A page in descending `order`, so the newest first, and the answer's NextToken member if more follow."""
+    """Return a page in descending `order` (newest first), and the response's NextToken member if more jobs follow."""
     after = None if next_token is None else _place_of(next_token)
     page, has_more = page_after(jobs, order, after, size or PAGE_JOBS_MAX, descending=True)
     return page, {"NextToken": _token_of(order(page[-1]))} if has_more else {}

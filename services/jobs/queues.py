@@ -13,19 +13,19 @@ from typing import Final, NamedTuple
 
 from services.jobs.table import Job
 
-# For each lane of each worker.
+# The limit for each lane of each worker.
 RUNNING_MAX: Final = 4
 
 
 class Lane(NamedTuple):
-    """Where a job runs. The urgent lane is for short work that cannot wait for the job's turn, such as cancelling."""
+    """A pool of running jobs of one kind. The urgent lane is for short work that cannot wait, such as cancelling."""
 
     kind: str
     is_urgent: bool = False
 
 
 def admit(waiting: Iterable[Job], running: Iterable[Lane], is_urgent: Callable[[Job], bool]) -> list[tuple[Job, Lane]]:
-    """The jobs to start now, each with its lane."""
+    """Return the jobs to start now, each with its lane."""
     counts, admitted = Counter(running), []
     for job in sorted(waiting, key=_waiting_since):
         for lane in (Lane(job.kind), Lane(job.kind, is_urgent=True)):
@@ -37,5 +37,5 @@ def admit(waiting: Iterable[Job], running: Iterable[Lane], is_urgent: Callable[[
 
 
 def _waiting_since(job: Job) -> str:
-    """An id begins with the job's creation time. A job that has run before goes to the end of the queue."""
+    """Return the sort key: the creation time (the start of the id), or the last renewal if the job has run before."""
     return max(job.id, f"{job.renewed_at_ms:014}")

@@ -1,7 +1,6 @@
 """Keeps a router's worker (`python -m services`) running while there may be work.
 
-Owned by server.router_process. Invariant: without work there is no process and no timer; the catalog tells when to look
-again.
+Invariant: without work, there is no worker process and no timer. A change of the catalog triggers the next check.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ STOP_S_MAX: Final = 3.0
 
 
 def work_indicators(copy: CatalogCopy) -> list[int]:
-    """Empty where there never was work, and different whenever there may be new work."""
+    """Return a list that changes whenever there may be new work, and is empty if there has never been any."""
     table = copy.tables.find(SYSTEM_REGION, TABLE)
     hidden = [stream.stream_id for stream in copy.streams.values() if stream.consumer] + list(jobs_in_catalog(copy))
     hidden += [one.table_id for one in copy.tables.by_id.values() if one.has_plaintext_archive]
@@ -45,10 +44,10 @@ class WorkerSupervisor:
         options: Callable[[], list[str]],
         serve_reports: Callable[[socket.socket], Coroutine[None, None, None]] | None = None,
     ) -> None:
-        """`options` returns the further arguments for the next worker.
+        """`options` returns additional command line arguments for the next worker.
 
-        `serve_reports` reads a worker's reports of deliveries to the end, and closes the socket. Without it, workers
-        make none.
+        `serve_reports` reads a worker's delivery reports until end of file, and closes the socket. Without it, workers
+        send no reports.
         """
         self._options = options
         self._serve_reports = serve_reports
@@ -58,7 +57,7 @@ class WorkerSupervisor:
         copy.listeners.append(self._changed.set)
 
     async def run(self) -> None:
-        """Until it is cancelled; then the worker has a moment to save its progress."""
+        """Run workers as needed until cancelled. The current worker then has STOP_S_MAX to save its progress."""
         loop = asyncio.get_running_loop()
         done: list[int] = []
         pause_s = RESTART_PAUSE_S_MIN
@@ -73,7 +72,7 @@ class WorkerSupervisor:
                 await asyncio.sleep(pause_s)
                 pause_s = min(2 * pause_s, RESTART_PAUSE_S_MAX)
             else:
-                # Work that came while the worker was leaving needs a new one.
+                # Work that arrived while the worker was exiting needs a new worker.
                 done = work_indicators(self._copy) if version >= self._copy.version else indicators
 
     async def _run_reporting_worker(self) -> int | None:
@@ -92,7 +91,7 @@ class WorkerSupervisor:
         return version
 
     async def _run_worker(self, reports: Sequence[int] = ()) -> int | None:
-        """The catalog version at which it found nothing to do; None: it ended for another reason."""
+        """Run one worker. Return the catalog version at which it went idle, or None if it exited for another reason."""
         loop = asyncio.get_running_loop()
         command = [*self._command, *self._options(), *(f"--reports={descriptor}" for descriptor in reports)]
         try:

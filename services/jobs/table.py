@@ -1,7 +1,7 @@
-"""Jobs as items of a hidden table: what is asked for, who works on it, and how far it has come.
+"""Stores each job as one item of a hidden table, with its spec, its lease and its progress.
 
-Routers write `spec`, the holder of the lease writes `progress`. Invariants: the table is made with the first job; every
-write is conditional; spec, lease and progress are one item, so deleting a job fences its worker and leaves nothing.
+Routers write `spec`, and the lease holder writes `progress`. The table is created with the first job. Invariants: every
+update is conditional. Because a job is one item, deleting it fences its worker and leaves nothing behind.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ from services.jobs.hidden_tables import create_hidden_table
 from topology.catalog.tables import JOBS_TABLE
 
 TABLE: Final = JOBS_TABLE
-# A lease that was not renewed for so long may be taken.
+# A lease that has not been renewed for this long may be taken by another worker.
 LEASE_S: Final = 10.0
-# By then another worker should have taken it.
+# By this time after the last renewal, another worker should have taken over the job.
 ABANDONED_AFTER_MS: Final = 30_000
 ADD_ATTEMPTS_MAX: Final = 20
 ADD_PAUSE_MS_MAX: Final = 50
@@ -42,40 +42,39 @@ class Job:
     spec: Json
     progress: Json = field(default_factory=dict)
     is_active: bool = True
-    # Grows with every change of what is asked for; the second is the one that a worker began with last.
+    # `revision` increases with every requested change. `started_revision` is the one that a worker last started with.
     revision: int = 1
     started_revision: int = 0
-    # The router whose worker holds the lease; the counter grows with every new holder, `renewals` with every write.
+    # `owner` is the router whose worker holds the lease. `lease_counter` counts holders, and `renewals` their writes.
     owner: str = ""
     lease_counter: int = 0
     renewals: int = 0
     renewed_at_ms: int = 0
 
     def problem(self, now_ms: int, *, may_be_queued: bool = True) -> str:
-        """Why it makes no progress, if that is known. A job that waits for its turn has no problem."""
+        """Return why the job is not making progress, or "". Waiting in a queue is not a problem."""
         is_expected = self.is_active and self.renewed_at_ms > 0 and (bool(self.owner) or not may_be_queued)
         if is_expected and now_ms - self.renewed_at_ms > ABANDONED_AFTER_MS:
             return "no worker is running it"
         return str(self.progress.get("problem", ""))
 
     def for_catalog(self) -> bytes:
-        """A new job as part of a catalog command: workers add it if its router dies before it can."""
+        """Encode a new job for a catalog command, so that a worker can add the job if its router dies first."""
         return orjson.dumps([self.kind, self.id, self.spec, self.progress])
 
     @staticmethod
     def from_catalog(encoded: bytes) -> Job:
-        """The reverse of `for_catalog`."""
         return Job(*orjson.loads(encoded))
 
 
 def jobs_in_catalog(copy: CatalogCopy) -> dict[int, bytes]:
-    """Those that recordings and loading tables wait for, by the ids of these."""
+    """Return the encoded jobs of recordings and loading tables, keyed by stream id or table id."""
     loads = {table.table_id: table.load_job_json for table in copy.tables.by_id.values() if table.load_job_json}
     return loads | {stream.stream_id: stream.job_json for stream in copy.recordings.values()}
 
 
 def begun_jobs(copy: CatalogCopy, kind: str) -> dict[str, Job]:
-    """Those of a kind among them, by their own ids. After a failed write the table lacks one until a worker adds it."""
+    """Return the catalog's jobs of one kind by job id. The job table may lack them until a worker adds them."""
     jobs = map(Job.from_catalog, jobs_in_catalog(copy).values())
     return {job.id: job for job in jobs if job.kind == kind}
 
@@ -103,14 +102,14 @@ def _item(**plain: Any) -> Json:
 
 
 def _job(item: Json) -> Job:
-    # Attributes that a later program has added are left alone.
+    # Ignore attributes that a newer version has added.
     known = {name: one for name, one in item.items() if name in Job.__dataclass_fields__}
     plain: Json = {name: int(one["N"]) if "N" in one else one.get("S", one.get("BOOL")) for name, one in known.items()}
     return Job(**plain | {name: orjson.loads(plain[name]) for name in ("spec", "progress")})
 
 
 class JobTable:
-    """Every method raises DynamoError when the cluster does not answer."""
+    """Reads and writes jobs. Every method raises DynamoError if the cluster does not respond."""
 
     def __init__(self, client: LocalClient, copy: CatalogCopy, now_s: Callable[[], float], rng: random.Random) -> None:
         self._rng = rng
@@ -128,7 +127,7 @@ class JobTable:
         return _job(found["Item"]) if "Item" in found else None
 
     async def all_of(self, kind: str, *, unfinished: bool = False) -> list[Job]:
-        """The jobs of a kind, in the order of their ids. `unfinished`: only those that are active or held."""
+        """Return the jobs of a kind in id order. With `unfinished`, return only jobs that are active or leased."""
         jobs: list[Job] = []
         values = {":kind": _value(kind)}
         query: Json = {"KeyConditionExpression": "kind = :kind", "ExpressionAttributeValues": values}
@@ -142,12 +141,12 @@ class JobTable:
         return jobs
 
     async def add(self, job: Job, check: Callable[[list[Job]], None] = lambda _others: None) -> None:
-        """Add a job unless its id is there. `check` may refuse it by raising; it sees all that were added before."""
+        """Add a job unless its id exists. `check` sees all earlier jobs of the kind, and may raise to reject it."""
         await self.create()
         async with self._waking_workers():
             for attempt in range(ADD_ATTEMPTS_MAX):
                 if attempt:
-                    # Of uneven length, or those that have collided would do so again.
+                    # Use a random delay, or callers that have collided would collide again.
                     await asyncio.sleep(self._rng.randrange(ADD_PAUSE_MS_MAX) / 1000)
                 with ignoring("TransactionCanceledException"):
                     await self._add_after_newest(job, check)
@@ -155,7 +154,7 @@ class JobTable:
             raise service_unavailable("Too many jobs are being created concurrently")
 
     async def put(self, job: Job) -> bool:
-        """The same without waking workers: the job is not active, or the catalog tells them of it. False: it exists."""
+        """Add a job without waking workers, for inactive jobs and those in the catalog. Returns False if it exists."""
         await self.create()
         try:
             await self._call("PutItem", Item=_item(**asdict(job)), ConditionExpression="attribute_not_exists(id)")
@@ -166,7 +165,7 @@ class JobTable:
         return True
 
     async def _add_after_newest(self, job: Job, check: Callable[[list[Job]], None]) -> None:
-        # Additions take turns through an item that names the newest one.
+        # Additions are serialized by a conditional write to an item that names the newest job.
         key = _item(kind="newest", id=job.kind)
         newest = (await self._call("GetItem", Key=key, ConsistentRead=True)).get("Item", _item(job=""))
         others = await self.all_of(job.kind)
@@ -182,34 +181,34 @@ class JobTable:
         actions = [{"Put": {"TableName": TABLE, **turn}}, {"Put": {"Item": _item(**asdict(job)), **is_absent}}]
         newest_id = newest["job"]["S"]
         if newest_id not in ("", job.id, *(other.id for other in others)):
-            # Either it was removed, or its transaction has not been applied in its partition yet: a Query does not
-            # wait for that. In the second case this check cancels, and the next attempt sees the job.
+            # The newest job was either removed, or its transaction is not yet applied in its partition, which a Query
+            # does not wait for. In the second case this check fails, and the next attempt sees the job.
             actions.append({"ConditionCheck": {"Key": _item(kind=job.kind, id=newest_id), **is_absent}})
         await self._client.call("TransactWriteItems", TransactItems=actions)
 
     async def revise(self, job: Job, spec: Json, *, is_active: bool) -> Job | None:
-        """Ask for something else; None: it was changed or removed since `job` was read."""
+        """Replace a job's spec. Returns None if the job was revised or removed since it was read."""
         async with self._waking_workers():
             changes = {"spec": spec, "is_active": is_active, "revision": job.revision + 1}
             return await self.update(job, changes, same=("revision",))
 
     async def deactivate(self, jobs: list[Job]) -> None:
-        """Ask the workers to stop these jobs. One that was changed since it was read is left alone."""
+        """Ask the workers to stop these jobs. Skips any job that was revised since it was read."""
         for job in jobs:
             await self.update(job, {"is_active": False, "revision": job.revision + 1}, same=("revision",))
         await self._touch()
 
     async def wake(self, kind: str) -> None:
-        """Start or restart the only job of a kind, which has the kind as its id."""
+        """Start or restart the singleton job of a kind, whose id is the name of the kind."""
         job = await self.get(kind, kind)
         if job is None:
             job = Job(kind, kind, {})
             await self.put(job)
-        # If another request revises it first, the job restarts after the caller's changes too.
+        # Losing to a concurrent revision is fine, because that also restarts the job after the caller's changes.
         await self.revise(job, {}, is_active=True)
 
     async def update(self, job: Job, changes: Json, *, same: tuple[str, ...], rising: str = "") -> Job | None:
-        """Change fields if those in `same` are as in `job` and the field `rising` grows; else None."""
+        """Apply `changes` if the fields in `same` are unchanged and `rising` increases. Return the new job, or None."""
         expected = {name: {"Value": _value(getattr(job, name))} for name in same}
         below: Json = {}
         if rising:
@@ -226,19 +225,19 @@ class JobTable:
         return _job(response["Attributes"]) if response else None
 
     async def remove(self, job: Job) -> None:
-        """Delete a job."""
+        """Delete a job and wake the workers, so that its lease holder stops."""
         async with self._waking_workers():
             await self.discard(job)
 
     async def discard(self, job: Job) -> None:
-        """Delete a job that nobody has to stop working on."""
+        """Delete a job without waking workers. Use this only if no worker has to be stopped."""
         await self._call("DeleteItem", Key=_item(kind=job.kind, id=job.id))
 
     @asynccontextmanager
     async def _waking_workers(self) -> AsyncIterator[None]:
-        """Change the table's revision, which the catalog brings to every router: nobody has to poll for work.
+        """Wake the workers by changing the job table's revision, which the catalog sends to every router.
 
-        Before the write too, for this process may die behind it.
+        This avoids polling for work. It is also done before the write, because this process may die right after it.
         """
         await self._touch()
         yield
@@ -247,10 +246,10 @@ class JobTable:
 
     async def _touch(self) -> None:
         tags = [{"Key": "changed", "Value": self._rng.randbytes(8).hex()}]
-        # In use: others have changed the revision meanwhile.
+        # ResourceInUseException means that another caller has just changed the revision, which is enough.
         with ignoring("ResourceInUseException"):
             await self._client.call("TagResource", ResourceArn=table_arn(SYSTEM_REGION, TABLE), Tags=tags)
 
     async def create(self) -> None:
-        """Make the table unless it is there."""
+        """Create the job table unless it exists."""
         await create_hidden_table(self._client, self._copy, self._now_s, TABLE, {"kind": "S", "id": "S"})

@@ -8,12 +8,12 @@ INDEX_MEMBERS = ("LocalSecondaryIndexes", "GlobalSecondaryIndexes")
 
 
 def picked(source: Json, *names: str) -> Json:
-    """Those of these members that it has."""
+    """Return a dictionary with those of the named members that `source` has."""
     return {name: source[name] for name in names if name in source}
 
 
 def throughput_of(described: Json) -> Json:
-    """Of the description of a table or an index, as a request says it."""
+    """Return the throughput members of a table or index description, in the form of a request."""
     found = picked(described, "ProvisionedThroughput", "OnDemandThroughput")
     if units := found.get("ProvisionedThroughput"):
         found["ProvisionedThroughput"] = picked(units, "ReadCapacityUnits", "WriteCapacityUnits")
@@ -21,6 +21,6 @@ def throughput_of(described: Json) -> Json:
 
 
 def indexes_of(table: Json, member: str) -> list[Json]:
-    """Those of a table's description that are to stay, as a request says them."""
+    """Return the indexes under `member` that are not being deleted, in the form of a request."""
     staying = [index for index in table.get(member, ()) if index.get("IndexStatus") != "DELETING"]
     return [picked(index, "IndexName", "KeySchema", "Projection") | throughput_of(index) for index in staying]

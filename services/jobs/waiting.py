@@ -1,4 +1,4 @@
-"""Waiting for a signal or for slow work, but not for ever."""
+"""Helpers that wait for an event or for slow work, with a timeout or a periodic check."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ CHECK_S: Final = 0.25
 
 
 async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> None:
-    """Return when the event is set or the time is over."""
+    """Wait until the event is set or the timeout expires."""
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             await event.wait()
 
 
 async def take_signal(event: asyncio.Event, timeout_s: float | None) -> None:
-    """The same, and clear it."""
+    """Wait until the event is set or the timeout expires, then clear the event."""
     await wait_for_event(event, timeout_s)
     event.clear()
 

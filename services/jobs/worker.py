@@ -1,7 +1,7 @@
-"""Finds jobs, leases them and runs them, whatever their kind.
+"""The worker loop, which finds, leases and runs jobs of every kind.
 
-Invariants: work runs only under a lease; a job that fails is begun again from its saved progress and harms no other;
-long-lived jobs (triggers, recovery, replication) never wait for one-off jobs, neither for a turn nor for a thread.
+Invariants: a job runs only under a lease. A job that fails restarts from its saved progress and affects no other job.
+Long-lived jobs (triggers, recovery, replication) never wait for one-off jobs, either in a queue or for a thread.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ FAILURE_PAUSE_S: Final = 5.0
 CRASH_REASON_CHARACTERS_MAX: Final = 200
 EXPIRY_S: Final = 3600.0
 STORE_PAUSE_S: Final = 1.0
-# In times of `timeouts.operation_ms`: longer than a router takes from waking workers to having written the job.
+# The idle timeout in multiples of `timeouts.operation_ms`. A router needs less from waking workers to writing the job.
 IDLE_OPERATIONS: Final = 4
 
 
@@ -55,14 +55,14 @@ class Worker:
         context.copy.listeners.append(self._changed.set)
 
     def stop(self) -> None:
-        """Let `run` return."""
+        """Ask all jobs to stop, and make `run` return."""
         self._is_stopping = True
         self._changed.set()
         for lease, _ in self._running.values():
             lease.stopping.set()
 
     async def run(self) -> int:
-        """The catalog version at which there has been no work for a while; 0 after `stop`."""
+        """Run jobs until there has been no work for a while. Return the catalog version then, or 0 after `stop`."""
         context, now_s = self._context, self._context.clock.monotonic
         idle_s = IDLE_OPERATIONS * context.settings.timeouts.operation_ms / 1000
         busy_s, indicators = now_s(), work_indicators(context.copy)
@@ -80,20 +80,20 @@ class Worker:
             await self._tasks.close()
 
     async def _poll(self) -> bool:
-        """Begin and stop work as the table says; whether any worker has some, or that is not known."""
+        """Start and stop jobs to match the job table. Return whether any job is unfinished, or True on error."""
         context = self._context
         jobs: list[Job] = []
         try:
             await self._add_from_catalog()
             await self._remove_expired()
-            # All at once, so that they share a frame: each one apart would wake a node that may be serving clients.
+            # Read concurrently to share one frame. Each separate read would wake a node that may be serving clients.
             reads = [
                 context.jobs.all_of(name, unfinished=one.follow_catalog is None) for name, one in self._kinds.items()
             ]
             for kind, found in zip(self._kinds.values(), await asyncio.gather(*reads), strict=True):
                 if kind.follow_catalog is not None:
                     await kind.follow_catalog(context, found)
-                # One that was disabled while its worker was dead still has to be released.
+                # Include inactive jobs with an owner: one that was disabled while its worker was dead must be released.
                 jobs += [job for job in found if job.is_active or job.owner]
         except DynamoError as error:
             log.warning("jobs_not_read", reason=error.message)
@@ -138,13 +138,13 @@ class Worker:
             await kind.run(self._queued_context, lease)
 
     async def _add_from_catalog(self) -> None:
-        """Add the jobs that the catalog names, for their routers may have died."""
+        """Add the jobs that exist only in the catalog, because their routers may have died before adding them."""
         context = self._context
         wanted = jobs_in_catalog(context.copy)
         for owner_id in sorted(wanted.keys() - self._added):
             job = Job.from_catalog(wanted[owner_id])
             if await context.jobs.get(job.kind, job.id) is None:
-                # Or it is done and removed, and this copy is old.
+                # The job may instead have finished and been removed, if this copy of the catalog is outdated.
                 await context.cluster.confirm()
                 if owner_id in jobs_in_catalog(context.copy):
                     await context.jobs.put(job)
@@ -190,7 +190,7 @@ class Worker:
             self._lanes.pop((job.kind, job.id), None)
 
     async def _note_crash(self, job: Job, reason: str) -> None:
-        """Add a problem to the saved progress. The progress in memory may be half changed, and is not saved."""
+        """Add a problem to the saved progress. The in-memory progress may be inconsistent, so it is not saved."""
         jobs = self._context.jobs
         problem = f"internal error, see the log of {self._context.router_id}: {reason[:CRASH_REASON_CHARACTERS_MAX]}"
         with suppress(DynamoError):
@@ -216,7 +216,7 @@ class Worker:
 
 
 async def _clear_problem_later(job: Job) -> None:
-    """What stopped the last try counts as over when this one has lasted. Not at once, or nobody would ever see it."""
+    """Clear the previous attempt's problem once this attempt has run for a while, so that users can see it first."""
     if problem := job.progress.get("problem"):
         await asyncio.sleep(FAILURE_PAUSE_S)
         if job.progress.get("problem") is problem:
