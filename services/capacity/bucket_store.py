@@ -1,7 +1,7 @@
-"""Keeps the token buckets that all routers share as items of the hidden table.
+"""Stores the token buckets that all routers share as items of the hidden `capacity` table.
 
-Invariant: a draw is computed from one revision of an item and stored on the condition that it is still the latest, so
-no unit is handed out twice, whichever router or leader fails.
+Invariant: a withdrawal (draw) is computed from one revision of an item and stored only if that revision is still
+current, so no unit is granted twice, even if a router or leader fails.
 """
 
 from __future__ import annotations
@@ -22,29 +22,27 @@ from services.jobs.cluster import Cluster
 
 log = get_logger()
 
-# Each failed attempt means that another router has drawn.
+# An attempt fails only if another router has withdrawn units in the meantime.
 ATTEMPTS_MAX: Final = 50
 REMEMBERED_MAX: Final = 4096
 
 
 class _Stored(NamedTuple):
-    # 0: there is no item.
+    # 0 if the item does not exist.
     revision: int
     buckets: Buckets | None
 
 
 def encode_buckets(buckets: Buckets) -> str:
-    """The stored form."""
     # orjson crashes the process if it is given a compiled dataclass.
     members = {one.name: getattr(buckets, one.name) for one in fields(buckets)}
     if not buckets.children:
-        # Earlier versions refuse this member. They are gone before the first split.
+        # Older releases reject this field. None of them is still running once a partition has split.
         del members["children"]
     return orjson.dumps(members, option=orjson.OPT_NON_STR_KEYS).decode()
 
 
 def decode_buckets(text: str) -> Buckets:
-    """The inverse of `encode_buckets`."""
     buckets = Buckets(**orjson.loads(text))
     # JSON has neither integer keys nor tuples, and compiled code checks these types.
     buckets.ranges = {int(key): level for key, level in buckets.ranges.items()}
@@ -62,11 +60,11 @@ class BucketStore:
     def __init__(self, cluster: Cluster, tasks: TaskOwner) -> None:
         self._cluster = cluster
         self._tasks = tasks
-        # What this process saw last, which saves a read unless another router has drawn since.
+        # The last revision seen of each item, which saves a read unless another router has withdrawn units since.
         self._remembered: dict[tuple[int, bool], _Stored] = {}
 
     def draw(self, resource_id: int, terms: Terms, asked: Draw, answered: Callable[[Grant | None], None]) -> None:
-        """As router.capacity.account.DrawShared."""
+        """Withdraw units in the background. `on_grant` gets the grant, or None on failure. Implements DrawShared."""
         self._tasks.start("draw-units", self._answer(resource_id, terms, asked, answered))
 
     async def _answer(
@@ -79,7 +77,7 @@ class BucketStore:
         try:
             answered(grant)
         except Exception as error:
-            # It runs the requests that were waiting, and a defect in one of them must not end the router.
+            # The callback runs the waiting requests, and a bug in one of them must not crash the router.
             log.error("operation_failed", target="throttling", exc_info=error)
 
     async def _draw(self, resource_id: int, terms: Terms, asked: Draw) -> Grant:
@@ -103,7 +101,7 @@ class BucketStore:
         raise service_unavailable()
 
     async def _replace(self, key: Json, stored: _Stored, buckets: Buckets) -> tuple[bool, _Stored]:
-        """Whether it was stored, and what is stored now."""
+        """Write the buckets if `stored` is still current. Returns whether that succeeded, and the current item."""
         encoded = encode_buckets(buckets)
         condition: Json = {"ConditionExpression": "attribute_not_exists(revision)"}
         if stored.revision:

@@ -15,7 +15,7 @@ from services.capacity.replay import Second
 from topology.catalog.capacity import Rule
 from topology.catalog.throttling import Switch
 
-# A key is the cause if it takes this much of an overloaded key range.
+# A key is the cause if it accounts for more than this share of an overloaded key range.
 HOT_KEY_SHARE_MIN: Final = 0.5
 
 State = Literal["throttled", "would_throttle", "within_limits", "idle"]
@@ -23,7 +23,7 @@ Cause = Literal["hot_key", "hot_range", "capacity", "frozen"]
 
 
 class KeyShare(NamedTuple):
-    """It is user data."""
+    """A hot key and its share of the load. Contains user data."""
 
     attributes: Item
     ring_hash: bytes
@@ -32,7 +32,7 @@ class KeyShare(NamedTuple):
 
 
 class Stay(NamedTuple):
-    """The seconds for which a key belonged to a key range, including those of the splits at either end."""
+    """The period in which a key belonged to a key range, including the seconds of the splits at either end."""
 
     key_range: int
     first_s: float
@@ -43,20 +43,20 @@ class Stay(NamedTuple):
 class Load:
     """Either the reads or the writes of a table or global index in a time window."""
 
-    # None: the table.
+    # None for the base table.
     index: str | None
     is_write: bool
     seconds: Sequence[Second]
-    # By the start of each minute that overlaps the window.
+    # Keyed by the start time of each minute that overlaps the window.
     flows: dict[int, Flow]
     keys: Sequence[KeyMinute]
-    # Maps the hash of a partition key to its key ranges. It has a new one after each split that moved it.
+    # Maps a partition key's hash to the key ranges that it has belonged to. A split can move it to a new one.
     stays_of: Callable[[bytes], list[Stay]]
     # The current switch, if `trizone throttle --left` has set the buckets of this table or index.
     switch: Switch | None = None
 
     def hot_keys(self, minutes: set[int] | None = None, *, by_item: bool = False) -> list[KeyShare]:
-        """The heaviest keys of all or some of the minutes, with their shares of the consumed units."""
+        """Return the heaviest keys in `minutes` (default: all), with their shares of the consumed units."""
         rankings: tuple[Ranking, Ranking] = ("item_reads", "item_writes") if by_item else ("reads", "writes")
         minutes = set(self.flows) if minutes is None else minutes
         merged = merged_keys([one for one in self.keys if one.start_ms in minutes])
@@ -65,7 +65,7 @@ class Load:
 
 
 def shares(keys: KeyMinute, ranking: Ranking, total: float = 0.0) -> list[KeyShare]:
-    """A ranking with shares of its own total, or of `total` if that is larger."""
+    """Return a ranking's keys with their shares of the ranking's total, or of `total` if that is larger."""
     total = max(total, keys.totals.get(ranking, 0.0))
     return [
         KeyShare(one.attributes, one.ring_hash, one.weight, one.weight / total) for one in keys.keys.get(ranking, ())
@@ -80,7 +80,7 @@ class Finding:
     cause: Cause | None = None
     # The limit that was reached, or that the load came closest to.
     limit: Limit | None = None
-    # Tells one key range from the on-demand throughput of a whole table, for which DynamoDB uses the same limit.
+    # Distinguishes a key range's limit from a table's on-demand throughput, which DynamoDB reports as the same limit.
     is_range: bool = False
     # In units per second; None if the limit has changed since, and its earlier value is unknown.
     rate: float | None = None
@@ -96,7 +96,7 @@ class Finding:
 
 
 def diagnose(loads: Sequence[Load]) -> Finding:
-    """Real throttling comes before estimated throttling, and more throttled events before fewer."""
+    """Diagnose the worst load. Real throttling ranks above estimated throttling, then more events above fewer."""
     for is_enforced in (True, False):
         refusals = [
             (load, [one for one in load.seconds if one.refused_by and one.is_enforced == is_enforced]) for load in loads
@@ -116,7 +116,7 @@ def _events(seconds: Sequence[Second]) -> Counter[Limit]:
 
 
 def _closest(load: Load) -> Finding:
-    """The limit of which one second used the largest part."""
+    """Diagnose an unthrottled load by finding the limit with the highest utilization in any second."""
     candidates = (
         (units / rule.rate, rule, rule is second.rules.key_range)
         for second in load.seconds
@@ -163,7 +163,7 @@ def _throttled(load: Load, refusals: Sequence[Second]) -> Finding:
     if not is_range and worst.is_enforced and worst.time_s <= worst.capacity.changed_at_ms // 1000:
         return finding
     peak = max(one.demand for one in load.seconds)
-    # A bucket cannot run empty at half its rate, unless someone has emptied it.
+    # A bucket cannot run empty at half its rate, unless `trizone throttle --left` emptied it.
     if rule is None or (worst.is_enforced and peak < rule.rate / 2):
         return replace(finding, cause="frozen")
     finding = replace(finding, rate=rule.rate, utilization=peak / rule.rate)
@@ -185,7 +185,7 @@ def _is_range_tighter(seconds: Sequence[Second], whole: Rule) -> bool:
 
 
 def _key_in_range(load: Load, keys: Sequence[KeyShare], seconds: Sequence[Second]) -> KeyShare | None:
-    """The hottest key that takes most of an overloaded key range, if there is one."""
+    """Return the hottest key that accounts for most of an overloaded key range, or None."""
     rate, minutes = seconds[0].rules.key_range.rate, {one.minute_ms for one in seconds}
     first_s = {one.busiest_range: one.time_s for one in reversed(seconds)}
     last_s = {one.busiest_range: one.time_s for one in seconds}
@@ -199,7 +199,7 @@ def _key_in_range(load: Load, keys: Sequence[KeyShare], seconds: Sequence[Second
                 for offset, used in load.flows[minute].range_units.get(key_range, {}).items()
                 if first <= minute // 1000 + offset <= last
             ]
-            # The quiet seconds of these minutes would hide a short burst on one key.
+            # Prefer the busy seconds, because the quiet ones would hide a short burst on one key.
             if key.weight > HOT_KEY_SHARE_MIN * (sum(one for one in units if one > rate / 2) or sum(units)):
                 return key
     return None

@@ -30,14 +30,14 @@ _T = TypeVar("_T")
 async def read_minutes(
     cluster: Cluster, table: TableInfo, index: IndexDefinition | None, start_ms: int, end_ms: int
 ) -> list[Minute]:
-    """The minutes with activity that overlap [start_ms, end_ms), oldest first. Raises DynamoError."""
+    """Return the active minutes that overlap [start_ms, end_ms), oldest first. Raises DynamoError."""
     return await _read(cluster, table, index, "numbers", (start_ms, end_ms), minutes_of)
 
 
 async def read_keys(
     cluster: Cluster, table: TableInfo, index: IndexDefinition | None, start_ms: int, end_ms: int
 ) -> list[KeyMinute]:
-    """The hot keys of those minutes. Raises DynamoError, also if the table's KMS key is unusable."""
+    """Return the hot keys of each minute in the interval. Raises DynamoError, e.g. if the KMS key is unusable."""
     check_key(table)
     return await _read(cluster, table, index, "keys", (start_ms, end_ms), key_minutes_of)
 
@@ -62,7 +62,7 @@ async def _read(
         return []
     starts = range(start_ms - start_ms % MINUTE_MS, interval_ms[1])
     async with recorder.reads:
-        # Before the query: a tally that is saved and discarded in the meantime must not be missed.
+        # Read memory before the table, or a tally that is saved and discarded in between would be missed.
         own = recorder.records(resource_id, kind, starts)
         stored = await _stored(cluster, resource_id, (name_at(kind, starts.start), name_at(kind, starts.stop)))
         records = list({record.name: record for record in stored + own}.values())
@@ -72,7 +72,7 @@ async def _read(
 async def _stored(cluster: Cluster, resource_id: int, between: tuple[str, str]) -> list[Record]:
     records: list[Record] = []
     if find_table(cluster) is None and cluster.copy.level >= CAPACITY_LEVEL:
-        # Another process may have created it just now.
+        # Another process may have just created the table.
         await cluster.confirm()
     if find_table(cluster) is None:
         return records

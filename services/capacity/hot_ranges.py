@@ -1,7 +1,7 @@
 """Finds the key ranges of throttled tables that stay close to their limit. Pure.
 
-Invariant: if all processes together use a key range above the threshold, at least one of them uses more than its equal
-part of that, and notices it without reading anything.
+Invariant: if the total use of a key range exceeds the threshold, at least one process exceeds its equal share of the
+threshold, and detects that without any read.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from topology.catalog.capacity import key_range_of
 from topology.placement.split_policy import Sample
 
 RANGES_MAX: Final = 64
-# Of each key range.
+# The number of key samples kept per key range.
 SAMPLES_MAX: Final = 2048
-# A key range is forgotten after it has been below the threshold for this long.
+# A key range is evicted after it has been below the threshold for this long.
 GAP_S_MAX: Final = 5.0
 
 
 class RangeId(NamedTuple):
     table_id: int
-    # The id of the table again, or that of a global index.
+    # The table's id, or the id of one of its global indexes.
     resource_id: int
     is_write: bool
     key_range: int
@@ -49,7 +49,7 @@ class HotRanges:
         self.ranges = {one: hot for one, hot in self.ranges.items() if now_s - hot.last_s <= GAP_S_MAX}
 
     def add(self, usage: Usage, units_min: float, locate: Callable[[bytes], int], now_s: float) -> None:
-        """Note the key ranges that took at least `units_min` in one second of usage."""
+        """Record the key ranges that consumed at least `units_min` in one second of usage."""
         busy = [(key_range, units) for key_range, units in usage.range_units.items() if units >= units_min]
         if not busy:
             return
@@ -67,13 +67,13 @@ class HotRanges:
                     hot.samples.append((b"", scanned))
 
     def sustained(self, sustained_s: float) -> list[RangeId]:
-        """The key ranges that have been hot for this long, those with the longest time first."""
+        """Return the key ranges that have been hot for at least `sustained_s`, longest first."""
         ordered = sorted(self.ranges.items(), key=lambda pair: pair[1].since_s)
         return [range_id for range_id, hot in ordered if hot.last_s - hot.since_s >= sustained_s]
 
 
 def highest_rate(minutes: Sequence[Minute], range_id: RangeId, ends_s: Sequence[int], length_s: int) -> float:
-    """The units per second that a key range took, in the busiest of the intervals that end at these times."""
+    """Return a key range's highest average units per second over the intervals of `length_s` that end at `ends_s`."""
     units = [
         (minute.start_ms // 1000 + offset, used)
         for minute in minutes

@@ -1,4 +1,4 @@
-"""Who may see the hot keys of a table or global index, and the items in the request log.
+"""Authorizes access to the hot keys of a table or global index, and to the items in the request log.
 
 Invariant: a caller sees keys only if it may scan them, and if no policy makes that depend on the partition key.
 """
@@ -25,13 +25,13 @@ def require_keys(authorizer: Authorizer, caller: Caller, table: TableInfo, index
 
 
 def require_items(authorizer: Authorizer, caller: Caller, table: TableInfo) -> None:
-    """Like `require_keys`, for all attributes of all items."""
+    """Raises DynamoError unless the caller may scan all attributes of all items."""
     need = Need("dynamodb:Scan", table_arn(table.region, table.name), {"dynamodb:select": ("ALL_ATTRIBUTES",)})
     _require_scan(authorizer, caller, table, need, 1)
 
 
 def _require_scan(authorizer: Authorizer, caller: Caller, table: TableInfo, need: Need, partition_keys: int) -> None:
-    # A real Scan has no partition keys, so conditions on them would not stop it. A report can contain any key.
+    # A Scan request names no partition key, so conditions on keys would not block it. But a report can expose any key.
     places = ("first", "second", "third", "fourth")[:partition_keys]
     open_keys = frozenset(("dynamodb:leadingkeys", *(f"dynamodb:{one}partitionkeyvalues" for one in places)))
     authorizer.require(caller, [Need(need.action, need.resource, need.context, open_keys)])

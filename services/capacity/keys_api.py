@@ -1,6 +1,6 @@
-"""The operation behind `trizone keys` and the console's Capacity view: reads a table's history and diagnoses it.
+"""The operation behind `trizone keys` and the console's Capacity view, which diagnoses a table's history.
 
-Invariant: a caller that may not read the keys gets none, neither in the lists nor in the sentence.
+Invariant: a caller that may not read the keys gets none, either in the lists or in the summary sentence.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class _Request(BaseModel):
 
 
 async def describe_keys(cluster: Cluster, caller: Caller, region: str, body: Json) -> Json:
-    """The report of services.capacity.keys_report. Raises DynamoError."""
+    """Return the hot key report for a table (see services.capacity.keys_report). Raises DynamoError."""
     request = _parse(body)
     await cluster.confirm()
     cluster.authorizer.require(caller, [Need("dynamodb:DescribeTable", table_arn(region, request.table))])

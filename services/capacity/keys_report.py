@@ -28,33 +28,33 @@ _STEPS_S: Final = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class History:
-    """That of the table, or of one of its global indexes."""
+    """The recorded consumption and hot keys of a table or one of its global indexes."""
 
     index: IndexDefinition | None
-    # They may begin before the window.
+    # May include minutes before the report's window.
     minutes: Sequence[Minute]
     keys: Sequence[KeyMinute] = ()
-    # Why the keys are missing.
+    # The reason why `keys` could not be read, if any.
     keys_error: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subject:
-    """What a report is about."""
+    """The table, time window and settings of a report."""
 
     table: TableInfo
-    # The index that was asked for.
+    # The requested index, or None for the table and all its global indexes.
     index: str | None
     since_s: int
     end_ms: int
     top: int
     settings: CapacitySettings
     switch: Switch | None
-    # The number that the cluster started with.
+    # The number of partitions that the cluster started with.
     partitions: int
     # Maps a hash to its partition.
     locate: Callable[[bytes], int]
-    # For each partition that was split from another, that one and the time.
+    # The parent and the creation time (ms) of each partition that a split created.
     births: Mapping[int, tuple[int, int]] = field(default_factory=dict)
 
     @property
@@ -63,7 +63,7 @@ class Subject:
 
 
 def build_report(subject: Subject, histories: Sequence[History]) -> Json:
-    """A long history takes a while, so call this in a thread."""
+    """Build the report's JSON. A long history is slow to process, so call this in a thread."""
     pairs = [[_load(subject, history, is_write=is_write) for is_write in (False, True)] for history in histories]
     loads = [load for pair in pairs for load in pair]
     finding, times = diagnose(loads), _point_times(loads)
@@ -126,7 +126,7 @@ def _stays(subject: Subject, ring_hash: bytes, slices: int) -> list[Stay]:
 
 
 def _point_times(loads: Sequence[Load]) -> range:
-    """The start of each point. The points span the activity, with an empty one on either side."""
+    """Return the start times of the chart's points. They span all activity, plus an empty point at each end."""
     ends = [second.time_s for load in loads if load.seconds for second in (load.seconds[0], load.seconds[-1])]
     if not ends:
         return range(0)
@@ -150,7 +150,7 @@ def _events(seconds: Sequence[Second]) -> Json:
 def _flow_json(subject: Subject, history: History, load: Load, times: range) -> Json:
     capacity = capacity_of(subject.table, history.index, is_write=load.is_write)
     rate = _rate(_configured_rules(subject, history, is_write=load.is_write))
-    # Only the replay knows how far earlier peaks have raised an on-demand table.
+    # Prefer the replay's rate, which includes the growth of an on-demand table after earlier peaks.
     if load.seconds and load.seconds[-1].capacity == capacity:
         rate = _rate(load.seconds[-1].rules)
     return {

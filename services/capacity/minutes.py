@@ -15,13 +15,13 @@ HOUR_MS: Final = 3_600_000
 
 _K = TypeVar("_K")
 
-# By partition key, or by partition and sort key. Reads and writes are weighted by units, the others by events.
-# A table or index without a sort key has no `item_` rankings.
+# Rankings are by partition key, or by full key (`item_`, only where there is a sort key). Reads and writes are weighted
+# by units, and throttling by events.
 Ranking = Literal["reads", "writes", "item_reads", "item_writes", "throttled", "item_throttled"]
 
 
 class Samples(NamedTuple):
-    """The values of a metric in one minute or period. There is at least one."""
+    """Summary statistics of a metric over one minute or period. `number` is at least 1."""
 
     number: int
     total: float
@@ -30,7 +30,7 @@ class Samples(NamedTuple):
 
 
 def add_samples(sums: dict[_K, Samples], key: _K, new: Samples) -> None:
-    """Combine samples with those under the same key."""
+    """Merge `new` into `sums[key]`."""
     if (old := sums.get(key)) is not None:
         minimum, maximum = min(old.minimum, new.minimum), max(old.maximum, new.maximum)
         new = Samples(old.number + new.number, old.total + new.total, minimum, maximum)
@@ -41,20 +41,20 @@ def add_samples(sums: dict[_K, Samples], key: _K, new: Samples) -> None:
 class Flow:
     """Either the reads or the writes of one minute. The fields are those of router.capacity.usage.Usage."""
 
-    # As it was configured at the last activity in this minute.
+    # The configuration at the time of the minute's last activity.
     capacity: Capacity
     # Bit N is set if second N of the minute had requests while throttling was on.
     enforced_seconds: int = 0
-    # By the second of the minute. Seconds without consumption are missing.
+    # Keyed by the second of the minute. Seconds without consumption are omitted.
     units: dict[int, float] = field(default_factory=dict)
-    # By key range, and then by second.
+    # Keyed by key range, and then by second.
     range_units: dict[int, dict[int, float]] = field(default_factory=dict)
     events: int = 0
     smallest: float = 0.0
     largest: float = 0.0
     throttled_events: int = 0
     throttled: dict[Limit, int] = field(default_factory=dict)
-    # By second.
+    # Keyed by the second of the minute.
     throttled_units: dict[int, float] = field(default_factory=dict)
     throttled_requests: dict[str, int] = field(default_factory=dict)
 
@@ -64,18 +64,18 @@ class Minute:
     start_ms: int
     reads: Flow
     writes: Flow
-    # The request metrics, by their name and operation as in router.capacity.meter. An index has none.
+    # Request metrics, keyed by name and operation as in router.capacity.meter. Empty for an index.
     requests: dict[tuple[str, str], Samples] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class HotKey:
-    """It is user data."""
+    """A heavily used key. Contains user data."""
 
-    # The hash of its partition key, which places it in a partition and a key range.
+    # The hash of the partition key, which determines the partition and key range.
     ring_hash: bytes
     attributes: Item
-    # An estimate.
+    # An estimate of the key's units or throttled events.
     weight: float
 
 

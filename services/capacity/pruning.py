@@ -1,7 +1,7 @@
-"""Deletes old history, and all items of tables and global indexes that are gone.
+"""Deletes expired history, and all items of deleted tables and global indexes.
 
-Every step can be repeated, and any number of processes may take it at once. Invariant: an id that this process's
-catalog has not assigned yet is never taken for a deleted one.
+Every step is idempotent, and any number of processes may run it at once. Invariant: an id that this process's catalog
+has not assigned yet is never mistaken for a deleted one.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def deleted_between(before: TablesByName, after: TablesByName) -> set[int]:
 
 
 async def delete_items(cluster: Cluster, resource_id: int, between: tuple[str, str] | None = None) -> None:
-    """Delete all items with an id, or those between two names. Raises DynamoError."""
+    """Delete a resource's items, optionally only those with names in `between`. Raises DynamoError."""
     async for page in pages_of(cluster, resource_id, between, ()):
         keys = page["Items"]
         for at in range(0, len(keys), _BATCH_ITEMS):
@@ -47,7 +47,7 @@ async def delete_items(cluster: Cluster, resource_id: int, between: tuple[str, s
 
 
 async def sweep(cluster: Cluster) -> None:
-    """Go through the whole table, and delete what has expired or has lost its table. Raises DynamoError."""
+    """Scan the hidden table, and delete expired items and those of deleted tables. Raises DynamoError."""
     catalog = cluster.copy.catalog
     tables = [table for table in catalog.tables if table.state != DELETING]
     # Hidden indexes count too, because they are about to replace visible ones.
@@ -62,7 +62,7 @@ async def sweep(cluster: Cluster) -> None:
 
 
 async def _stored_ids(cluster: Cluster) -> AsyncIterator[int]:
-    """Reads one item of each id, and skips the others."""
+    """Yield each resource id in the hidden table, reading only one item per id."""
     scan: Json = {"TableName": TABLE, "Limit": 1, "ProjectionExpression": "id", "ConsistentRead": True}
     while True:
         page = await cluster.client.call("Scan", **scan)

@@ -1,6 +1,6 @@
-"""Splits a partition when a table whose throttling is on keeps one of its key ranges close to the limit.
+"""Splits a partition when a table with throttling enabled keeps one of its key ranges close to the limit.
 
-This runs in routers and cache nodes, because only they know what requests cost, including reads from followers and
+This runs in routers and cache nodes, because only they see the cost of all requests, including follower reads and
 writes to global indexes. Invariants: it has no timer, and reads nothing until a key range has been hot in this process.
 """
 
@@ -49,7 +49,7 @@ class RangeSplitter:
         return units * self._settings.key_range_percent / 100
 
     def _note_usage(self, usages: Sequence[Usage]) -> None:
-        """Called with what this process has counted, about once a second while there are requests."""
+        """Track hot key ranges in this process's usage. Called about once a second while there are requests."""
         copy, now_s = self._cluster.copy, self._cluster.clock.monotonic()
         switches = Switches(copy.catalog, setting=self._cluster.settings.capacity.throttling)
         self._hot.forget_cold(now_s)
@@ -90,7 +90,7 @@ class RangeSplitter:
                 log.info("split_planned", partition=partition, reason="throttling", table_id=range_id.table_id)
 
     async def _total_rate(self, range_id: RangeId, since_ms: int) -> float:
-        """What all processes together have taken lately. Time before `since_ms` belongs to a larger range."""
+        """Return a key range's recent rate across all processes. Usage before `since_ms` belongs to a larger range."""
         cluster, length_s = self._cluster, self._sustained_s
         now_s = cluster.clock.wall_ms() // 1000
         # Other processes have not saved their last seconds yet.

@@ -15,7 +15,7 @@ MERGED_KEYS_MAX: Final = 1024
 
 
 def merged_keys(minutes: Sequence[KeyMinute], keys_max: int = MERGED_KEYS_MAX) -> KeyMinute:
-    """The sum of the minutes, with the start of the earliest. Each ranking keeps its `keys_max` heaviest keys."""
+    """Sum the minutes into one with the earliest start time. Each ranking keeps its `keys_max` heaviest keys."""
     merged = KeyMinute(min((minute.start_ms for minute in minutes), default=0))
     sums: dict[Ranking, dict[bytes, HotKey]] = {}
     for minute in minutes:

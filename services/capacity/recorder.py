@@ -1,7 +1,7 @@
 """Drains this process's meter every second, and saves the counts in the hidden table.
 
-Invariants: there is no timer unless something waits to be drained, saved or pruned. No failure here reaches a client or
-stops the process. Saving a tally again replaces its earlier version, so nothing is counted twice.
+Invariants: no timer runs unless there is something to drain, save or prune. No failure here reaches a client or stops
+the process. Saving a tally again replaces its earlier version, so nothing is counted twice.
 """
 
 from __future__ import annotations
@@ -38,12 +38,12 @@ RETRY_PAUSE_S_MAX: Final = 60.0
 # How long a stopping process waits for its last save.
 LAST_SAVE_S_MAX: Final = 1.0
 SWEEP_INTERVAL_S: Final = 3600.0
-# With more deleted tables than this, a sweep finds their items.
+# If more tables than this are deleted, their ids are dropped and a sweep finds their items instead.
 DELETED_MAX: Final = 10_000
 
 
 class _Chore:
-    """Work that is done once, a pause after it is requested. If it fails, it is retried with growing pauses."""
+    """Background work that runs once, a fixed delay after it is requested. Failures are retried with backoff."""
 
     def __init__(self, name: str, work: Callable[[], Awaitable[None]], pause_s: float) -> None:
         self._name = name
@@ -56,7 +56,6 @@ class _Chore:
         self._requested.set()
 
     async def run(self) -> None:
-        """Until it is cancelled."""
         pause_s = self._pause_s
         while True:
             await self._requested.wait()
@@ -82,7 +81,7 @@ class _Chore:
 
 
 class Recorder:
-    """Until it is started, it drains the meter only for readers, and stores nothing."""
+    """Records this process's capacity history. Until `start`, it drains the meter only on reads and saves nothing."""
 
     def __init__(self, cluster: Cluster, _tasks: TaskOwner) -> None:
         self._cluster = cluster
@@ -103,12 +102,11 @@ class Recorder:
         self._saving, self._pruning = _Chore("save", self._save, pause_s), _Chore("prune", self._prune, pause_s)
         # Limits the memory of readers (services.capacity.history).
         self.reads = asyncio.Semaphore(READS_IN_FLIGHT_MAX)
-        # Called with what each drain has found.
+        # Called with the usages from each drain.
         self.listeners: list[Callable[[Sequence[Usage]], None]] = []
         self._meter.on_first_event = self._on_first_event
 
     def start(self) -> None:
-        """Begin to save and to prune."""
         self._writer = self._cluster.services.new_uuid()
         self._tables = self._cluster.copy.tables
         self._cluster.copy.listeners.append(self._on_catalog)
@@ -116,7 +114,7 @@ class Recorder:
         self._tasks.start("capacity-prune", self._pruning.run())
 
     async def stop(self) -> None:
-        """Save what is left, if that is possible within a short time."""
+        """Stop the background tasks, and try for up to LAST_SAVE_S_MAX to save the remaining counts."""
         await self._tasks.close()
         await self.save_now(LAST_SAVE_S_MAX)
 
@@ -135,7 +133,7 @@ class Recorder:
                 self._saving.request()
 
     def records(self, resource_id: int, kind: Kind, starts: range) -> list[Record]:
-        """What this process holds of the minutes that start at these times, whether it is saved or not."""
+        """Return this process's in-memory records, saved or not, for the minutes that start at a time in `starts`."""
         self.drain()
         tallies = [one for one in self._tallies.all() if one.resource_id == resource_id and one.start_ms in starts]
         return [record_of(one, kind, self._writer) for one in tallies if kind == "numbers" or one.sketches]
@@ -193,7 +191,7 @@ class Recorder:
         return account_table(copy.catalog) if table_id == account_id(copy.catalog) else copy.tables.by_id.get(table_id)
 
     def _table_of(self, tally: Tally) -> TableInfo | None:
-        """None if the table or the index is gone."""
+        """Return the tally's current table, or None if the table or index has been deleted."""
         table = self._find(tally.table.table_id)
         if table is None or table.state == DELETING:
             return None
@@ -241,7 +239,7 @@ class Recorder:
         tally.saved_version = max(tally.saved_version, version)
 
     def _may_store_keys(self, table: TableInfo) -> bool:
-        """The keys of an encrypted table wait until every partition encrypts the hidden table."""
+        """Whether the table's hot keys may be saved. If it is encrypted, the hidden table must be encrypted too."""
         hidden = find_table(self._cluster)
         is_protected = hidden is not None and hidden.encryption not in (pb.NOT_ENCRYPTED, pb.ENCRYPTION_STARTING)
         return is_protected or table.encryption == pb.NOT_ENCRYPTED

@@ -1,7 +1,7 @@
-"""The stored form of the history: how a tally is encoded, and how the records of all processes are added up. Pure.
+"""Encodes tallies as stored records, and sums the records of all processes. Pure.
 
-A tally is stored as two records, so that a reader of the numbers does not have to fetch the keys. Invariant: a record
-is well below the size limit of an item.
+A tally is stored as two records, so that reading the numbers does not fetch the keys. Invariant: a record is well below
+the item size limit.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _RANGES_MIN: Final = 2
 class Record(NamedTuple):
     """The numbers or the keys of one tally."""
 
-    # The sort key of its item: its kind, the start of its minute, and who wrote it.
+    # The item's sort key: `KIND/MINUTE/WRITER/NUMBER`.
     name: str
     data: str
 
@@ -51,12 +51,12 @@ class Record(NamedTuple):
 
 
 def name_at(kind: Kind, time_ms: int) -> str:
-    """Sorts before the records of minutes that start at this time or later, and after all earlier ones."""
+    """Return a sort key between the records of the minutes that start before `time_ms` and all later ones."""
     return f"{kind}/{max(0, time_ms):014}"
 
 
 def record_of(tally: Tally, kind: Kind, writer: str) -> Record:
-    """`writer` is different for every process, and after every restart."""
+    """Encode a tally's numbers or keys. `writer` must be unique to this run of the process."""
     data = _numbers_data(tally) if kind == "numbers" else _keys_data(tally)
     return Record(f"{name_at(kind, tally.start_ms)}/{writer}/{tally.number}", data)
 
@@ -65,7 +65,7 @@ def _numbers_data(tally: Tally) -> str:
     content = {"updated_ms": tally.updated_ms, "reads": tally.reads, "writes": tally.writes}
     if tally.requests:
         content["requests"] = [[*metric, *samples] for metric, samples in tally.requests.items()]
-    # The default turns a Capacity into a list.
+    # `default=list` serializes a Capacity as a list.
     encoded = orjson.dumps(content, default=list, option=orjson.OPT_NON_STR_KEYS)
     return b64encode(zlib.compress(encoded, 1)).decode()
 
@@ -99,7 +99,7 @@ def _listed(sketch: Sketch, table: TableInfo, names: tuple[str, ...]) -> list[or
 
 
 def minutes_of(records: Iterable[Record]) -> list[Minute]:
-    """The sum of records with numbers, oldest first. The more minutes there are, the fewer key ranges each keeps."""
+    """Sum `numbers` records by minute, oldest first. The more minutes there are, the fewer key ranges each keeps."""
     grouped = _by_minute(records)
     ranges_max = max(_RANGES_MIN, READ_RANGES_MAX // max(1, len(grouped)))
     minutes = []
@@ -136,7 +136,7 @@ def _add_seconds(sums: dict[int, float], stored: dict[str, float]) -> None:
 
 
 def key_minutes_of(records: Iterable[Record]) -> list[KeyMinute]:
-    """The sum of records with keys, oldest first. The more minutes there are, the fewer keys each keeps."""
+    """Sum `keys` records by minute, oldest first. The more minutes there are, the fewer keys each keeps."""
     grouped = _by_minute(records)
     keys_max = max(TOP_KEYS, READ_KEYS_MAX // max(1, len(grouped)))
     return [

@@ -1,7 +1,7 @@
-"""Replays recorded consumption against the limits, to estimate what throttling would have refused. Pure.
+"""Replays recorded consumption against the limits, to estimate what throttling would have rejected. Pure.
 
 The history has one total per second, so the replay assumes that the events of a second are evenly spread and of equal
-size. It never refuses a second in which throttling was on: those seconds report what was really throttled.
+size. Seconds in which throttling was on are not estimated: they report what was actually throttled.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ class Second(NamedTuple):
     time_s: int
     capacity: Capacity
     rules: Rules
-    # Throttling was on, so `refused` is real.
+    # Whether throttling was on, in which case `refused` is measured rather than estimated.
     is_enforced: bool
     consumed: float
-    # The units that clients asked for, and those that throttling admitted or would have admitted.
+    # The units that clients requested, and the units that throttling admitted or would have admitted.
     demand: float
     admitted: float
     # The key range with the highest consumption, and the units that it admitted or would have admitted.
     busiest_range: int
     range_admitted: float
-    # Events, in total and by limit.
+    # The number of throttled events, in total and by limit.
     refused: float
     refused_by: Mapping[Limit, float]
 
@@ -45,9 +45,9 @@ class Second(NamedTuple):
 def would_throttle(
     minutes: Sequence[Minute], settings: CapacitySettings, partitions: int, created_at_ms: int
 ) -> dict[int, tuple[dict[Limit, int], dict[Limit, int]]]:
-    """The estimated read and write events by limit, for the `start_ms` of every minute. Each event counts once.
+    """Estimate the throttled read and write events by limit, keyed by each minute's `start_ms`. Each counts once.
 
-    Pass `capacity.burst_s` of earlier minutes too. A long history takes a while, so call this in a thread.
+    Pass `capacity.burst_s` of earlier minutes too. A long history is slow to process, so call this in a thread.
     """
     totals = {minute.start_ms: (Counter[Limit](), Counter[Limit]()) for minute in minutes}
     for is_write in (False, True):
@@ -64,9 +64,9 @@ def _rounded(events: Mapping[Limit, float]) -> dict[Limit, int]:
 def replay(
     minutes: Sequence[Minute], settings: CapacitySettings, partitions: int, created_at_ms: int, *, is_write: bool
 ) -> Iterator[Second]:
-    """The seconds with activity, oldest first."""
+    """Replay the reads or the writes, and yield each second with activity, oldest first."""
     buckets = _Buckets(created_at_ms / 1000 - settings.initial_s)
-    # When each minute starts to count as a previous peak, and its rate.
+    # The time at which each minute starts to count as a previous peak, and that minute's rate.
     young_peaks: deque[tuple[int, float]] = deque()
     peak, previous = 0.0, None
     for minute in minutes:
@@ -101,24 +101,24 @@ def _ranges_by_second(flow: Flow) -> dict[int, dict[int, float]]:
 @dataclass(slots=True)
 class _Bucket:
     rule: Rule
-    # What it has to spend until `until_s`. A large event can leave it negative.
+    # The units available until `until_s`. A large event can make this negative.
     level: float
     until_s: float
 
     def refill(self, time_s: int, rule: Rule, changed_s: int) -> None:
-        """Advance to the end of the second that starts at `time_s`. The rate changed to that of `rule` at some time."""
+        """Advance to the end of the second that starts at `time_s`. `rule` took effect at `changed_s`."""
         changed = min(time_s, max(self.until_s, changed_s))
         level = min(self.rule.size, self.level + self.rule.rate * (changed - self.until_s))
         self.level = min(rule.size, level + rule.rate * (time_s - changed)) + rule.rate
         self.rule, self.until_s = rule, time_s + 1
 
     def room(self, event_units: float) -> float:
-        """The units that it admits. The last event may overdraw it."""
+        """Return the units that the bucket admits in events of this size. The last event may overdraw it."""
         return max(0, ceil(self.level / event_units)) * event_units
 
 
 class _Buckets:
-    """`empty_at_s` is when a provisioned bucket was empty, if it has been filling ever since."""
+    """The simulated buckets of a table or index. A provisioned bucket starts filling from empty at `empty_at_s`."""
 
     def __init__(self, empty_at_s: float) -> None:
         self._empty_at_s = empty_at_s
@@ -185,7 +185,7 @@ def _replay_second(
 
 
 def _passed_fraction(units: float, room: float, ranges: Mapping[int, float], rooms: Mapping[int, float]) -> float:
-    """The fraction of events that pass the table's own buckets. Those that a key range then refuses take no `room`."""
+    """Return the fraction of events that pass the table's buckets. Events that a key range rejects use no budget."""
     for key_range in sorted(rooms, key=lambda one: rooms[one] / ranges[one]):
         if units <= room or rooms[key_range] / ranges[key_range] >= room / units:
             break

@@ -1,4 +1,4 @@
-"""Puts the finding of services.capacity.diagnosis into one sentence. Pure.
+"""Formats the result of services.capacity.diagnosis as one sentence. Pure.
 
 Invariant: the text has no control characters, whatever a key contains.
 """
@@ -14,7 +14,7 @@ from runtime.plurals import counted
 from runtime.texts import printable
 from services.capacity.diagnosis import Finding
 
-# Of each attribute of a key.
+# The displayed length of each key attribute.
 ATTRIBUTE_CHARACTERS_MAX: Final = 48
 # Above this share, a reader would suspect the key, so the sentence says why it is not the cause.
 _SUSPICIOUS_SHARE: Final = 0.2
@@ -27,7 +27,7 @@ _LIMITS: Final = {
 
 
 def short_key(key: Item) -> str:
-    """A key for people. A long attribute loses its middle, because keys often differ only at the end."""
+    """Format a key for display. Long attributes lose their middle, because keys often differ only at the end."""
     texts = [printable(key_text({name: value})) for name, value in key.items()]
     half = ATTRIBUTE_CHARACTERS_MAX // 2
     return " ".join(one if len(one) <= 2 * half else f"{one[:half]}...{one[3 - half :]}" for one in texts)
@@ -38,7 +38,7 @@ def percent(share: float) -> str:
 
 
 def sentence(finding: Finding, table: str, index: str | None, since_s: int) -> str:
-    """`index` is the one that the user asked about."""
+    """Summarize a diagnosis in one sentence. `index` is the index that the user requested, if any."""
     if finding.state == "idle":
         subject = f"Table {table}" if index is None else f"Index {index}"
         return f"{subject} had no reads or writes in the last {_duration(since_s)}."

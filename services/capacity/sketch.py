@@ -16,22 +16,22 @@ from typing import Final
 from router.capacity.usage import Sample, Usage
 
 KEYS_MAX: Final = 128
-# Of one drain. Each table is sampled separately, so many busy tables would otherwise cost more than one.
+# The limit per drain. Each table is sampled separately, so the cost would otherwise grow with the busy tables.
 SAMPLES_MAX: Final = 1536
-# What Python needs for an entry without the bytes of its key, and for an empty sketch.
+# Python's memory use for an entry (excluding the bytes of its key), and for an empty sketch.
 _ENTRY_BYTES: Final = 320
 _SKETCH_BYTES: Final = 200
 
 
 @dataclass(slots=True)
 class Entry:
-    """A key of a sketch. It is user data."""
+    """A key tracked by a sketch. Contains user data."""
 
-    # Any one sample of the key.
+    # An arbitrary sample of the key.
     sample: Sample
-    # What was counted since the key entered the sketch.
+    # The weight counted since the key entered the sketch.
     weight: float
-    # The most that its true weight can be.
+    # An upper bound on the key's true weight.
     bound: float
 
 
@@ -40,13 +40,13 @@ def _entry_bytes(sample: Sample) -> int:
 
 
 class Sketch:
-    """Grows to twice KEYS_MAX keys and then evicts half of them at once, which is cheaper than one at a time."""
+    """A Space-Saving sketch. It grows to twice KEYS_MAX keys and then evicts half, which is cheaper than one by one."""
 
     __slots__ = ("_entries", "_floor", "size_bytes", "total")
 
     def __init__(self) -> None:
         self._entries: dict[bytes, Entry] = {}
-        # The most that a key which is not listed can weigh.
+        # An upper bound on the weight of any key that is not tracked.
         self._floor = 0.0
         self.total = 0.0
         self.size_bytes = _SKETCH_BYTES
@@ -74,12 +74,12 @@ class Sketch:
             self.size_bytes = _SKETCH_BYTES + sum([_entry_bytes(entry.sample) for entry in self._entries.values()])
 
     def heaviest(self) -> list[Entry]:
-        """All entries, the heaviest first."""
+        """Return all entries, heaviest first."""
         return sorted(self._entries.values(), key=attrgetter("weight"), reverse=True)
 
 
 def thin_out(usages: Sequence[Usage], rng: random.Random) -> None:
-    """Keep a random part of the samples, with higher weights, if there are more than SAMPLES_MAX in all."""
+    """If there are more than SAMPLES_MAX samples in total, keep a random subset and scale up its weights."""
     samplers = [sampler for usage in usages for sampler in (usage.keys, usage.throttled_keys) if sampler.samples]
     total = sum([len(sampler.samples) for sampler in samplers])
     if total <= SAMPLES_MAX:

@@ -1,4 +1,4 @@
-"""Shows and sets the throttling switches. Called by server.admin.throttling. Everything raises DynamoError."""
+"""Shows and sets the throttling switches for server.admin.throttling. Invalid requests raise DynamoError."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _MEMBERS: Final[dict[str, tuple[type, ...]]] = {
 
 
 async def describe_throttling(cluster: Cluster) -> Json:
-    """Whether throttling is `on` in general, and the `tables` that differ from that."""
+    """Return the cluster's default switch as `on`, and the `tables` whose switches differ from it."""
     await cluster.confirm()
     return _report(cluster)
 
@@ -55,7 +55,7 @@ async def set_throttling(cluster: Cluster, request: Json, own_region: str) -> Js
 
 
 def checked_request(request: Json) -> Json:
-    """The members of a valid request, without those that are null."""
+    """Validate a request, and return its non-null fields."""
     given = {name: value for name, value in request.items() if value is not None}
     for name, value in given.items():
         if name not in _MEMBERS:
@@ -75,7 +75,7 @@ def checked_request(request: Json) -> Json:
 
 
 def find_table(cluster: Cluster, region: str, name: str) -> TableInfo:
-    """A table that a user has named. The error suggests another name or region."""
+    """Look up a table that a user has named. If it is missing, the error suggests another name or region."""
     tables = cluster.copy.tables
     usable = [key for key, table in tables.by_name.items() if key[0] != SYSTEM_REGION and table.state != DELETING]
     if (region, name) in usable:

@@ -1,6 +1,6 @@
 """The hidden table that holds the history of consumption and the shared token buckets.
 
-Its partition key `id` is the id of a table or global index. Its sort key `name` says what the item is.
+Its partition key `id` is the id of a table or global index. Its sort key `name` identifies the kind of item.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ async def ensure_table(cluster: Cluster) -> None:
 
 
 def find_table(cluster: Cluster) -> TableInfo | None:
-    """The table, once it is active."""
+    """Return the hidden table, or None until it is active."""
     return cluster.copy.tables.active.get((SYSTEM_REGION, TABLE))
 
 
 def pages_of(cluster: Cluster, resource_id: int, between: tuple[str, str] | None, attributes: tuple[str, ...]) -> Pages:
-    """The key and these attributes of all items with an id, or of those between two names. Raises DynamoError."""
+    """Query the keys and `attributes` of a resource's items, optionally within a range of names. Raises DynamoError."""
     values = {":id": {"N": str(resource_id)}}
     if between is not None:
         values |= {":first": {"S": between[0]}, ":last": {"S": between[1]}}

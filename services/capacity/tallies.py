@@ -1,7 +1,7 @@
-"""What one process has counted in recent minutes, by table and global index. Pure.
+"""One process's in-memory counts for recent minutes, by table and global index. Pure.
 
-Invariant: all tallies together stay within a budget of bytes, whatever the number of keys and tables, and however long
-they cannot be saved.
+Invariant: all tallies together stay within a memory budget, however many keys and tables there are and however long
+saving fails.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from topology.catalog.tables import ACTIVE, TableInfo
 from wire import catalog_pb2 as pb
 
 BYTES_MAX: Final = 32 << 20
-# Of each second, only the busiest key ranges are kept.
+# Only this many of each second's busiest key ranges are kept.
 RANGES_MAX: Final = 64
-# Of request metrics in one tally. Only errors from very many regions can reach this.
+# The number of request metrics in one tally. Only errors from very many regions can reach this.
 SERIES_MAX: Final = 256
-# What is left of each sketch when memory is short.
+# The number of keys that each sketch keeps when memory is short.
 KEYS_MIN: Final = 8
-# What Python needs for an empty tally, for the units of one second, and for a key range or a request metric.
+# Python's memory use for an empty tally, for the units of one second, and for a key range or a request metric.
 _TALLY_BYTES: Final = 2500
 _SECOND_BYTES: Final = 70
 _RANGE_BYTES: Final = 320
@@ -44,7 +44,7 @@ def add_counts(sums: dict[_K, _N], counts: Iterable[tuple[_K, _N]]) -> None:
 
 
 def add_events(flow: Flow, events: int, smallest: float, largest: float) -> None:
-    """Add events whose units lie between `smallest` and `largest`."""
+    """Add `events` events to a flow, and update its smallest and largest event size."""
     if events:
         flow.smallest = min(flow.smallest, smallest) if flow.events else smallest
         flow.largest = max(flow.largest, largest)
@@ -52,33 +52,33 @@ def add_events(flow: Flow, events: int, smallest: float, largest: float) -> None
 
 
 def account_table(catalog: pb.Catalog) -> TableInfo:
-    """A nameless stand-in for a table, whose history holds the metrics that belong to no table."""
+    """Return a nameless placeholder table, under which the metrics that belong to no table are recorded."""
     keys, settings = KeySchema(KeyAttribute("", "S"), None), {"BillingMode": PAY_PER_REQUEST}
     return TableInfo(account_id(catalog), "", "", ACTIVE, keys, 0, "", settings, b"")
 
 
 def key_names(table: TableInfo, index: IndexDefinition | None) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The attributes of the partition key, and those of the sort key."""
+    """Return the attribute names of the partition key and of the sort key."""
     if index is None:
         return table.key_schema.names[:1], table.key_schema.names[1:]
     return tuple(one.name for one in index.partition), tuple(one.name for one in index.sort)
 
 
 class Tally:
-    """One minute of a table or global index, as far as this process has counted it."""
+    """This process's counts for one minute of a table or global index."""
 
     def __init__(self, table: TableInfo, index: IndexDefinition | None, start_ms: int, number: int) -> None:
         self.table, self.index = table, index
         self.resource_id = table.table_id if index is None else index.index_id
         self.start_ms = start_ms
-        # No other tally of this process has it.
+        # Unique among the tallies of this process.
         self.number = number
         self.reads = Flow(capacity_of(table, index, is_write=False))
         self.writes = Flow(capacity_of(table, index, is_write=True))
         self.sketches: dict[Ranking, Sketch] = {}
         self.requests: dict[tuple[str, str], Samples] = {}
         self.updated_ms = start_ms
-        # Grows with every change.
+        # Incremented on every change.
         self.version = 0
         self.saved_version = 0
         self._numbers_bytes = _TALLY_BYTES
@@ -90,18 +90,18 @@ class Tally:
 
     @property
     def size_bytes(self) -> int:
-        """An estimate of its memory."""
+        """The tally's estimated memory use."""
         return self._numbers_bytes + sum([sketch.size_bytes for sketch in self.sketches.values()])
 
     def describe(self, table: TableInfo, index: IndexDefinition | None) -> None:
-        """Record how the table is configured now."""
+        """Record the table's current capacity configuration."""
         if table is not self.table:
             self.table, self.index = table, index
             self.reads.capacity = capacity_of(table, index, is_write=False)
             self.writes.capacity = capacity_of(table, index, is_write=True)
 
     def add(self, usage: Usage, at_ms: int, *, is_enforced: bool) -> None:
-        """Add what was counted in the second that contains `at_ms`."""
+        """Add the usage that was counted in the second that contains `at_ms`."""
         flow, second = self.writes if usage.is_write else self.reads, at_ms % MINUTE_MS // 1000
         flow.enforced_seconds |= is_enforced << second
         add_events(flow, usage.events, usage.smallest, usage.largest)
@@ -124,7 +124,6 @@ class Tally:
         self.version += 1
 
     def add_requests(self, metric: tuple[str, str], samples: Samples, at_ms: int) -> None:
-        """Add to a request metric."""
         if metric not in self.requests:
             if len(self.requests) == SERIES_MAX:
                 return
@@ -157,7 +156,7 @@ class Tallies:
 
     def __init__(self, bytes_max: int = BYTES_MAX) -> None:
         self._bytes_max = bytes_max
-        # By the id of the table or index, and the start of the minute.
+        # Keyed by the id of the table or index, and the start of the minute.
         self._tallies: dict[tuple[int, int], Tally] = {}
         self._created = 0
         self.size_bytes = 0
@@ -168,7 +167,7 @@ class Tallies:
     def add(
         self, table: TableInfo, index: IndexDefinition | None, usage: Usage, at_ms: int, *, is_enforced: bool
     ) -> None:
-        """Add what was counted for this table or index in the second that contains `at_ms`."""
+        """Add a table's or index's usage for the second that contains `at_ms`."""
         self._change(table, index, at_ms, lambda tally: tally.add(usage, at_ms, is_enforced=is_enforced))
 
     def add_requests(self, table: TableInfo, metric: tuple[str, str], samples: Samples, at_ms: int) -> None:
@@ -198,7 +197,9 @@ class Tallies:
         self.size_bytes = sum(tally.size_bytes for tally in self._tallies.values())
 
     def _shed(self, goal_bytes: int) -> None:
-        """Give up what is saved, then the cooler keys, then all keys, and at last the oldest minutes."""
+        """Free memory down to `goal_bytes` by dropping saved tallies, then cooler keys, all keys, and the oldest
+        minutes.
+        """
         self.discard(lambda tally: tally.is_saved)
         sketches = [sketch for tally in self._tallies.values() for sketch in tally.sketches.values()]
         for keys_max in (KEYS_MIN, 0):
