@@ -22,7 +22,6 @@ FREQUENT_BASES_MAX: Final = 100
 
 
 def end_of_ms(time_ms: int) -> int:
-    """Return the last hybrid time within a millisecond."""
     return time_ms << 16 | 0xFFFF
 
 
@@ -124,9 +123,7 @@ class Chain:
         return changed_bytes > 0 and now_ms - (base.valid_time >> 16) >= intervals * interval_ms
 
     def successor(self, earliest: int) -> Base | None:
-        """Return the base that supersedes all older bases for the times from `earliest` on, or None if there is
-        none.
-        """
+        """Return the base that supersedes all older ones for the times from `earliest` on, if there is one."""
         intact = [base for base in self.bases[1:] if base.valid_time <= earliest and not base.run.damage]
         return intact[-1] if intact else None
 

@@ -52,13 +52,11 @@ class Run:
     damage: str = ""
 
     def names(self, root: str) -> Iterator[str]:
-        """Yield the names of the run's objects, in order."""
         for segment, count in self.segments.items():
             for number in range(count):
                 yield _name(root, segment, number)
 
     def next_name(self, root: str, segment: str) -> str:
-        """Return the name of the next object in `segment`."""
         return _name(root, segment, self.segments.get(segment, 0))
 
     def count(self, segment: str, versions: Sequence[Version], stored_bytes: int) -> None:

@@ -121,9 +121,7 @@ class Recording:
         self.chain.replace(runs, await self.write_run(root, merge_runs(await self.store(), root, runs)))
 
     async def compact(self) -> None:
-        """Run all due merges. Long tasks call this, since the chain must fit in one item and a replay opens all
-        runs.
-        """
+        """Run all due merges. Long tasks call this: the chain must fit in one item, and a replay opens all runs."""
         while runs := self.chain.next_merge():
             try:
                 await self.merge(runs)

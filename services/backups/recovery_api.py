@@ -42,7 +42,6 @@ def _format_time(time_ms: int) -> str:
 
 
 def kept_since_ms(setting: Json, now_ms: int) -> int:
-    """Return the start of the recovery period."""
     return int(max(setting["NotBeforeMs"], now_ms - setting["Days"] * DAY_MS))
 
 

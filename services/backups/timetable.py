@@ -28,7 +28,6 @@ class Timetable:
             raise ValueError(f"unknown time zone {timezone!r}; expected a name such as Europe/Berlin") from error
 
     def next_after(self, time_ms: int) -> int:
-        """Return the first due time after `time_ms`."""
         # In the repeated hour at the end of daylight saving time, CronSim also yields times from the first pass.
         found = next((due_ms for due_ms in self._times(time_ms, reverse=False) if due_ms > time_ms), None)
         if found is None:

@@ -51,7 +51,6 @@ def _plan_leaving(table: TableInfo, now_ms: int) -> TableChange | None:
 
 
 async def continue_archival(cluster: Cluster, table: TableInfo) -> None:
-    """Take the next step for a table that is ARCHIVING."""
     if table.key_problem is None or not table.is_active:
         return
     backup_id = table.key_problem.backup_id

@@ -26,7 +26,6 @@ log = get_logger()
 
 
 async def follow_catalog(context: Context, jobs: list[Job]) -> None:
-    """Add the job if a table needs it."""
     if not jobs and context.copy.tables.with_watched_keys():
         await context.jobs.put(Job(KEY_CHECKS, KEY_CHECKS, {}))
 

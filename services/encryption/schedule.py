@@ -39,9 +39,7 @@ class CheckSchedule:
         self._last_refusal_ms: dict[str, int] = {}
 
     def due(self, tables: Iterable[TableInfo], now_ms: int) -> list[TableInfo]:
-        """Return the tables to check now. `tables` must be all watched tables, because the state of others is
-        dropped.
-        """
+        """Return the tables to check now. Drops the state of any table that is not in `tables`."""
         by_name = {_name(table): table for table in tables}
         for known in (self._refused_ms, self._due_ms, self._last_refusal_ms):
             for name in known.keys() - by_name.keys():
@@ -49,7 +47,6 @@ class CheckSchedule:
         return [table for name, table in by_name.items() if self._due_ms.get(name, now_ms) <= now_ms]
 
     def wait_ms(self, now_ms: int) -> int:
-        """Return the time until the next check."""
         return max(0, min(self._due_ms.values(), default=now_ms + self._settings.check_interval_ms) - now_ms)
 
     def postpone(self, table: TableInfo, now_ms: int) -> None:

@@ -24,9 +24,7 @@ STALLED_MS_MAX: Final = 3_600_000
 
 
 class Intake:
-    """Reads a job's input and tracks its progress. `source` has S3Bucket, maybe S3KeyPrefix and
-    InputCompressionType.
-    """
+    """Reads a job's input and tracks its progress. `source` holds the request's S3 and compression members."""
 
     def __init__(self, context: Context, lease: Lease, source: Json, check_table: Callable[[], object]) -> None:
         """`check_table` must raise once the job's table has been deleted."""

@@ -111,7 +111,6 @@ class Text:
             yield window, len(window) < count
 
     def take(self, count: int) -> str:
-        """Consume and return the next `count` characters."""
         taken = self.peek(count + 1)
         # Keep CR and LF together, or they would count as two lines.
         if taken[count - 1 :] != "\r\n":

@@ -23,13 +23,11 @@ class JobList:
         self._polled = asyncio.Event()
 
     def update(self, jobs: list[Job]) -> None:
-        """Replace the list with the result of a poll."""
         self.jobs = jobs
         self._polled.set()
         self._polled.clear()
 
     async def next_poll(self) -> None:
-        """Wait for the next poll."""
         await self._polled.wait()
 
 

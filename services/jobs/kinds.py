@@ -25,9 +25,7 @@ Work = Callable[[Context, Lease], Awaitable[None]]
 
 @dataclass(frozen=True, slots=True)
 class UrgentWork:
-    """Short work that a queued job may need before its turn. It sets `Lease.stopping` to return the job to its
-    queue.
-    """
+    """Short work that a queued job needs before its turn. It sets `Lease.stopping` to requeue the job."""
 
     is_due: Callable[[Context, Job], bool]
     run: Work

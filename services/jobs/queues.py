@@ -25,7 +25,6 @@ class Lane(NamedTuple):
 
 
 def admit(waiting: Iterable[Job], running: Iterable[Lane], is_urgent: Callable[[Job], bool]) -> list[tuple[Job, Lane]]:
-    """Return the jobs to start now, each with its lane."""
     counts, admitted = Counter(running), []
     for job in sorted(waiting, key=_waiting_since):
         for lane in (Lane(job.kind), Lane(job.kind, is_urgent=True)):

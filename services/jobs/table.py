@@ -81,7 +81,6 @@ def begun_jobs(copy: CatalogCopy, kind: str) -> dict[str, Job]:
 
 @contextmanager
 def ignoring(*codes: str) -> Iterator[None]:
-    """Suppress the DynamoErrors with these codes."""
     try:
         yield
     except DynamoError as error:
@@ -251,5 +250,4 @@ class JobTable:
             await self._client.call("TagResource", ResourceArn=table_arn(SYSTEM_REGION, TABLE), Tags=tags)
 
     async def create(self) -> None:
-        """Create the job table unless it exists."""
         await create_hidden_table(self._client, self._copy, self._now_s, TABLE, {"kind": "S", "id": "S"})

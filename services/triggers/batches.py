@@ -68,7 +68,6 @@ class DeliveryFailure:
 
 
 def event_of(batch: Sequence[Record]) -> bytes:
-    """Build the Lambda event for a batch."""
     return b'{"Records":[%b]}' % b",".join(record.body for record in batch)
 
 
@@ -168,7 +167,6 @@ class Lane:
         self._retry_s = now_s + pause_s(self._failures)
 
     def retry_now(self) -> None:
-        """End the current backoff delay."""
         self._retry_s = 0.0
 
     def fail(self, failure: DeliveryFailure, now_s: float) -> None:

@@ -57,7 +57,6 @@ class LambdaContext:
         return max(0, self._deadline_ms - int(time.time() * 1000))
 
     def log(self, message: object) -> None:
-        """Write to the function's log."""
         sys.stdout.write(str(message))
 
     def w3c(self) -> dict[str, str]:

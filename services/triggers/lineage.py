@@ -15,9 +15,7 @@ ENDED: Final = "ended"
 
 
 def advance_checkpoints(checkpoints: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> dict[str, str]:
-    """Return the checkpoints, extended to the shards that are ready. `shards` is DescribeStream's list, parents
-    first.
-    """
+    """Return the checkpoints plus those of newly ready shards. `shards` is from DescribeStream, parents first."""
     parents = {shard["ShardId"]: shard.get("ParentShardId") for shard in shards}
     finished = _finished(checkpoints, parents)
     # A trimmed shard that is still being delivered may be the ancestor of any shard whose parent is no longer listed.

@@ -55,7 +55,6 @@ class Names:
         return found if is_url(found.target) else found.model_copy(update={"target": str(self._base() / found.target)})
 
     def path_of(self, kind: type[FunctionSettings | DestinationSettings], name: str) -> Path:
-        """Return the path of the file that registers a name."""
         return self._folder / ("functions" if kind is FunctionSettings else "failure_destinations") / f"{name}.json"
 
     def _find(self, kind: type[Named], configured: Sequence[Named], name: str) -> Named:
@@ -72,9 +71,7 @@ class Names:
         return found
 
     def _base(self) -> Path:
-        """Return the base for relative paths: the directory of the file given to `trizone up`, or the data
-        directory.
-        """
+        """Return the base for relative paths: the folder of the file given to `trizone up`, or the data folder."""
         try:
             return Path((self._folder / "settings-file").read_text(encoding="utf-8").removesuffix("\n")).parent
         except (OSError, ValueError):

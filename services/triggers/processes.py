@@ -244,7 +244,6 @@ class ProcessPool:
             return await process.load()
 
     async def invoke(self, event: bytes) -> bytes | DeliveryFailure:
-        """Call the function, and return its result as JSON."""
         async with self._process() as process:
             return await process.invoke(event)
 

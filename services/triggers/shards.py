@@ -96,7 +96,6 @@ class ShardConsumer:
 
     @property
     def lag_ms(self) -> int:
-        """The age of the oldest unfinished record."""
         now_ms = self._clock.wall_ms()
         return max([0, *(now_ms - lane.records[0].written_ms for lane in self._lanes if lane.records)])
 
@@ -106,7 +105,6 @@ class ShardConsumer:
             signal.set()
 
     def retry_now(self) -> None:
-        """End all backoff delays."""
         for lane in self._lanes:
             lane.retry_now()
         if self._window:

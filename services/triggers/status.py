@@ -74,7 +74,6 @@ class TriggerStatus:
             self.fields["result"] = next(iter(self._problems.values()), "OK")
 
     def printed(self, output: bytes) -> None:
-        """Record and log output of the function."""
         lines = output.decode(errors="replace").rstrip().splitlines()
         if lines:
             self.fields.update(last_output=lines[-1][:TEXT_CHARACTERS_MAX], last_output_at_ms=self._clock.wall_ms())

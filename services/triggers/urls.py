@@ -45,8 +45,6 @@ def error_of(response: Response) -> str:
 
 
 class UrlFunction:
-    """Calls one function for one trigger."""
-
     def __init__(
         self, function: FunctionSettings, qualifier: str, concurrency: int, emulators: dict[str, asyncio.Lock]
     ) -> None:
@@ -65,7 +63,6 @@ class UrlFunction:
         self._emulator = nullcontext() if function.concurrency else emulators.setdefault(url.netloc, asyncio.Lock())
 
     async def invoke(self, event: bytes) -> bytes | DeliveryFailure:
-        """Call the function and return its result."""
         try:
             response = await self._post(event)
         except HttpError as error:

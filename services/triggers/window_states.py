@@ -28,7 +28,6 @@ class WindowStates:
         self._client = client
 
     async def write(self, name: str, state: bytes) -> None:
-        """Store a state under a new name."""
         for part, at in enumerate(range(0, len(state), PART_BYTES_MAX)):
             data = b64encode(state[at : at + PART_BYTES_MAX]).decode()
             item = {"kind": _KIND, "id": {"S": f"{name}/{part:03}"}, "data": {"B": data}}

@@ -87,8 +87,6 @@ class Windows:
 
 
 class ShardWindow:
-    """The open window of one shard, if it has one."""
-
     def __init__(self, windows: Windows, shard_id: str) -> None:
         self._windows = windows
         self._shard_id = shard_id
@@ -123,7 +121,6 @@ class ShardWindow:
         return max(0.0, self._retry_s - now_s)
 
     def retry_now(self) -> None:
-        """End the pause after a failed final call."""
         self._retry_s = 0.0
 
     async def send(self, batch: list[Record]) -> DeliveryFailure | None:
