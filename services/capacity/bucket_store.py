@@ -24,7 +24,7 @@ log = get_logger()
 
 # An attempt fails only if another router has withdrawn units in the meantime.
 ATTEMPTS_MAX: Final = 50
-REMEMBERED_MAX: Final = 4096
+CACHED_MAX: Final = 4096
 
 
 class _Stored(NamedTuple):
@@ -61,41 +61,41 @@ class BucketStore:
         self._cluster = cluster
         self._tasks = tasks
         # The last revision seen of each item, which saves a read unless another router has withdrawn units since.
-        self._remembered: dict[tuple[int, bool], _Stored] = {}
+        self._cached: dict[tuple[int, bool], _Stored] = {}
 
-    def draw(self, resource_id: int, terms: Terms, asked: Draw, answered: Callable[[Grant | None], None]) -> None:
+    def draw(self, resource_id: int, terms: Terms, request: Draw, on_grant: Callable[[Grant | None], None]) -> None:
         """Withdraw units in the background. `on_grant` gets the grant, or None on failure. Implements DrawShared."""
-        self._tasks.start("draw-units", self._answer(resource_id, terms, asked, answered))
+        self._tasks.start("draw-units", self._draw_and_notify(resource_id, terms, request, on_grant))
 
-    async def _answer(
-        self, resource_id: int, terms: Terms, asked: Draw, answered: Callable[[Grant | None], None]
+    async def _draw_and_notify(
+        self, resource_id: int, terms: Terms, request: Draw, on_grant: Callable[[Grant | None], None]
     ) -> None:
         try:
-            grant = await self._draw(resource_id, terms, asked)
+            grant = await self._draw(resource_id, terms, request)
         except DynamoError:
             grant = None
         try:
-            answered(grant)
+            on_grant(grant)
         except Exception as error:
             # The callback runs the waiting requests, and a bug in one of them must not crash the router.
             log.error("operation_failed", target="throttling", exc_info=error)
 
-    async def _draw(self, resource_id: int, terms: Terms, asked: Draw) -> Grant:
+    async def _draw(self, resource_id: int, terms: Terms, request: Draw) -> Grant:
         await ensure_table(self._cluster)
-        place = resource_id, terms.capacity.is_write
-        key = {"id": {"N": str(resource_id)}, "name": {"S": "buckets-writes" if place[1] else "buckets-reads"}}
-        stored, is_current = self._remembered.pop(place, _parsed(None)), False
+        cache_key = resource_id, terms.capacity.is_write
+        key = {"id": {"N": str(resource_id)}, "name": {"S": "buckets-writes" if cache_key[1] else "buckets-reads"}}
+        stored, is_current = self._cached.pop(cache_key, _parsed(None)), False
         for _ in range(ATTEMPTS_MAX):
             if stored.buckets is not None and stored.buckets.number > terms.catalog_version:
                 raise service_unavailable("The table has a newer throttling switch than this router knows")
-            grant = draw(stored.buckets, terms, asked, self._cluster.clock.wall_ms())
+            grant = draw(stored.buckets, terms, request, self._cluster.clock.wall_ms())
             if grant.is_change:
                 is_done, stored = await self._replace(key, stored, grant.buckets)
             elif not (is_done := is_current):
                 found = await self._cluster.client.call("GetItem", TableName=TABLE, Key=key, ConsistentRead=True)
                 stored = _parsed(found.get("Item"))
             if is_done:
-                self._remember(place, stored)
+                self._cache(cache_key, stored)
                 return grant
             is_current = True
         raise service_unavailable()
@@ -121,7 +121,7 @@ class BucketStore:
             return False, _parsed(orjson.loads(error.members.get("Item", b"null")))
         return True, _Stored(stored.revision + 1, buckets)
 
-    def _remember(self, place: tuple[int, bool], stored: _Stored) -> None:
-        self._remembered[place] = stored
-        if len(self._remembered) > REMEMBERED_MAX:
-            del self._remembered[next(iter(self._remembered))]
+    def _cache(self, cache_key: tuple[int, bool], stored: _Stored) -> None:
+        self._cached[cache_key] = stored
+        if len(self._cached) > CACHED_MAX:
+            del self._cached[next(iter(self._cached))]

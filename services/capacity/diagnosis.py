@@ -31,7 +31,7 @@ class KeyShare(NamedTuple):
     share: float
 
 
-class Stay(NamedTuple):
+class RangePeriod(NamedTuple):
     """The period in which a key belonged to a key range, including the seconds of the splits at either end."""
 
     key_range: int
@@ -51,7 +51,7 @@ class Load:
     flows: dict[int, Flow]
     keys: Sequence[KeyMinute]
     # Maps a partition key's hash to the key ranges that it has belonged to. A split can move it to a new one.
-    stays_of: Callable[[bytes], list[Stay]]
+    periods_of: Callable[[bytes], list[RangePeriod]]
     # The current switch, if `trizone throttle --left` has set the buckets of this table or index.
     switch: Switch | None = None
 
@@ -73,7 +73,7 @@ def shares(keys: KeyMinute, ranking: Ranking, total: float = 0.0) -> list[KeySha
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Finding:
+class Diagnosis:
     state: State
     index: str | None = None
     is_write: bool = False
@@ -95,7 +95,7 @@ class Finding:
     is_partial: bool = False
 
 
-def diagnose(loads: Sequence[Load]) -> Finding:
+def diagnose(loads: Sequence[Load]) -> Diagnosis:
     """Diagnose the worst load. Real throttling ranks above estimated throttling, then more events above fewer."""
     for is_enforced in (True, False):
         refusals = [
@@ -105,7 +105,7 @@ def diagnose(loads: Sequence[Load]) -> Finding:
         if round(_events(seconds).total()):
             return _throttled(load, seconds)
     findings = [_closest(load) for load in loads if any(second.consumed for second in load.seconds)]
-    return max(findings, key=lambda one: one.utilization, default=Finding(state="idle"))
+    return max(findings, key=lambda one: one.utilization, default=Diagnosis(state="idle"))
 
 
 def _events(seconds: Sequence[Second]) -> Counter[Limit]:
@@ -115,7 +115,7 @@ def _events(seconds: Sequence[Second]) -> Counter[Limit]:
     return events
 
 
-def _closest(load: Load) -> Finding:
+def _closest(load: Load) -> Diagnosis:
     """Diagnose an unthrottled load by finding the limit with the highest utilization in any second."""
     candidates = (
         (units / rule.rate, rule, rule is second.rules.key_range)
@@ -127,7 +127,7 @@ def _closest(load: Load) -> Finding:
     )
     utilization, rule, is_range = max(candidates, key=lambda one: one[0])
     switch = load.switch
-    return Finding(
+    return Diagnosis(
         state="within_limits",
         index=load.index,
         is_write=load.is_write,
@@ -140,14 +140,14 @@ def _closest(load: Load) -> Finding:
     )
 
 
-def _throttled(load: Load, refusals: Sequence[Second]) -> Finding:
+def _throttled(load: Load, refusals: Sequence[Second]) -> Diagnosis:
     limit = _events(refusals).most_common(1)[0][0]
     seconds = [one for one in refusals if limit in one.refused_by]
     worst, minutes = max(seconds, key=lambda one: one.refused), {one.minute_ms for one in seconds}
     whole = next((rule for rule in worst.rules.whole if rule.limit is limit), None)
     is_range = limit is Limit.KEY_RANGE and (whole is None or _is_range_tighter(seconds, whole))
     rule, keys = worst.rules.key_range if is_range else whole, load.hot_keys(minutes)
-    finding = Finding(
+    diagnosis = Diagnosis(
         state="throttled" if worst.is_enforced else "would_throttle",
         index=load.index,
         is_write=load.is_write,
@@ -159,23 +159,23 @@ def _throttled(load: Load, refusals: Sequence[Second]) -> Finding:
     )
     switch = load.switch
     if switch is not None and switch.is_frozen and worst.is_enforced and seconds[-1].time_s >= switch.since_ms // 1000:
-        return replace(finding, cause="frozen", frozen_units=switch.left)
+        return replace(diagnosis, cause="frozen", frozen_units=switch.left)
     if not is_range and worst.is_enforced and worst.time_s <= worst.capacity.changed_at_ms // 1000:
-        return finding
+        return diagnosis
     peak = max(one.demand for one in load.seconds)
     # A bucket cannot run empty at half its rate, unless `trizone throttle --left` emptied it.
     if rule is None or (worst.is_enforced and peak < rule.rate / 2):
-        return replace(finding, cause="frozen")
-    finding = replace(finding, rate=rule.rate, utilization=peak / rule.rate)
+        return replace(diagnosis, cause="frozen")
+    diagnosis = replace(diagnosis, rate=rule.rate, utilization=peak / rule.rate)
     if is_range:
         key = _key_in_range(load, keys, seconds)
         if key is None:
-            return replace(finding, cause="hot_range")
-        return replace(finding, cause="hot_key", key=key, is_hottest=key is keys[0])
+            return replace(diagnosis, cause="hot_range")
+        return replace(diagnosis, cause="hot_key", key=key, is_hottest=key is keys[0])
     # More capacity would not help a key that alone needs more than a key range provides.
     demand = sum(one.demand for one in seconds) / len(seconds)
-    is_too_hot = finding.key is not None and finding.key.share * demand > worst.rules.key_range.rate
-    return replace(finding, cause="hot_key") if is_too_hot and not worst.is_enforced else finding
+    is_too_hot = diagnosis.key is not None and diagnosis.key.share * demand > worst.rules.key_range.rate
+    return replace(diagnosis, cause="hot_key") if is_too_hot and not worst.is_enforced else diagnosis
 
 
 def _is_range_tighter(seconds: Sequence[Second], whole: Rule) -> bool:
@@ -190,12 +190,12 @@ def _key_in_range(load: Load, keys: Sequence[KeyShare], seconds: Sequence[Second
     first_s = {one.busiest_range: one.time_s for one in reversed(seconds)}
     last_s = {one.busiest_range: one.time_s for one in seconds}
     for key in keys:
-        stays = load.stays_of(key.ring_hash)
-        if any(one in first_s and first_s[one] <= last and last_s[one] >= first for one, first, last in stays):
+        periods = load.periods_of(key.ring_hash)
+        if any(one in first_s and first_s[one] <= last and last_s[one] >= first for one, first, last in periods):
             units = [
                 used
                 for minute in minutes
-                for key_range, first, last in stays
+                for key_range, first, last in periods
                 for offset, used in load.flows[minute].range_units.get(key_range, {}).items()
                 if first <= minute // 1000 + offset <= last
             ]

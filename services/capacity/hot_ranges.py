@@ -45,7 +45,7 @@ class HotRanges:
     def __init__(self) -> None:
         self.ranges: dict[RangeId, HotRange] = {}
 
-    def forget_cold(self, now_s: float) -> None:
+    def evict_cold(self, now_s: float) -> None:
         self.ranges = {one: hot for one, hot in self.ranges.items() if now_s - hot.last_s <= GAP_S_MAX}
 
     def add(self, usage: Usage, units_min: float, locate: Callable[[bytes], int], now_s: float) -> None:

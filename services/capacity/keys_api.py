@@ -18,7 +18,7 @@ from runtime.json_type import Json
 from runtime.spelling import did_you_mean
 from services.capacity.history import read_keys, read_minutes
 from services.capacity.key_access import require_keys
-from services.capacity.keys_report import History, Subject, build_report
+from services.capacity.keys_report import History, ReportScope, build_report
 from services.jobs.cluster import Cluster
 from topology.catalog.capacity import capacity_of
 from topology.catalog.tables import TableInfo
@@ -51,7 +51,7 @@ async def describe_keys(cluster: Cluster, caller: Caller, region: str, body: Jso
         raise resource_not_found(f"table {request.table!r} not found in {region}")
     if (partition_map := cluster.copy.partition_map) is None:
         raise service_unavailable("the cluster has no partitions yet")
-    subject = Subject(
+    scope = ReportScope(
         table=table,
         index=request.index,
         since_s=request.since_s,
@@ -64,8 +64,8 @@ async def describe_keys(cluster: Cluster, caller: Caller, region: str, body: Jso
         births={one.id: (one.parent, one.created_at_ms) for one in cluster.copy.catalog.partitions if one.parent},
     )
     indexes = [None, *table.global_indexes] if request.index is None else [_global_index(table, request.index)]
-    histories = [await _read_history(cluster, caller, subject, index) for index in indexes]
-    return await cluster.offload(build_report, subject, histories)
+    histories = [await _read_history(cluster, caller, scope, index) for index in indexes]
+    return await cluster.offload(build_report, scope, histories)
 
 
 def _parse(body: Json) -> _Request:
@@ -85,15 +85,15 @@ def _global_index(table: TableInfo, name: str) -> IndexDefinition:
     raise validation(f"table {table.name} has no global index {name!r}{did_you_mean(name, indexes)}")
 
 
-async def _read_history(cluster: Cluster, caller: Caller, subject: Subject, index: IndexDefinition | None) -> History:
-    table, settings = subject.table, subject.settings
+async def _read_history(cluster: Cluster, caller: Caller, scope: ReportScope, index: IndexDefinition | None) -> History:
+    table, settings = scope.table, scope.settings
     # Earlier minutes decide how much burst capacity was left, and how far an on-demand table had grown.
     earlier_s = settings.burst_s if capacity_of(table, index, is_write=True).provisioned else 2 * settings.peak_age_s
-    minutes = await read_minutes(cluster, table, index, subject.start_ms - earlier_s * 1000, subject.end_ms + 1)
+    minutes = await read_minutes(cluster, table, index, scope.start_ms - earlier_s * 1000, scope.end_ms + 1)
     try:
         require_keys(cluster.authorizer, caller, table, index)
         check_key(table)
     except DynamoError as error:
         return History(index=index, minutes=minutes, keys_error=error.message)
-    keys = await read_keys(cluster, table, index, subject.start_ms, subject.end_ms + 1)
+    keys = await read_keys(cluster, table, index, scope.start_ms, scope.end_ms + 1)
     return History(index=index, minutes=minutes, keys=keys)

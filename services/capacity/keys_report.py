@@ -12,7 +12,7 @@ from typing import Final
 
 from dynamo.indexes import IndexDefinition
 from runtime.json_type import Json
-from services.capacity.diagnosis import Finding, KeyShare, Load, Stay, diagnose, shares
+from services.capacity.diagnosis import Diagnosis, KeyShare, Load, RangePeriod, diagnose, shares
 from services.capacity.minutes import MINUTE_MS, KeyMinute, Minute
 from services.capacity.rankings import merged_keys
 from services.capacity.replay import Second, replay
@@ -39,7 +39,7 @@ class History:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Subject:
+class ReportScope:
     """The table, time window and settings of a report."""
 
     table: TableInfo
@@ -62,44 +62,42 @@ class Subject:
         return (self.end_ms // 1000 - self.since_s) * 1000
 
 
-def build_report(subject: Subject, histories: Sequence[History]) -> Json:
+def build_report(scope: ReportScope, histories: Sequence[History]) -> Json:
     """Build the report's JSON. A long history is slow to process, so call this in a thread."""
-    pairs = [[_load(subject, history, is_write=is_write) for is_write in (False, True)] for history in histories]
+    pairs = [[_load(scope, history, is_write=is_write) for is_write in (False, True)] for history in histories]
     loads = [load for pair in pairs for load in pair]
-    finding, times = diagnose(loads), _point_times(loads)
+    diagnosis, times = diagnose(loads), _point_times(loads)
     resources = [
         {
             "index": reads.index,
             "keys_error": history.keys_error,
-            "reads": _flow_json(subject, history, reads, times),
-            "writes": _flow_json(subject, history, writes, times),
-            "throttled_keys": _keys_json(shares(merged_keys(history.keys), "throttled")[: subject.top], "events"),
+            "reads": _flow_json(scope, history, reads, times),
+            "writes": _flow_json(scope, history, writes, times),
+            "throttled_keys": _keys_json(shares(merged_keys(history.keys), "throttled")[: scope.top], "events"),
         }
         for history, (reads, writes) in zip(histories, pairs, strict=True)
     ]
     return {
-        "region": subject.table.region,
-        "table": subject.table.name,
-        "index": subject.index,
-        "start_ms": subject.start_ms,
-        "end_ms": subject.end_ms,
+        "region": scope.table.region,
+        "table": scope.table.name,
+        "index": scope.index,
+        "start_ms": scope.start_ms,
+        "end_ms": scope.end_ms,
         "step_s": times.step,
-        "sentence": sentence(finding, subject.table.name, subject.index, subject.since_s),
-        "finding": _finding_json(finding),
+        "sentence": sentence(diagnosis, scope.table.name, scope.index, scope.since_s),
+        "finding": _diagnosis_json(diagnosis),
         "resources": resources,
     }
 
 
-def _configured_rules(subject: Subject, history: History, *, is_write: bool) -> Rules:
-    return rules_of(capacity_of(subject.table, history.index, is_write=is_write), subject.settings, subject.partitions)
+def _configured_rules(scope: ReportScope, history: History, *, is_write: bool) -> Rules:
+    return rules_of(capacity_of(scope.table, history.index, is_write=is_write), scope.settings, scope.partitions)
 
 
-def _load(subject: Subject, history: History, *, is_write: bool) -> Load:
-    index, switch, start_ms = history.index, subject.switch, subject.start_ms
-    seconds = replay(
-        history.minutes, subject.settings, subject.partitions, subject.table.created_at_ms, is_write=is_write
-    )
-    slices = _configured_rules(subject, history, is_write=is_write).slices
+def _load(scope: ReportScope, history: History, *, is_write: bool) -> Load:
+    index, switch, start_ms = history.index, scope.switch, scope.start_ms
+    seconds = replay(history.minutes, scope.settings, scope.partitions, scope.table.created_at_ms, is_write=is_write)
+    slices = _configured_rules(scope, history, is_write=is_write).slices
     is_set = switch is not None and switch.left is not None and switch.index_id == (index.index_id if index else 0)
     return Load(
         index=None if index is None else index.name,
@@ -111,18 +109,18 @@ def _load(subject: Subject, history: History, *, is_write: bool) -> Load:
             if one.start_ms + MINUTE_MS > start_ms
         },
         keys=history.keys,
-        stays_of=lambda ring_hash: _stays(subject, ring_hash, slices),
+        periods_of=lambda ring_hash: _range_periods(scope, ring_hash, slices),
         switch=switch if is_set else None,
     )
 
 
-def _stays(subject: Subject, ring_hash: bytes, slices: int) -> list[Stay]:
-    stays, partition, end_s = [], subject.locate(ring_hash), inf
+def _range_periods(scope: ReportScope, ring_hash: bytes, slices: int) -> list[RangePeriod]:
+    periods, partition, end_s = [], scope.locate(ring_hash), inf
     while partition:
-        parent, born_ms = subject.births.get(partition, (0, 0))
-        stays.append(Stay(key_range_of(partition, ring_hash, slices), born_ms // 1000, end_s))
+        parent, born_ms = scope.births.get(partition, (0, 0))
+        periods.append(RangePeriod(key_range_of(partition, ring_hash, slices), born_ms // 1000, end_s))
         partition, end_s = parent, born_ms // 1000
-    return stays
+    return periods
 
 
 def _point_times(loads: Sequence[Load]) -> range:
@@ -147,9 +145,9 @@ def _events(seconds: Sequence[Second]) -> Json:
     }
 
 
-def _flow_json(subject: Subject, history: History, load: Load, times: range) -> Json:
-    capacity = capacity_of(subject.table, history.index, is_write=load.is_write)
-    rate = _rate(_configured_rules(subject, history, is_write=load.is_write))
+def _flow_json(scope: ReportScope, history: History, load: Load, times: range) -> Json:
+    capacity = capacity_of(scope.table, history.index, is_write=load.is_write)
+    rate = _rate(_configured_rules(scope, history, is_write=load.is_write))
     # Prefer the replay's rate, which includes the growth of an on-demand table after earlier peaks.
     if load.seconds and load.seconds[-1].capacity == capacity:
         rate = _rate(load.seconds[-1].rules)
@@ -159,8 +157,8 @@ def _flow_json(subject: Subject, history: History, load: Load, times: range) -> 
         "units": sum(one.consumed for one in load.seconds),
         "peak": max((one.consumed for one in load.seconds), default=0.0),
         **_events(load.seconds),
-        "keys": _keys_json(load.hot_keys()[: subject.top], "units"),
-        "items": _keys_json(load.hot_keys(by_item=True)[: subject.top], "units"),
+        "keys": _keys_json(load.hot_keys()[: scope.top], "units"),
+        "items": _keys_json(load.hot_keys(by_item=True)[: scope.top], "units"),
         "series": _series(load.seconds, times, rate),
     }
 
@@ -184,12 +182,12 @@ def _keys_json(keys: Sequence[KeyShare], unit: str) -> list[Json]:
     ]
 
 
-def _finding_json(finding: Finding) -> Json:
+def _diagnosis_json(diagnosis: Diagnosis) -> Json:
     return {
-        "state": finding.state,
-        "cause": finding.cause,
-        "limit": None if finding.limit is None else finding.limit.value,
-        "index": finding.index,
-        "kind": None if finding.state == "idle" else "writes" if finding.is_write else "reads",
-        "hottest_share": None if finding.key is None else finding.key.share,
+        "state": diagnosis.state,
+        "cause": diagnosis.cause,
+        "limit": None if diagnosis.limit is None else diagnosis.limit.value,
+        "index": diagnosis.index,
+        "kind": None if diagnosis.state == "idle" else "writes" if diagnosis.is_write else "reads",
+        "hottest_share": None if diagnosis.key is None else diagnosis.key.share,
     }

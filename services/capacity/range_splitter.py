@@ -41,18 +41,18 @@ class RangeSplitter:
         self._is_checking = False
         self._due_s = 0.0
         if self._settings.automatic:
-            cluster.part(Recorder).listeners.append(self._note_usage)
+            cluster.part(Recorder).listeners.append(self._on_usage)
 
     def _threshold(self, is_write: bool) -> float:
         capacity = self._cluster.settings.capacity
         units = capacity.key_range_write_units if is_write else capacity.key_range_read_units
         return units * self._settings.key_range_percent / 100
 
-    def _note_usage(self, usages: Sequence[Usage]) -> None:
+    def _on_usage(self, usages: Sequence[Usage]) -> None:
         """Track hot key ranges in this process's usage. Called about once a second while there are requests."""
         copy, now_s = self._cluster.copy, self._cluster.clock.monotonic()
         switches = Switches(copy.catalog, setting=self._cluster.settings.capacity.throttling)
-        self._hot.forget_cold(now_s)
+        self._hot.evict_cold(now_s)
         if not switches.is_any_on or copy.partition_map is None:
             return
         for usage in usages:

@@ -18,7 +18,7 @@ from runtime.tasks import TaskOwner
 from services.capacity import pruning
 from services.capacity.minutes import HOUR_MS, MINUTE_MS, Samples
 from services.capacity.records import KINDS, Kind, Record, record_of
-from services.capacity.sketch import thin_out
+from services.capacity.sketch import downsample
 from services.capacity.table import TABLE, ensure_table, find_table
 from services.capacity.tallies import Tallies, Tally, account_table
 from services.jobs.cluster import Cluster
@@ -42,7 +42,7 @@ SWEEP_INTERVAL_S: Final = 3600.0
 DELETED_MAX: Final = 10_000
 
 
-class _Chore:
+class _DeferredWork:
     """Background work that runs once, a fixed delay after it is requested. Failures are retried with backoff."""
 
     def __init__(self, name: str, work: Callable[[], Awaitable[None]], pause_s: float) -> None:
@@ -99,7 +99,10 @@ class Recorder:
         self._deleted: set[int] = set()
         self._sweep_due_s = 0.0
         pause_s = cluster.settings.capacity.save_interval_ms / 1000
-        self._saving, self._pruning = _Chore("save", self._save, pause_s), _Chore("prune", self._prune, pause_s)
+        self._saving, self._pruning = (
+            _DeferredWork("save", self._save, pause_s),
+            _DeferredWork("prune", self._prune, pause_s),
+        )
         # Limits the memory of readers (services.capacity.history).
         self.reads = asyncio.Semaphore(READS_IN_FLIGHT_MAX)
         # Called with the usages from each drain.
@@ -146,7 +149,7 @@ class Recorder:
         usages, summaries = self._meter.drain(), self._meter.drain_requests()
         if not usages and not summaries:
             return
-        thin_out(usages, self._rng)
+        downsample(usages, self._rng)
         at_ms, first_catalog = self._first_event
         copy, setting = self._cluster.copy, self._cluster.settings.capacity.throttling
         switches = Switches(first_catalog, setting=setting), Switches(copy.catalog, setting=setting)

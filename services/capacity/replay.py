@@ -67,15 +67,15 @@ def replay(
     """Replay the reads or the writes, and yield each second with activity, oldest first."""
     buckets = _Buckets(created_at_ms / 1000 - settings.initial_s)
     # The time at which each minute starts to count as a previous peak, and that minute's rate.
-    young_peaks: deque[tuple[int, float]] = deque()
+    recent_peaks: deque[tuple[int, float]] = deque()
     peak, previous = 0.0, None
     for minute in minutes:
         flow, start_s = minute.writes if is_write else minute.reads, minute.start_ms // 1000
         offsets = sorted(flow.units.keys() | flow.throttled_units.keys())
         if not offsets:
             continue
-        while young_peaks and young_peaks[0][0] <= start_s:
-            peak = max(peak, young_peaks.popleft()[1])
+        while recent_peaks and recent_peaks[0][0] <= start_s:
+            peak = max(peak, recent_peaks.popleft()[1])
         previous = previous or flow.capacity
         rules = {one: rules_of(one, settings, partitions, peak) for one in (previous, flow.capacity)}
         ranges, admitted = _ranges_by_second(flow), 0.0
@@ -86,7 +86,7 @@ def replay(
             second = _replay_second(buckets, flow, time_s, capacity, rules[capacity], ranges.get(offset, {}))
             admitted += second.admitted
             yield second
-        young_peaks.append((start_s + MINUTE_S + settings.peak_age_s, admitted / MINUTE_S))
+        recent_peaks.append((start_s + MINUTE_S + settings.peak_age_s, admitted / MINUTE_S))
         previous = flow.capacity
 
 
@@ -112,7 +112,7 @@ class _Bucket:
         self.level = min(rule.size, level + rule.rate * (time_s - changed)) + rule.rate
         self.rule, self.until_s = rule, time_s + 1
 
-    def room(self, event_units: float) -> float:
+    def budget(self, event_units: float) -> float:
         """Return the units that the bucket admits in events of this size. The last event may overdraw it."""
         return max(0, ceil(self.level / event_units)) * event_units
 
@@ -168,9 +168,9 @@ def _replay_second(
             refused_by = {limit: part * count for limit, count in flow.throttled.items()}
     elif units:
         limit, tightest = min(buckets.whole.items(), key=lambda entry: entry[1].level)
-        rooms = {one: bucket.room(event_units) for one, bucket in buckets.ranges.items() if ranges.get(one)}
-        passed = _passed_fraction(units, tightest.room(event_units), ranges, rooms)
-        excess = {one: max(0.0, passed * ranges[one] - room) for one, room in rooms.items()}
+        budgets = {one: bucket.budget(event_units) for one, bucket in buckets.ranges.items() if ranges.get(one)}
+        passed = _passed_fraction(units, tightest.budget(event_units), ranges, budgets)
+        excess = {one: max(0.0, passed * ranges[one] - budget) for one, budget in budgets.items()}
         ranges = {one: passed * ranges[one] - excess.get(one, 0.0) for one in ranges}
         for cause, refused_units in ((limit, (1 - passed) * units), (Limit.KEY_RANGE, sum(excess.values()))):
             if refused_units:
@@ -184,10 +184,10 @@ def _replay_second(
     )
 
 
-def _passed_fraction(units: float, room: float, ranges: Mapping[int, float], rooms: Mapping[int, float]) -> float:
+def _passed_fraction(units: float, budget: float, ranges: Mapping[int, float], budgets: Mapping[int, float]) -> float:
     """Return the fraction of events that pass the table's buckets. Events that a key range rejects use no budget."""
-    for key_range in sorted(rooms, key=lambda one: rooms[one] / ranges[one]):
-        if units <= room or rooms[key_range] / ranges[key_range] >= room / units:
+    for key_range in sorted(budgets, key=lambda one: budgets[one] / ranges[one]):
+        if units <= budget or budgets[key_range] / ranges[key_range] >= budget / units:
             break
-        units, room = units - ranges[key_range], room - rooms[key_range]
-    return 1.0 if units <= room else room / units
+        units, budget = units - ranges[key_range], budget - budgets[key_range]
+    return 1.0 if units <= budget else budget / units

@@ -12,7 +12,7 @@ from dynamo.throttling import Limit
 from dynamo.values import Item
 from runtime.plurals import counted
 from runtime.texts import printable
-from services.capacity.diagnosis import Finding
+from services.capacity.diagnosis import Diagnosis
 
 # The displayed length of each key attribute.
 ATTRIBUTE_CHARACTERS_MAX: Final = 48
@@ -37,13 +37,13 @@ def percent(share: float) -> str:
     return "less than 1%" if share < 0.01 else f"{share:,.0%}"
 
 
-def sentence(finding: Finding, table: str, index: str | None, since_s: int) -> str:
+def sentence(diagnosis: Diagnosis, table: str, index: str | None, since_s: int) -> str:
     """Summarize a diagnosis in one sentence. `index` is the index that the user requested, if any."""
-    if finding.state == "idle":
+    if diagnosis.state == "idle":
         subject = f"Table {table}" if index is None else f"Index {index}"
         return f"{subject} had no reads or writes in the last {_duration(since_s)}."
-    first = _closest(finding, table) if finding.state == "within_limits" else _throttled(finding, table)
-    return f"{first}{_key(finding)}{_conclusion(finding)}."
+    first = _closest(diagnosis, table) if diagnosis.state == "within_limits" else _throttled(diagnosis, table)
+    return f"{first}{_key(diagnosis)}{_conclusion(diagnosis)}."
 
 
 def _duration(seconds: int) -> str:
@@ -51,9 +51,9 @@ def _duration(seconds: int) -> str:
     return unit if seconds == size else counted(seconds // size, unit)
 
 
-def _requests(finding: Finding, table: str) -> str:
-    target = f"table {table}" if finding.index is None else f"index {finding.index}"
-    return f"writes to {target}" if finding.is_write else f"reads from {target}"
+def _requests(diagnosis: Diagnosis, table: str) -> str:
+    target = f"table {table}" if diagnosis.index is None else f"index {diagnosis.index}"
+    return f"writes to {target}" if diagnosis.is_write else f"reads from {target}"
 
 
 def _units(units: float) -> str:
@@ -64,56 +64,56 @@ def _frozen(units: float) -> str:
     return f"the {_units(units)} that `trizone throttle --frozen` left it"
 
 
-def _limit(finding: Finding) -> str:
-    assert finding.limit is not None, "only an idle table has no limit"
-    if finding.rate is None:
-        return f"its earlier {_LIMITS[finding.limit]}"
-    if finding.is_range:
-        return f"the limit of {_units(finding.rate)} per second for one key range"
-    return f"its {_LIMITS[finding.limit]} of {_units(finding.rate)} per second"
+def _limit(diagnosis: Diagnosis) -> str:
+    assert diagnosis.limit is not None, "only an idle table has no limit"
+    if diagnosis.rate is None:
+        return f"its earlier {_LIMITS[diagnosis.limit]}"
+    if diagnosis.is_range:
+        return f"the limit of {_units(diagnosis.rate)} per second for one key range"
+    return f"its {_LIMITS[diagnosis.limit]} of {_units(diagnosis.rate)} per second"
 
 
-def _closest(finding: Finding, table: str) -> str:
-    requests = _requests(finding, table)
-    if finding.frozen_units is not None:
-        return f"No limit was reached: {requests} have not exceeded {_frozen(finding.frozen_units)}"
-    burst = ", which burst capacity covered" if finding.utilization > 1 else ""
-    return f"No limit was reached: {requests} peaked at {percent(finding.utilization)} of {_limit(finding)}{burst}"
+def _closest(diagnosis: Diagnosis, table: str) -> str:
+    requests = _requests(diagnosis, table)
+    if diagnosis.frozen_units is not None:
+        return f"No limit was reached: {requests} have not exceeded {_frozen(diagnosis.frozen_units)}"
+    burst = ", which burst capacity covered" if diagnosis.utilization > 1 else ""
+    return f"No limit was reached: {requests} peaked at {percent(diagnosis.utilization)} of {_limit(diagnosis)}{burst}"
 
 
-def _throttled(finding: Finding, table: str) -> str:
-    verb = "were throttled" if finding.state == "throttled" else "would have been throttled"
-    if finding.cause != "frozen":
-        limit = _limit(finding)
-    elif finding.frozen_units is None:
+def _throttled(diagnosis: Diagnosis, table: str) -> str:
+    verb = "were throttled" if diagnosis.state == "throttled" else "would have been throttled"
+    if diagnosis.cause != "frozen":
+        limit = _limit(diagnosis)
+    elif diagnosis.frozen_units is None:
         limit = "the units that `trizone throttle --left` had set"
     else:
-        limit = _frozen(finding.frozen_units)
-    action = "used up" if finding.cause == "frozen" else "exceeded"
-    if finding.index is not None and finding.is_write:
-        return f"Writes to table {table} {verb} by back-pressure from index {finding.index}, which {action} {limit}"
-    requests = _requests(finding, table)
+        limit = _frozen(diagnosis.frozen_units)
+    action = "used up" if diagnosis.cause == "frozen" else "exceeded"
+    if diagnosis.index is not None and diagnosis.is_write:
+        return f"Writes to table {table} {verb} by back-pressure from index {diagnosis.index}, which {action} {limit}"
+    requests = _requests(diagnosis, table)
     return f"{requests[0].upper()}{requests[1:]} {verb} because they {action} {limit}"
 
 
-def _key(finding: Finding) -> str:
-    if (key := finding.key) is None:
+def _key(diagnosis: Diagnosis) -> str:
+    if (key := diagnosis.key) is None:
         return ""
-    where = "" if finding.is_hottest else " in that range"
-    owner = "the" if finding.index is None else "the index's"
-    units = f"{'write' if finding.is_write else 'read'} units{' at that time' if finding.is_partial else ''}"
+    where = "" if diagnosis.is_hottest else " in that range"
+    owner = "the" if diagnosis.index is None else "the index's"
+    units = f"{'write' if diagnosis.is_write else 'read'} units{' at that time' if diagnosis.is_partial else ''}"
     return f"; {owner} hottest key{where}, {short_key(key.attributes)}, took {percent(key.share)} of the {units}"
 
 
-def _conclusion(finding: Finding) -> str:
-    key = finding.key
-    if finding.cause == "hot_key" and finding.is_range:
+def _conclusion(diagnosis: Diagnosis) -> str:
+    key = diagnosis.key
+    if diagnosis.cause == "hot_key" and diagnosis.is_range:
         return ", so the cause is that key, not the capacity"
-    if finding.cause == "hot_key":
+    if diagnosis.cause == "hot_key":
         return ", which is over the limit for one key, so more capacity alone will not help"
-    if finding.cause == "hot_range":
+    if diagnosis.cause == "hot_range":
         return ", so the cause is a hot key " + ("or key range" if key is None else "range, not a single key")
-    if finding.cause != "capacity" or key is None:
+    if diagnosis.cause != "capacity" or key is None:
         return ""
     if key.share >= _SUSPICIOUS_SHARE:
         return " but did not reach the limit for one key, so the cause is the capacity"

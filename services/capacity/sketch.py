@@ -78,7 +78,7 @@ class Sketch:
         return sorted(self._entries.values(), key=attrgetter("weight"), reverse=True)
 
 
-def thin_out(usages: Sequence[Usage], rng: random.Random) -> None:
+def downsample(usages: Sequence[Usage], rng: random.Random) -> None:
     """If there are more than SAMPLES_MAX samples in total, keep a random subset and scale up its weights."""
     samplers = [sampler for usage in usages for sampler in (usage.keys, usage.throttled_keys) if sampler.samples]
     total = sum([len(sampler.samples) for sampler in samplers])

@@ -93,7 +93,7 @@ class Tally:
         """The tally's estimated memory use."""
         return self._numbers_bytes + sum([sketch.size_bytes for sketch in self.sketches.values()])
 
-    def describe(self, table: TableInfo, index: IndexDefinition | None) -> None:
+    def update_capacity(self, table: TableInfo, index: IndexDefinition | None) -> None:
         """Record the table's current capacity configuration."""
         if table is not self.table:
             self.table, self.index = table, index
@@ -178,14 +178,14 @@ class Tallies:
         self, table: TableInfo, index: IndexDefinition | None, at_ms: int, change: Callable[[Tally], None]
     ) -> None:
         start_ms = at_ms - at_ms % MINUTE_MS
-        place = table.table_id if index is None else index.index_id, start_ms
-        tally = self._tallies.get(place)
+        key = table.table_id if index is None else index.index_id, start_ms
+        tally = self._tallies.get(key)
         if tally is None:
             self._created += 1
-            tally = self._tallies[place] = Tally(table, index, start_ms, self._created)
+            tally = self._tallies[key] = Tally(table, index, start_ms, self._created)
         else:
             self.size_bytes -= tally.size_bytes
-        tally.describe(table, index)
+        tally.update_capacity(table, index)
         change(tally)
         self.size_bytes += tally.size_bytes
         if self.size_bytes > self._bytes_max:
@@ -193,7 +193,7 @@ class Tallies:
 
     def discard(self, is_obsolete: Callable[[Tally], bool]) -> None:
         """Remove tallies. If the same minute has more activity, it gets a new tally that is saved separately."""
-        self._tallies = {place: tally for place, tally in self._tallies.items() if not is_obsolete(tally)}
+        self._tallies = {key: tally for key, tally in self._tallies.items() if not is_obsolete(tally)}
         self.size_bytes = sum(tally.size_bytes for tally in self._tallies.values())
 
     def _shed(self, goal_bytes: int) -> None:
@@ -208,6 +208,6 @@ class Tallies:
                     self.size_bytes -= sketch.size_bytes
                     sketch.trim(keys_max)
                     self.size_bytes += sketch.size_bytes
-        for place in list(self._tallies):
+        for key in list(self._tallies):
             if self.size_bytes > goal_bytes:
-                self.size_bytes -= self._tallies.pop(place).size_bytes
+                self.size_bytes -= self._tallies.pop(key).size_bytes

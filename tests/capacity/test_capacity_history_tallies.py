@@ -14,7 +14,7 @@ from router.capacity.usage import Sample, Usage
 from services.capacity.minutes import MINUTE_MS, HotKey, KeyMinute
 from services.capacity.rankings import merged_keys
 from services.capacity.records import KINDS, key_minutes_of, minutes_of, record_of
-from services.capacity.sketch import KEYS_MAX, SAMPLES_MAX, Sketch, thin_out
+from services.capacity.sketch import KEYS_MAX, SAMPLES_MAX, Sketch, downsample
 from services.capacity.tallies import Tallies
 from topology.catalog.tables import tables_of
 from wire import catalog_pb2 as pb
@@ -93,7 +93,7 @@ def test_many_busy_tables_share_a_number_of_samples_without_bias():
             usage.add(1, key, b"", 1.0)
     quiet = usage_of()
     quiet.add(1, b"only", b"", 2.0)
-    thin_out([*usages, quiet], random.Random(2))
+    downsample([*usages, quiet], random.Random(2))
     samples = [sample for usage in usages for sample in usage.keys.samples]
     assert len(samples) <= SAMPLES_MAX + len(usages)
     assert sum(one.weight for one in samples if one.key == b"hot") == pytest.approx(3000, rel=0.15)

@@ -15,7 +15,7 @@ from property_tests import examples
 from dynamo.indexes import IndexDefinition, IndexKind
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.throttling import Limit
-from services.capacity.keys_report import POINTS_MAX, History, Subject, build_report
+from services.capacity.keys_report import POINTS_MAX, History, ReportScope, build_report
 from services.capacity.minutes import Flow, HotKey, KeyMinute, Minute
 from services.capacity.replay import would_throttle
 from services.capacity.sentence import short_key
@@ -125,7 +125,7 @@ def report(
 ) -> Any:
     settings = {"BillingMode": "PAY_PER_REQUEST"}
     table = TableInfo(1, "Orders", "us-east-1", ACTIVE, KeySchema(PK), CREATED_S * 1000, "", settings, b"")
-    subject = Subject(
+    subject = ReportScope(
         table=table,
         index=None,
         since_s=since_s,

@@ -271,7 +271,7 @@ def test_a_key_range_is_hot_after_the_whole_time_and_forgotten_after_a_gap(scann
         hot.add(second_of([at(number) for number in range(100)], scanned), 80.0, lambda _: 1, now_s)
     assert hot.sustained(3) == [range_id]
     assert median_cut(hot.ranges[range_id].samples) == cut
-    hot.forget_cold(5 + GAP_S_MAX)
+    hot.evict_cold(5 + GAP_S_MAX)
     assert not hot.ranges
 
 
