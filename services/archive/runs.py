@@ -27,7 +27,7 @@ _OPTIONS: Final[dict[int, int]] = {
     zstd.CompressionParameter.checksum_flag: 1,
 }
 
-# Item key, hybrid time, record.
+# One version of an item: (item key, hybrid time, record).
 Version = tuple[bytes, int, bytes]
 key_of: Final = itemgetter(0)
 

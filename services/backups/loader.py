@@ -27,7 +27,7 @@ ROW_BATCHES_IN_FLIGHT_MAX: Final = 4
 ITEMS_IN_FLIGHT_MAX: Final = 128
 _REFUSALS: Final = ("ValidationException", "ItemCollectionSizeLimitExceededException")
 
-# Kind, partition, key, item.
+# A load operation: (kind, partition, key, item).
 _Operation = tuple[int, int, bytes, bytes]
 
 

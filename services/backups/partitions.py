@@ -61,12 +61,10 @@ class Partitions:
     async def mark(self, partition: int, mark: data_pb2.RecordingMark, later_than: int = 0) -> None:
         """Log a mark that affects only this partition's own rows or time, so a new child does not need it."""
         cluster, item = self._cluster, mark.SerializeToString()
-        submit = partial(
-            cluster.submit, data_pb2.RECORDING_MARK, partition, self._stream_id, item, issued_at=later_than
-        )
+        send = partial(cluster.submit, data_pb2.RECORDING_MARK, partition, self._stream_id, item, issued_at=later_than)
         while True:
             with suppress(PartitionMoved):
-                await _with_retries(partial(submit, splits=cluster.partition_map.splits[partition]))
+                await _with_retries(partial(send, splits=cluster.partition_map.splits[partition]))
                 return
 
     async def mark_all(self, mark: data_pb2.RecordingMark) -> None:
@@ -80,14 +78,12 @@ class Partitions:
         read = data_pb2.StreamRead(
             shard_ms=state.opened_time >> 16, position=after + 1, until=state.newest_position, limit=STREAM_RECORDS_MAX
         )
-        submit = partial(
-            self._cluster.submit, data_pb2.STREAM_READ, partition, self._stream_id, read.SerializeToString()
-        )
-        page = data_pb2.StreamPage.FromString(await _with_retries(submit))
+        send = partial(self._cluster.submit, data_pb2.STREAM_READ, partition, self._stream_id, read.SerializeToString())
+        page = data_pb2.StreamPage.FromString(await _with_retries(send))
         while not page.rows:
             # The replica that responded is lagging.
             await asyncio.sleep(RETRY_S)
-            page = data_pb2.StreamPage.FromString(await _with_retries(partial(submit, prefers_leader=True)))
+            page = data_pb2.StreamPage.FromString(await _with_retries(partial(send, prefers_leader=True)))
         return page
 
     async def items(

@@ -22,7 +22,7 @@ from wire import data_pb2
 RUN_BYTES: Final = 16 * 1024 * 1024
 # Changes are shipped at the latest when they fill 1/N of a partition's share of the space for streams.
 STREAM_SPACE_DIVISOR: Final = 8
-# About two thousand small writes a second.
+# The cluster counts as busy above this write rate, which is about 2,000 small writes per second.
 BUSY_BYTES_PER_S: Final = 256 * 1024
 
 

@@ -204,7 +204,7 @@ class ShardConsumer:
             number = int(record["dynamodb"]["SequenceNumber"])
             key = blake2b(orjson.dumps(record["dynamodb"]["Keys"]), digest_size=16).digest()
             if (body := self._delivery.receiver.encode(record)) is not None:
-                # A copy: what orjson returns holds on to 4 KB, however short it is.
+                # Copy the body, because every result of orjson.dumps holds at least 4 KB.
                 lane = self._lanes[int.from_bytes(key) % len(self._lanes)]
                 lane.add(Record(number, bytes(memoryview(body)), now_s, key))
             self._unread = number + 1
@@ -247,11 +247,9 @@ class ShardConsumer:
                 await self._window.remove_obsolete_states()
 
     async def _deliver(self, lane: Lane) -> None:
-        records_to_discard, condition = lane.records_to_discard(self._clock.wall_ms(), self.horizon)
-        if records_to_discard:
-            await self._discard(
-                lane, Discarded(self._shard_id, records_to_discard, condition, lane.attempts, lane.last_reason)
-            )
+        records, condition = lane.records_to_discard(self._clock.wall_ms(), self.horizon)
+        if records:
+            await self._discard(lane, Discarded(self._shard_id, records, condition, lane.attempts, lane.last_reason))
             return
         batch = lane.batch()
         receiver = self._window if self._window and self._delivery.policy.tumbling_ms else self._delivery.receiver
