@@ -18,7 +18,7 @@ from cli.console_link import token_part
 from cli.options import DataOption, JsonOption
 from local.base.errors import CommandError, unknown_name
 from local.base.invocation import TRIZONE
-from local.clients.console_api import ConsoleApi, Refused, Unanswered
+from local.clients.console_api import ConsoleApi, NoResponse, Refused
 from local.control.access import URL_VARIABLE, control_variables
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.security.credentials import DENIAL_HINT, client_environment, credentials_of
@@ -93,7 +93,7 @@ def console(
         link = ConsoleApi(settings, chosen, folder.cluster_id(), TIMEOUT_S, key).post("console-link")
     except Refused as error:
         raise CommandError(str(error), hint=DENIAL_HINT) from error
-    except Unanswered as error:
+    except NoResponse as error:
         raise CommandError(str(error), hint=folder.commands.status) from error
     # A link for a named user may be meant for another person.
     token = "" if user else token_part(folder, settings, "&")

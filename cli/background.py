@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from cli.backup_lines import backup_warnings, warning_lines
 from local.base.invocation import TRIZONE
-from local.clients.console_api import ConsoleApi, Refused, Unanswered
+from local.clients.console_api import ConsoleApi, NoResponse, Refused
 from runtime.clock import SystemClock
 from runtime.json_type import Json
 from topology.settings.cluster import ClusterSettings, RouterSettings
@@ -26,7 +26,7 @@ def background_warnings(
     """Warnings by report: `triggers`, `backups` and `regions`. `option` is the `--data` option for hints."""
     try:
         api = ConsoleApi(settings, router, cluster_id, REPORT_TIMEOUT_S)
-    except (Unanswered, Refused):
+    except (NoResponse, Refused):
         # An older router, or an admin port that is closed to this machine.
         return {}
     now_ms = SystemClock().wall_ms()
@@ -39,7 +39,7 @@ def background_warnings(
     def ask(name: str) -> list[str]:
         try:
             return readers[name](api.post(name))
-        except (Unanswered, Refused) as error:
+        except (NoResponse, Refused) as error:
             return [f"cannot get the status of {name}: {error}"]
 
     pool = ThreadPoolExecutor(len(readers))
@@ -57,7 +57,7 @@ def access_warnings(settings: ClusterSettings, routers: Sequence[RouterSettings]
     def ask(router: RouterSettings) -> list[str]:
         try:
             report = ConsoleApi(settings, router, cluster_id, REPORT_TIMEOUT_S).post("access")
-        except (Unanswered, Refused) as error:
+        except (NoResponse, Refused) as error:
             return [f"cannot get the status of the access file: {error}"]
         refusal = f"router {router.id} refused a change and keeps the last valid version: {report['problem']}"
         # An older router reports no warnings.

@@ -13,10 +13,10 @@ import sys
 from rich.console import Console, RenderableType
 from rich.markup import escape
 
-from local.base.text_tables import ENDLESS_COLUMNS
+from local.base.text_tables import UNLIMITED_WIDTH
 
 # A pipe has no width, and any limit would cut what a program reads.
-PIPE_COLUMNS = ENDLESS_COLUMNS
+PIPE_COLUMNS = UNLIMITED_WIDTH
 
 
 class QuietConsole(Console):

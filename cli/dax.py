@@ -15,7 +15,7 @@ from dax.control.report import CACHING, DOWN, dax_problems, dax_report
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
 from local.base.text_tables import FittedTable
-from local.clients.console_api import Refused, Unanswered, best_api
+from local.clients.console_api import NoResponse, Refused, best_api
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.json_type import Json
 from runtime.texts import printable
@@ -166,7 +166,7 @@ def ttl(
     request = {"item_ttl_ms": item_ms, "query_ttl_ms": query_ms, "is_setting": is_setting}
     try:
         result = best_api(_settings_with_dax(folder), folder.cluster_id(), TTL_TIMEOUT_S).post("dax-ttls", request)
-    except (Unanswered, Refused) as error:
+    except (NoResponse, Refused) as error:
         raise CommandError(printable(str(error)), hint=folder.commands.status) from error
     item, query = _ttl_text("item_cache", result["item_ttl_ms"]), _ttl_text("query_cache", result["query_ttl_ms"])
     say(f"item cache: {item}, query cache: {query} (parameter group {result['parameter_group']})")

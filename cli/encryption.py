@@ -18,10 +18,10 @@ from local.base.invocation import TRIZONE
 from local.base.processes import wait_for_end
 from local.base.signals import StopRequests
 from local.base.text_tables import FittedTable
-from local.clients.console_api import Refused, Unanswered, best_api
-from local.clients.status_probe import ask_cluster
+from local.clients.console_api import NoResponse, Refused, best_api
+from local.clients.status_probe import query_cluster
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
-from local.status.encryption import EncryptionStatus, ask_encryption, key_line
+from local.status.encryption import EncryptionStatus, key_line, query_encryption
 from runtime.clock import SystemClock
 from runtime.texts import printable
 
@@ -34,7 +34,7 @@ app = typer.Typer(no_args_is_help=True, help="Show which tables are encrypted, a
 def _ask(folder: ClusterFolder) -> EncryptionStatus:
     """Raises Unanswered."""
     settings, cluster_id = folder.settings(), folder.cluster_id()
-    return ask_encryption(settings, cluster_id, *ask_cluster(settings, cluster_id))
+    return query_encryption(settings, cluster_id, *query_cluster(settings, cluster_id))
 
 
 def _status_command(folder: ClusterFolder) -> str:
@@ -52,7 +52,7 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
     folder = ClusterFolder(data)
     try:
         found = _ask(folder)
-    except Unanswered as error:
+    except NoResponse as error:
         hint = f"run `{folder.commands.status}`, or `{TRIZONE} doctor{folder.option}` for a stopped cluster"
         raise CommandError(printable(f"cannot get the status of encryption: {error}"), hint=hint) from error
     if as_json:
@@ -96,11 +96,11 @@ def rotate(
     folder = ClusterFolder(data)
     try:
         api = best_api(folder.settings(), folder.cluster_id(), ROTATE_TIMEOUT_S)
-    except (Unanswered, Refused) as error:
+    except (NoResponse, Refused) as error:
         raise CommandError(printable(str(error)), hint=folder.commands.status) from error
     try:
         result = api.post("root-key", {"Generate": not no_generate})
-    except (Unanswered, Refused) as error:
+    except (NoResponse, Refused) as error:
         hint = f"see `{_status_command(folder)}`"
         if not no_generate and "nothing is encrypted" not in str(error):
             hint += "; if the root key file has gained a line, retry with --no-generate"
@@ -147,7 +147,7 @@ def _wait(folder: ClusterFolder) -> None:
     def poll() -> Rotation:
         try:
             return rotation_of(_ask(folder))
-        except Unanswered as error:
+        except NoResponse as error:
             return Rotation((), str(error))
 
     hint = f"the rotation continues once this is fixed; see `{_status_command(folder)}`"

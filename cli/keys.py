@@ -18,7 +18,7 @@ from cli.region_option import RegionOption, region_in
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
 from local.base.invocation import TRIZONE
 from local.base.text_tables import FittedTable
-from local.clients.console_api import ConsoleApi, Refused, Unanswered, best_api
+from local.clients.console_api import ConsoleApi, NoResponse, Refused, best_api
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.json_type import Json
 from runtime.texts import printable
@@ -88,7 +88,7 @@ def _ask(folder: ClusterFolder, request: Json, region: str) -> Json:
         with ThreadPoolExecutor() as pool:
             saved = list(pool.map(lambda router: _save(settings, router, cluster_id), settings.routers))
         report = best_api(settings, cluster_id, REPORT_TIMEOUT_S).post("keys", request, region)
-    except Unanswered as error:
+    except NoResponse as error:
         text = f"cannot read the history of {request['table']}: {error}"
         raise CommandError(printable(text), hint=folder.commands.status) from error
     except Refused as error:
@@ -103,7 +103,7 @@ def _ask(folder: ClusterFolder, request: Json, region: str) -> Json:
 def _save(settings: ClusterSettings, router: RouterSettings, cluster_id: str) -> bool:
     try:
         response = ConsoleApi(settings, router, cluster_id, SAVE_TIMEOUT_S).post("keys", {"save_only": True})
-    except (Unanswered, Refused):
+    except (NoResponse, Refused):
         return False
     return bool(response["saved"])
 

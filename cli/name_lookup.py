@@ -12,7 +12,7 @@ from functools import partial
 
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
-from local.clients.console_api import ConsoleApi, Refused, Unanswered, best_api
+from local.clients.console_api import ConsoleApi, NoResponse, Refused, best_api
 from local.data_dir.folder import ClusterFolder
 from router.http.authorization import DEFAULT_REGION
 from runtime.json_type import Json
@@ -26,13 +26,13 @@ NAMES_SHOWN_MAX = 10
 def require_region(folder: ClusterFolder, region: str) -> None:
     """Raises CommandError if the region is not the default one, is not configured and has no table."""
     if region not in (DEFAULT_REGION, folder.settings().regions.own):
-        with suppress(Unanswered, Refused):
+        with suppress(NoResponse, Refused):
             _check_region(folder, region, _local_regions(_connect(folder)))
 
 
 def require_table(folder: ClusterFolder, region: str, table: str, exit_code: int = EXIT_FAILED) -> None:
     """Raises CommandError if the region has no such table."""
-    with suppress(Unanswered, Refused):
+    with suppress(NoResponse, Refused):
         api = _connect(folder)
         names = _table_names(api, region)
         if table in names:

@@ -20,23 +20,23 @@ from cli.regions.lifecycle import process_in
 from local.base.errors import EXIT_FAILED, CommandError, unknown_name
 from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable, wait_for_end
-from local.clients.cache_nodes import ask_cache_nodes
-from local.clients.console_api import Unanswered
-from local.clients.status_probe import NodeAnswer, NodeProbe, RouterAnswer, ask_cluster
+from local.clients.cache_nodes import query_cache_nodes
+from local.clients.console_api import NoResponse
+from local.clients.status_probe import NodeProbe, NodeResponse, RouterResponse, query_cluster
 from local.clients.throttling import summary_line, summary_of
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from local.data_dir.member_record import local_nodes
 from local.settings.security import link_rows
 from local.start.one_cluster import running_in
 from local.status.cluster_status import ClusterStatus, collect
-from local.status.encryption import ask_encryption, may_encrypt, summary_lines
+from local.status.encryption import may_encrypt, query_encryption, summary_lines
 from local.status.text import (
     advice_lines,
     cache_lines,
     damage_lines,
+    execution_mode_lines,
     family_table,
     fault_lines,
-    form_lines,
     history_lines,
     index_lag_table,
     leader_lines,
@@ -47,7 +47,7 @@ from local.status.text import (
     process_table,
     split_lines,
     summary,
-    trouble_lines,
+    write_problem_lines,
 )
 from runtime.json_type import Json
 from topology.base.addresses import is_loopback
@@ -57,7 +57,7 @@ from topology.status.problems import space_problems
 from wire.http2.client import TLS_ERROR
 from wire.tls import CertificateProblem
 
-Answers = tuple[list[NodeAnswer], list[RouterAnswer]]
+Answers = tuple[list[NodeResponse], list[RouterResponse]]
 
 # Longer than a leadership transfer usually takes.
 HAND_OVER_S = 0.2
@@ -66,7 +66,7 @@ HAND_OVER_S = 0.2
 def _collected(folder: ClusterFolder, settings: ClusterSettings, answers: Answers) -> ClusterStatus:
     """The status according to the processes' responses. Notes the cluster's current nodes in the data directory."""
     pids = {record.name: record.pid for record in ProcessTable(folder.run_path).live(settings.zones)}
-    cache_nodes = ask_cache_nodes(settings.dax.nodes, folder.cluster_id(), operator_certificates(settings))
+    cache_nodes = query_cache_nodes(settings.dax.nodes, folder.cluster_id(), operator_certificates(settings))
     found = collect(settings, folder.cluster_id(), *answers, pids, cache_nodes)
     if found.layout is not None:
         folder.record_layout(found.layout)
@@ -90,8 +90,8 @@ def _encryption(
     if not (may_encrypt(settings, nodes) and any(router.takes_writes for router in routers)):
         return {}, [], []
     try:
-        found = ask_encryption(settings, folder.cluster_id(), nodes, routers)
-    except Unanswered as error:
+        found = query_encryption(settings, folder.cluster_id(), nodes, routers)
+    except NoResponse as error:
         return {}, [], [f"cannot get the status of encryption: {error}"]
     command = f"{TRIZONE} encryption status{folder.option}"
     return {"encryption": found.to_json()}, summary_lines(found, command), warning_lines(found.problems, command)
@@ -113,11 +113,11 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
     documents = {}
     for region, folder in (regions or {"": root}).items():
         settings = folder.settings()
-        answers = ask_cluster(settings, folder.cluster_id())
+        answers = query_cluster(settings, folder.cluster_id())
         found = _collected(folder, settings, answers)
         if found.may_be_handing_over:
             wait_for_end([], HAND_OVER_S)
-            answers = ask_cluster(settings, folder.cluster_id())
+            answers = query_cluster(settings, folder.cluster_id())
             found = _collected(folder, settings, answers)
         encryption, notes, key_warnings = _encryption(folder, settings, answers)
         by_report = _warnings(folder, settings, found)
@@ -166,10 +166,15 @@ def _show_status(folder: ClusterFolder, settings: ClusterSettings, found: Cluste
     if any(one.parent for one in found.ranges):
         show(out, family_table(found))
     changes = (move_lines, split_lines)
-    for lines in (form_lines, leader_lines, *changes, damage_lines, loss_lines, fault_lines, cache_lines):
+    for lines in (execution_mode_lines, leader_lines, *changes, damage_lines, loss_lines, fault_lines, cache_lines):
         for line in lines(found):
             say(line)
-    for line in (*notes, *history_lines(found, settings.streams.when_full), summary(found), *trouble_lines(found)):
+    for line in (
+        *notes,
+        *history_lines(found, settings.streams.when_full),
+        summary(found),
+        *write_problem_lines(found),
+    ):
         say(line)
     for line in advice_lines(found, settings.membership.replace_after_ms, folder.option):
         say(line)
@@ -202,11 +207,11 @@ def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
     # Dialled where it is bound, not by its name: it serves although its network may be cut off.
     if router is not None:
         own = router.model_copy(update={"http_host": router.bind_host})
-        _, (answer,) = ask_cluster(settings.model_copy(update={"routers": (own,)}), folder.cluster_id())
+        _, (answer,) = query_cluster(settings.model_copy(update={"routers": (own,)}), folder.cluster_id())
         if answer.reason:
             raise CommandError(f"{name} is unhealthy: {answer.reason}", hint=f"{TRIZONE} status{folder.option}")
     elif cache_nodes:
-        (cache,) = ask_cache_nodes(cache_nodes, folder.cluster_id(), operator_certificates(settings))
+        (cache,) = query_cache_nodes(cache_nodes, folder.cluster_id(), operator_certificates(settings))
         if cache.problem:
             raise CommandError(f"{name} is unhealthy: {cache.problem}", hint=f"{TRIZONE} status{folder.option}")
     else:
@@ -219,11 +224,11 @@ def _check_node(folder: ClusterFolder, settings: ClusterSettings, name: str) -> 
     cluster_id = folder.cluster_id()
     own = [node.model_copy(update={"host": node.bind_host}) for node in local_nodes(settings) if node.id == name]
     with NodeProbe(own, cluster_id, operator_certificates(settings)) as probe:
-        answers = probe.ask()
+        answers = probe.query()
     if answers and answers[0].status is not None:
         return
     with NodeProbe(settings.nodes, cluster_id, operator_certificates(settings)) as probe:
-        answers = [*probe.ask_members(), *answers]
+        answers = [*probe.query_members(), *answers]
     found = collect(settings, cluster_id, answers, (), {})
     if found.layout is not None and name in found.layout.former_nodes:
         raise CommandError(f"{name} was removed from the cluster", hint=f"{TRIZONE} node list{folder.option}")
@@ -247,7 +252,7 @@ def index_lag(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) ->
     settings = folder.settings()
     # Leaders know it; routers have no part in it.
     with NodeProbe(settings.nodes, folder.cluster_id(), operator_certificates(settings)) as probe:
-        found = collect(settings, folder.cluster_id(), probe.ask_members(), (), {})
+        found = collect(settings, folder.cluster_id(), probe.query_members(), (), {})
     if as_json:
         lags = [
             {"partition": row.id, "backlog_records": row.index_backlog_records, "lag_ms": row.index_lag_ms}

@@ -38,7 +38,7 @@ from local.start.options import FREE_PORT, StartOptions
 from local.start.plans import SINGLE, plan_for
 from local.start.running import Running, running
 from local.status.text import process_table
-from local.supervision.supervisor import Say, Supervisor
+from local.supervision.supervisor import Echo, Supervisor
 from local.temporary.cluster import temporary_cluster
 from runtime import compiled
 from topology.settings.cluster import ClusterSettings
@@ -234,7 +234,7 @@ def down(data: DataOption = DEFAULT_FOLDER) -> None:
     Example: trizone down
     """
     folder = ClusterFolder(data)
-    places: list[tuple[ClusterFolder, Say]] = [(one, in_region(name, say)) for name, one in folder.regions().items()]
+    places: list[tuple[ClusterFolder, Echo]] = [(one, in_region(name, say)) for name, one in folder.regions().items()]
     clusters = [(one, one.settings(), tell) for one, tell in places or [(folder, say)] if one.exists]
     if not clusters:
         say(f"nothing is running in {folder.path}: the directory contains no cluster; select another with --data")

@@ -25,7 +25,7 @@ from deploy.project import EXTRA_SERVICES, SETTINGS_FILE, Ports, Project
 from deploy.support import SupportImages
 from local.base.errors import CommandError
 from local.clients.node_admin import Operator
-from local.clients.status_probe import PROBE_TIMEOUT_S, ask_routers
+from local.clients.status_probe import PROBE_TIMEOUT_S, query_routers
 from local.status.cluster_status import ClusterStatus
 from runtime.files import write_atomically
 from testbed.harness.settings import HOST, free_http_port, with_leaders_spread
@@ -162,7 +162,7 @@ class ComposeTarget:
             status.is_led
             and all(node.up and len(node.peers) == len(status.nodes) - 1 for node in status.nodes)
             and all(node.routers == len(self.settings.routers) for node in status.nodes)
-            and all(answer.ready for answer in ask_routers(self._outside.routers))
+            and all(answer.ready for answer in query_routers(self._outside.routers))
             and (allow_lag or all(replica.lag == 0 for replica in replicas))
         )
 
@@ -277,7 +277,7 @@ class ComposeTarget:
     def _responds(self, name: str) -> bool:
         routers = [router for router in self._outside.routers if router.id == name]
         if routers:
-            return ask_routers(routers)[0].ready
+            return query_routers(routers)[0].ready
         return any(node.id == name and node.up for node in self.status().nodes)
 
     def rebuild(self, node: str) -> None:

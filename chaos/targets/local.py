@@ -14,7 +14,7 @@ from chaos.targets.base import NotSupported, ProcessExit, TargetError
 from chaos.targets.roster import Member, Roster
 from local.base.errors import CommandError
 from local.base.processes import ProcessRecord
-from local.clients.console_api import Refused, Unanswered, best_api
+from local.clients.console_api import NoResponse, Refused, best_api
 from local.clients.status_probe import PROBE_TIMEOUT_S, NodeProbe
 from local.status.cluster_status import ClusterStatus
 from testbed.harness.cluster import LocalCluster, processes_below
@@ -218,14 +218,14 @@ class LocalTarget:
         try:
             api = best_api(self._cluster.settings, self._cluster.cluster_id, RESPONSE_TIMEOUT_S)
             return str(api.post("root-key", {"Generate": True})["RootKeyId"])
-        except (Refused, Unanswered) as error:
+        except (Refused, NoResponse) as error:
             raise TargetError(str(error)) from error
 
     def nodes_not_using(self, version: str) -> list[str]:
         """The nodes that are down, or have not finished rewriting their data under this version of the root key."""
         nodes = [self.roster.node(member.name) for member in self.members if not member.is_router]
         with NodeProbe(nodes, self._cluster.cluster_id, self.roster.access.certificates) as probe:
-            statuses = [answer.status for answer in probe.ask()]
+            statuses = [answer.status for answer in probe.query()]
         finished = data_pb2.NodeEncryption(root_key_id=version)
         return [node.id for node, one in zip(nodes, statuses, strict=True) if not one or one.encryption != finished]
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from chaos.targets.base import NotSupported, ProcessExit, Target, TargetError
 from chaos.targets.local import RESPONSE_TIMEOUT_S, LocalTarget
-from local.clients.console_api import Refused, Unanswered, best_api
+from local.clients.console_api import NoResponse, Refused, best_api
 from testbed.harness.regions import LocalRegions
 
 
@@ -65,8 +65,8 @@ class RegionsTarget(LocalTarget):
             api = best_api(self._cluster.settings, self._cluster.cluster_id, RESPONSE_TIMEOUT_S)
             for first, second in combinations(self.regions, 2):
                 if missed := api.post("links", {"first": first, "second": second, "delay_ms": delay_ms})["missed"]:
-                    raise Unanswered("; ".join(missed.values()))
-        except (Refused, Unanswered) as error:
+                    raise NoResponse("; ".join(missed.values()))
+        except (Refused, NoResponse) as error:
             raise TargetError(f"cannot set the delay between regions: {error}") from error
 
     def kill_region(self, name: str) -> None:

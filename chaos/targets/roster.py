@@ -78,7 +78,7 @@ class Roster:
     def status(self, cluster_id: str, timeout_s: float) -> ClusterStatus:
         """Query the current nodes. The partitions still show a replica that a lost node held, as down."""
         nodes = self.nodes
-        answers = self._probe(nodes, cluster_id).ask(timeout_s)
+        answers = self._probe(nodes, cluster_id).query(timeout_s)
         layouts = [answer.status.layout for answer in answers if answer.status is not None]
         with self._lock:
             self.layout = max([self.layout, *layouts], key=lambda layout: layout.version)

@@ -14,7 +14,7 @@ from cli.name_lookup import table_names
 from dynamo.arns import in_own_account, table_arn, use_account
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
-from local.clients.console_api import ConsoleApi, Refused, Unanswered, best_api
+from local.clients.console_api import ConsoleApi, NoResponse, Refused, best_api
 from local.data_dir.folder import ClusterFolder
 from runtime.json_type import Json
 from runtime.spelling import did_you_mean
@@ -76,7 +76,7 @@ class BackupOperator:
             fitting = (hint for words, hint in (hints or {}).items() if words in str(error))
             hint = next(fitting, f"fix the error and try again; `{self.list_command}` shows the current state")
             raise CommandError(printable(str(error)), hint=hint, exit_code=EXIT_USAGE) from error
-        except Unanswered as error:
+        except NoResponse as error:
             self._api = None
             raise CommandError(printable(str(error)), hint=self.folder.commands.status) from error
 

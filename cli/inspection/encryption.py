@@ -16,12 +16,12 @@ from cli.inspection.security import is_open_to_others
 from cli.inspection.stores import is_evidence, newest_catalog, node_folders, opened, unheard
 from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
-from local.clients.console_api import Unanswered
-from local.clients.status_probe import ask_cluster
+from local.clients.console_api import NoResponse
+from local.clients.status_probe import query_cluster
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import local_nodes
 from local.security.root_key import CannotDecrypt, encrypted_stores, key_path, require_matching, require_outside
-from local.status.encryption import EncryptionStatus, ask_encryption, encryption_status, may_encrypt, table_lines
+from local.status.encryption import EncryptionStatus, encryption_status, may_encrypt, query_encryption, table_lines
 from node.storage.sync_mark import kept_logs
 from runtime.root_key import RootKeyUnavailable, open_root_key
 from runtime.texts import printable
@@ -72,10 +72,10 @@ def _status(folder: ClusterFolder, settings: ClusterSettings) -> EncryptionStatu
     """According to the routers, or else to the stores of stopped nodes. None if nothing is encrypted or known."""
     with suppress(CommandError):
         cluster_id = folder.cluster_id()
-        nodes, routers = ask_cluster(settings, cluster_id)
+        nodes, routers = query_cluster(settings, cluster_id)
         if may_encrypt(settings, nodes):
-            with suppress(Unanswered):
-                return ask_encryption(settings, cluster_id, nodes, routers)
+            with suppress(NoResponse):
+                return query_encryption(settings, cluster_id, nodes, routers)
         if encrypted_stores(folder, settings):
             report = encryption_report(tables_of(newest_catalog(folder.path)), settings.kms.endpoint)
             return encryption_status(report, {}, nodes if any(node.status for node in nodes) else ())

@@ -10,7 +10,7 @@ from local.base.invocation import TRIZONE
 from local.base.text_tables import FittedTable
 from local.status.member_discovery import Survey
 from local.status.node_changes import replicas_on
-from local.status.text import silence
+from local.status.text import unresponsive_state
 from runtime.plurals import counted
 from topology.placement import balance, nodes
 from topology.settings.cluster import NodeSettings
@@ -62,7 +62,7 @@ def _row(survey: Survey, node: NodeSettings) -> NodeRow:
         state = "not joined" if listed is None else nodes.state_name(layout, listed)
         replicas = len(replicas_on(layout, node.id))
     leaders = sum(replica.role == "leader" for replica in held)
-    reason = next(answer.reason for answer in survey.answers if answer.node_id == node.id)
+    reason = next(answer.reason for answer in survey.responses if answer.node_id == node.id)
     return NodeRow(node.id, node.az, node.address, state, status is not None, replicas, leaders, reason)
 
 
@@ -71,7 +71,7 @@ def node_table(listed: NodeList) -> FittedTable:
     table = FittedTable(*headings, numbers=("replicas", "leaders"), drops=("address", "leaders"))
     for row in listed.nodes:
         state = row.state if row.state == "active" else f"[{'red' if row.state == 'lost' else 'yellow'}]{row.state}[/]"
-        process = "up" if row.up else f"[red]{silence(row.reason)}[/]"
+        process = "up" if row.up else f"[red]{unresponsive_state(row.reason)}[/]"
         table.add_row(row.id, row.az, state, process, str(row.replicas), str(row.leaders), escape(row.address))
     return table
 

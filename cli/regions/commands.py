@@ -18,7 +18,7 @@ from cli.options import DataOption, JsonOption, run_by_default
 from cli.regions.view import link_line, region_tables
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
-from local.clients.console_api import ConsoleApi, Refused, Unanswered, best_api
+from local.clients.console_api import ConsoleApi, NoResponse, Refused, best_api
 from local.data_dir.folder import DEFAULT_FOLDER, ClusterFolder
 from runtime.json_type import Json
 from runtime.texts import printable
@@ -125,7 +125,7 @@ def _post(data: Path, path: str, request: Json | None = None) -> Json:
     except Refused as error:
         hint = f"check the arguments; `{TRIZONE} region list{folder.option}` lists the regions"
         raise CommandError(printable(str(error)), hint=hint, exit_code=EXIT_USAGE) from error
-    except Unanswered as error:
+    except NoResponse as error:
         raise CommandError(printable(str(error)), hint=folder.commands.status) from error
 
 
@@ -133,6 +133,6 @@ def _connect(folder: ClusterFolder) -> ConsoleApi:
     """Of several regions any will do, for each asks the others."""
     *firsts, last = folder.regions().values() or [folder]
     for one in firsts:
-        with suppress(Unanswered):
+        with suppress(NoResponse):
             return best_api(one.settings(), one.cluster_id(), ANSWER_S_MAX)
     return best_api(last.settings(), last.cluster_id(), ANSWER_S_MAX)

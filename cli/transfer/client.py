@@ -10,7 +10,7 @@ from cli.console import note
 from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
 from local.clients.dynamo_client import DynamoClient
-from local.clients.status_probe import ask_routers
+from local.clients.status_probe import query_routers
 from local.data_dir.folder import ClusterFolder
 from local.security.credentials import DEFAULT_REGION
 from runtime.json_type import Json
@@ -31,7 +31,7 @@ class TableClient(DynamoClient):
 
     def __init__(self, folder: ClusterFolder, table: str, region: str) -> None:
         settings = folder.settings()
-        answers = ask_routers(settings.routers, folder.cluster_id(), certificates=operator_certificates(settings))
+        answers = query_routers(settings.routers, folder.cluster_id(), certificates=operator_certificates(settings))
         ready = [settings.router(one.router_id) for one in answers if one.ready]
         super().__init__(settings, ready, region or settings.regions.own or DEFAULT_REGION, folder.commands)
         if not ready:

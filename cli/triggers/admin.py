@@ -16,7 +16,7 @@ from dynamo.arns import use_account
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
 from local.clients.router_client import JsonReply, RouterClient
-from local.clients.status_probe import ask_routers, no_router_text
+from local.clients.status_probe import no_router_text, query_routers
 from local.data_dir.folder import ClusterFolder
 from runtime.clock import SystemClock
 from runtime.files import write_atomically
@@ -50,7 +50,7 @@ class TriggerOperator:
         self.names = Names(self.settings, folder.path)
         self._list_hint = f"`{TRIZONE} trigger{folder.option}` lists all triggers"
         # Asked with the cluster's id: another cluster may have taken the port.
-        answers = ask_routers(
+        answers = query_routers(
             self.settings.routers, folder.cluster_id(), certificates=operator_certificates(self.settings)
         )
         ready = [one.router_id for one in answers if one.ready]

@@ -32,7 +32,7 @@ from local.start.one_cluster import in_region
 from local.start.options import FREE_PORT, StartOptions
 from local.start.plans import plan_for
 from local.start.running import Running, running
-from local.supervision.supervisor import Say, Supervisor
+from local.supervision.supervisor import Echo, Supervisor
 from local.temporary.cluster import temporary_cluster
 from runtime.files import write_atomically
 from runtime.listening import has_ipv6
@@ -44,7 +44,7 @@ ROUTER_STOP_TIMEOUT_S: Final = 5.0
 READY_LINE: Final = 'ready (for tools that wait for "Initializing DynamoDB Local with the following configuration:")'
 
 
-def serve(launch: Launch, link: Path, say: Say) -> None:
+def serve(launch: Launch, link: Path, say: Echo) -> None:
     """Run until a stop signal. `link` is made to point to the data directory. Raises CommandError and OSError."""
     if link.exists() and not link.is_symlink():
         hint = f"leave {DATA_VARIABLE} as the image sets it, and choose a directory with -dbPath"
@@ -82,7 +82,7 @@ def _control_port(folder: ClusterFolder, launch: Launch, first: RouterSettings) 
     return listen(folder, launch.control_port or default_control_port(first, count, is_free(host, CONTROL_PORT)), host)
 
 
-def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Say) -> AbstractContextManager[Running]:
+def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Echo) -> AbstractContextManager[Running]:
     """`config` is where the settings are written."""
     options = replace(with_file_values(launch.options, settings), config=config, http_port=FREE_PORT)
     if options.dax or settings.dax.nodes:
@@ -107,7 +107,7 @@ def _write(path: Path, settings: ClusterSettings) -> None:
     write_atomically(path, yaml.safe_dump(settings.model_dump(mode="json"), sort_keys=False), mode=0o600)
 
 
-def _home_in(db_path: Path, say: Say) -> Path:
+def _home_in(db_path: Path, say: Echo) -> Path:
     """Trizone's directory inside -dbPath. Nothing else there is read or changed."""
     db_path = db_path.resolve()
     if not db_path.is_dir():
@@ -126,7 +126,7 @@ def _home_in(db_path: Path, say: Say) -> Path:
     return home
 
 
-def _open(cluster: Running, first: RouterSettings, options: StartOptions, say: Say) -> dict[str, ClusterSettings]:
+def _open(cluster: Running, first: RouterSettings, options: StartOptions, say: Echo) -> dict[str, ClusterSettings]:
     """Restart the routers on their public ports. Returns the new settings by region."""
     folders = {name: cluster.folder.region(name) for name in cluster.clusters}
     for name, supervisor in cluster.clusters.items():
@@ -149,7 +149,7 @@ def _open(cluster: Running, first: RouterSettings, options: StartOptions, say: S
     return clusters
 
 
-def _describe(clusters: dict[str, ClusterSettings], launch: Launch, say: Say) -> None:
+def _describe(clusters: dict[str, ClusterSettings], launch: Launch, say: Echo) -> None:
     for name, settings in clusters.items():
         router = settings.routers[0]
         ports = f"port {router.http_port} (console: {router.metrics_port}, SDK: {router.grpc_port})"

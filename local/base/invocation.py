@@ -21,7 +21,7 @@ INSTALL_SDK = (
 )
 
 
-def spelling(called_as: str, folder: Path, on_path: str | None) -> str:
+def command_name(called_as: str, folder: Path, on_path: str | None) -> str:
     """What to type for the command that was called as `called_as` (sys.argv[0]) by somebody in `folder`.
 
     `on_path` is what the bare name would run. Another program's name (`python -m cli.main`, a test) says nothing about
@@ -60,4 +60,4 @@ class Commands:
 
 
 DEFAULT_COMMANDS = Commands()
-TRIZONE = shlex.quote(spelling(sys.argv[0], Path.cwd(), shutil.which(NAME)))
+TRIZONE = shlex.quote(command_name(sys.argv[0], Path.cwd(), shutil.which(NAME)))

@@ -32,7 +32,7 @@ START_TIME_TOLERANCE_S = 2.0
 # One old log is kept: a crash loop cannot fill the disk by itself.
 LOG_BYTES_MAX = 64 * 1024 * 1024
 # How often to poll where no file descriptor reports the end of a process.
-LOOK_INTERVAL_S = 0.05
+POLL_INTERVAL_S = 0.05
 
 # Runs the command that follows once a line arrives on standard input, and exits if that is closed instead.
 _GATE = ("/bin/sh", "-c", 'read -r line && exec "$@" </dev/null', "sh")
@@ -239,11 +239,11 @@ def wait_for_end(records: Sequence[ProcessRecord], timeout_s: float, wake: int |
     if ended:
         return ended
     deadline = SystemClock.monotonic() + timeout_s
-    look_s = timeout_s
+    poll_s = timeout_s
     with selectors.DefaultSelector() as selector, contextlib.ExitStack() as opened:
         for record in records:
             if (handle := exit_descriptor(record.pid)) is None:
-                look_s = LOOK_INTERVAL_S
+                poll_s = POLL_INTERVAL_S
             else:
                 opened.callback(os.close, handle)
                 selector.register(handle, selectors.EVENT_READ)
@@ -251,9 +251,9 @@ def wait_for_end(records: Sequence[ProcessRecord], timeout_s: float, wake: int |
             selector.register(wake, selectors.EVENT_READ)
         while True:
             left_s = deadline - SystemClock.monotonic()
-            is_woken = bool(selector.select(max(0.0, min(left_s, look_s))))
+            is_woken = bool(selector.select(max(0.0, min(left_s, poll_s))))
             ended = [record for record in records if not record.is_alive]
-            if ended or is_woken or left_s <= look_s:
+            if ended or is_woken or left_s <= poll_s:
                 return ended
 
 

@@ -15,7 +15,7 @@ from types import FrameType, TracebackType
 # SIGHUP: the terminal was closed.
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # SIGTERM is not among them: it is how `trizone down` asks a foreground `up` to stop.
-MAY_BE_IGNORED = frozenset((signal.SIGINT, signal.SIGHUP))
+IGNORABLE_SIGNALS = frozenset((signal.SIGINT, signal.SIGHUP))
 
 
 class StopRequests:
@@ -29,8 +29,8 @@ class StopRequests:
 
     def __enter__(self) -> StopRequests:
         for number, handler in self._previous.items():
-            if handler != signal.SIG_IGN or number not in MAY_BE_IGNORED:
-                signal.signal(number, self._note)
+            if handler != signal.SIG_IGN or number not in IGNORABLE_SIGNALS:
+                signal.signal(number, self._on_signal)
         return self
 
     def __exit__(
@@ -41,7 +41,7 @@ class StopRequests:
         os.close(self.wake)
         os.close(self._write)
 
-    def _note(self, number: int, frame: FrameType | None) -> None:
+    def _on_signal(self, number: int, frame: FrameType | None) -> None:
         del number, frame
         try:
             os.write(self._write, b"x")
@@ -52,7 +52,7 @@ class StopRequests:
     @contextmanager
     def interrupting(self) -> Iterator[None]:
         """Make a stop signal raise KeyboardInterrupt within the block, for work that cannot select on `wake`."""
-        handled = [number for number in STOP_SIGNALS if signal.getsignal(number) == self._note]
+        handled = [number for number in STOP_SIGNALS if signal.getsignal(number) == self._on_signal]
         try:
             for number in handled:
                 signal.signal(number, signal.default_int_handler)
@@ -61,7 +61,7 @@ class StopRequests:
             yield
         finally:
             for number in handled:
-                signal.signal(number, self._note)
+                signal.signal(number, self._on_signal)
 
     def take(self) -> bool:
         """Was a stop requested since the last call?"""

@@ -14,7 +14,7 @@ from rich.measure import Measurement
 from rich.table import Column, Table
 
 # As wide as anything could want to be: what a table measures there is its natural width.
-ENDLESS_COLUMNS = 100_000
+UNLIMITED_WIDTH = 100_000
 
 
 class FittedTable(Table):
@@ -52,18 +52,18 @@ class FittedTable(Table):
         return Table.__rich_measure__(self._fitted(console, options), console, options)
 
     def _fitted(self, console: Console, options: ConsoleOptions) -> FittedTable:
-        endless = options.update(max_width=ENDLESS_COLUMNS)
+        unlimited = options.update(max_width=UNLIMITED_WIDTH)
         table = self
-        while len(table.columns) > 1 and table._needed(console, endless) > options.max_width:
-            table = table._without(table._next_to_go())
+        while len(table.columns) > 1 and table._min_width(console, unlimited) > options.max_width:
+            table = table._without(table._next_to_drop())
         return table
 
-    def _needed(self, console: Console, endless: ConsoleOptions) -> int:
+    def _min_width(self, console: Console, unlimited: ConsoleOptions) -> int:
         """The width below which something would be cut."""
-        natural = Table.__rich_measure__(self, console, endless).maximum
-        return natural - sum(_slack(column, console, endless) for column in self.columns if not column.no_wrap)
+        natural = Table.__rich_measure__(self, console, unlimited).maximum
+        return natural - sum(_slack(column, console, unlimited) for column in self.columns if not column.no_wrap)
 
-    def _next_to_go(self) -> Column:
+    def _next_to_drop(self) -> Column:
         by_heading = {str(column.header): column for column in self.columns}
         return next((by_heading[heading] for heading in self._drops if heading in by_heading), self.columns[-1])
 
@@ -75,7 +75,7 @@ class FittedTable(Table):
         return narrower
 
 
-def _slack(column: Column, console: Console, endless: ConsoleOptions) -> int:
+def _slack(column: Column, console: Console, unlimited: ConsoleOptions) -> int:
     """By how much a column can shrink when its sentences are broken between words."""
-    sizes = [Measurement.get(console, endless, cell) for cell in (column.header, *column.cells)]
+    sizes = [Measurement.get(console, unlimited, cell) for cell in (column.header, *column.cells)]
     return max(size.maximum for size in sizes) - max(size.minimum for size in sizes)

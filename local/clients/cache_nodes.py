@@ -19,7 +19,7 @@ from wire.tls import Certificates
 
 
 @dataclass(frozen=True, slots=True)
-class CacheNodeAnswer:
+class CacheNodeResponse:
     """What a cache node reported, or why it did not respond."""
 
     node_id: str
@@ -32,12 +32,12 @@ class CacheNodeAnswer:
         return self.reason if self.status is None else dax_admin.why_not_caching(self.status)
 
 
-def ask_cache_nodes(
+def query_cache_nodes(
     nodes: Sequence[CacheNodeSettings], cluster_id: str, certificates: Certificates | None
-) -> list[CacheNodeAnswer]:
+) -> list[CacheNodeResponse]:
     """Query all of them at once. The result is in the order of `nodes`."""
     replies = call_cache_nodes(nodes, DAX_STATUS, cluster_id, certificates, PROBE_TIMEOUT_S)
     return [
-        CacheNodeAnswer(name, None, reply) if isinstance(reply, str) else CacheNodeAnswer(name, reply)
+        CacheNodeResponse(name, None, reply) if isinstance(reply, str) else CacheNodeResponse(name, reply)
         for name, reply in replies.items()
     ]

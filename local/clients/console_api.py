@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from access.signing import Credentials
 from local.base.errors import CommandError
-from local.clients.status_probe import ask_routers, no_router_text
+from local.clients.status_probe import no_router_text, query_routers
 from local.security.credentials import client_tls, required_credentials, signed_headers
 from runtime.json_type import Json
 from runtime.wsgi import KEEP_ALIVE
@@ -23,7 +23,7 @@ from wire.tls import CertificateProblem
 from wire.tls_roles import NODE, ROUTER
 
 
-class Unanswered(Exception):
+class NoResponse(Exception):
     """The router, or the cluster behind it, gave no answer: what was asked for may have happened."""
 
 
@@ -66,10 +66,10 @@ class ConsoleApi:
         tls, self._credentials = _identity(settings, credentials)
         self._client = HttpClient(self._url, timeout_s, tls=tls, role=ROUTER, idle_max=int(keeps_connection))
         self._refusals = (400, 401, 403) if tls or self._credentials else (400,)
-        said = self._ask("GET", "token", None, {})
-        if said.get("cluster_id") != cluster_id:
-            raise Unanswered(f"the admin port of {router.id} is in use by another cluster")
-        self._token: str = said["token"]
+        greeting = self._request("GET", "token", None, {})
+        if greeting.get("cluster_id") != cluster_id:
+            raise NoResponse(f"the admin port of {router.id} is in use by another cluster")
+        self._token: str = greeting["token"]
 
     def post(self, path: str, request: Json | None = None, region: str = "") -> Json:
         """The answer of /api/`path`."""
@@ -78,34 +78,34 @@ class ConsoleApi:
             body = None if request is None else json.dumps(request, ensure_ascii=False).encode()
         except UnicodeEncodeError as error:
             raise Refused("an argument is not valid UTF-8") from error
-        return self._ask("POST", path, body, headers)
+        return self._request("POST", path, body, headers)
 
     def close(self) -> None:
         self._client.close()
 
-    def _ask(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> Json:
+    def _request(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> Json:
         path = f"/api/{path}"
         if self._credentials is not None:
             headers = signed_headers(self._credentials, self._url, method, path, body or b"", headers)
         try:
             response = self._client.request(method, path, body, headers | self._headers)
-            answer: Json = dict(json.loads(response.body))
+            members: Json = dict(json.loads(response.body))
         except (HttpError, ValueError, TypeError) as error:
-            raise Unanswered(f"no response from the admin port of {self._router.id}: {error}") from error
+            raise NoResponse(f"no response from the admin port of {self._router.id}: {error}") from error
         if response.status == 200:
-            return answer
-        text = answer.get("error") or answer.get("message") or answer.get("Message")
-        raise Refused(text) if response.status in self._refusals else Unanswered(text)
+            return members
+        text = members.get("error") or members.get("message") or members.get("Message")
+        raise Refused(text) if response.status in self._refusals else NoResponse(text)
 
 
 def best_api(
     settings: ClusterSettings, cluster_id: str, timeout_s: float, *, keeps_connection: bool = False
 ) -> ConsoleApi:
     """That of a router that takes writes, or else of one that is ready. Raises Unanswered and Refused."""
-    answers = ask_routers(settings.routers, cluster_id, certificates=operator_certificates(settings))
-    best = max(answers, key=lambda one: (one.takes_writes, one.ready))
+    responses = query_routers(settings.routers, cluster_id, certificates=operator_certificates(settings))
+    best = max(responses, key=lambda one: (one.takes_writes, one.ready))
     if not best.ready:
-        raise Unanswered(no_router_text(answers))
+        raise NoResponse(no_router_text(responses))
     return ConsoleApi(
         settings, settings.router(best.router_id), cluster_id, timeout_s, keeps_connection=keeps_connection
     )

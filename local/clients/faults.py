@@ -100,9 +100,9 @@ class FaultClient:
             grpc.StatusCode.UNAUTHENTICATED: "use the token from `fault-token` in the cluster's data directory",
             grpc.StatusCode.INVALID_ARGUMENT: "correct the rule",
         }
-        said = {
+        messages = {
             grpc.StatusCode.UNIMPLEMENTED: "fault injection is off",
             grpc.StatusCode.DEADLINE_EXCEEDED: f"no response within {CALL_TIMEOUT_S:g} s",
         }
-        text = failure_reason(error, said)
+        text = failure_reason(error, messages)
         return FaultError(f"{self._address}: {text}", code=code, hint=hints.get(code, "check that the node is running"))

@@ -36,10 +36,10 @@ class FrequentProbe:
 
     def statuses(self, timeout_s: float) -> list[NodeStatus]:
         """Those of the nodes that respond in time."""
-        tasks = [self._loop.create_task(self._ask(node_id, timeout_s)) for node_id in self._calls]
+        tasks = [self._loop.create_task(self._query(node_id, timeout_s)) for node_id in self._calls]
         return [status for status in self._loop.run_until_complete(asyncio.gather(*tasks)) if status is not None]
 
-    async def _ask(self, node_id: str, timeout_s: float) -> NodeStatus | None:
+    async def _query(self, node_id: str, timeout_s: float) -> NodeStatus | None:
         try:
             status: NodeStatus = await self._calls[node_id](StatusRequest(), timeout_s)
         except grpc.aio.AioRpcError:

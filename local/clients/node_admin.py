@@ -99,22 +99,22 @@ class Operator:
     def set_index_delay(self, index_delay_ms: int) -> None:
         """Set the delay through the catalog's leader, whoever it is. Raises CommandError when there is none."""
         request = pb.IndexDelayRequest(index_delay_ms=index_delay_ms)
-        self._ask_catalog_leader(ADMIN_SET_INDEX_DELAY, request, pb.IndexDelayReply, "cannot set the delay")
+        self._call_catalog_leader(ADMIN_SET_INDEX_DELAY, request, pb.IndexDelayReply, "cannot set the delay")
 
     def tune(self, tunable: catalog_pb2.Tunable, value: int | None) -> None:
         """Replace a setting of cluster.yaml; None: let it hold again. Raises CommandError when there is no leader."""
         request = catalog_pb2.Tuning(tunable=tunable, value=value)
-        self._ask_catalog_leader(ADMIN_TUNE, request, pb.TuneReply, "cannot change the setting")
+        self._call_catalog_leader(ADMIN_TUNE, request, pb.TuneReply, "cannot change the setting")
 
     def roll_over(self, region: str, table_name: str) -> None:
         """Ask for new shards of a table's stream. Raises CommandError when the catalog has no leader."""
         request = catalog_pb2.RollOverStream(region=region, table_name=table_name)
-        self._ask_catalog_leader(ADMIN_ROLL_OVER, request, pb.TuneReply, "cannot roll over the shards")
+        self._call_catalog_leader(ADMIN_ROLL_OVER, request, pb.TuneReply, "cannot roll over the shards")
 
     def move(self, partition: int, target: Sequence[str]) -> None:
         """Let the catalog say where the replicas of a partition shall be. Raises CommandError with why it does not."""
         request = pb.MoveRequest(partition=partition, target_replicas=target)
-        reply: pb.MoveReply = self._ask_catalog_leader(
+        reply: pb.MoveReply = self._call_catalog_leader(
             ADMIN_MOVE, request, pb.MoveReply, f"cannot move partition {partition}"
         )
         if not reply.accepted:
@@ -124,7 +124,7 @@ class Operator:
         """Plan a split, and return the id of the new partition. Raises CommandError if the catalog refuses."""
         failure = f"cannot split partition {partition}"
         request = pb.SplitRequest(partition=partition, first_hash=first_hash)
-        reply: pb.SplitReply = self._ask_catalog_leader(ADMIN_SPLIT, request, pb.SplitReply, failure)
+        reply: pb.SplitReply = self._call_catalog_leader(ADMIN_SPLIT, request, pb.SplitReply, failure)
         if not reply.accepted:
             is_at_limit = "partitions.count_max" in reply.reason
             hint = "raise partitions.count_max in the settings, and restart the cluster"
@@ -134,21 +134,21 @@ class Operator:
     def change_node(self, node_id: str, change: catalog_pb2.NodeChange, failure: str, hint: str) -> None:
         """Drain, remove or resume a node. Raises CommandError with `failure` and the reason if the cluster refuses."""
         request = catalog_pb2.ChangeNode(node_id=node_id, change=change)
-        reply: pb.NodeReply = self._ask_catalog_leader(ADMIN_SET_NODE, request, pb.NodeReply, failure)
+        reply: pb.NodeReply = self._call_catalog_leader(ADMIN_SET_NODE, request, pb.NodeReply, failure)
         if not reply.accepted:
             raise CommandError(f"{failure}: {reply.reason}", hint=hint)
 
     def finish_upgrade(self, without: Sequence[str] = ()) -> int:
         """Let the cluster rise to the level of the running programs; the level. Raises CommandError with who lags."""
         request = pb.FinishUpgradeRequest(without=without)
-        reply: pb.FinishUpgradeReply = self._ask_catalog_leader(
+        reply: pb.FinishUpgradeReply = self._call_catalog_leader(
             ADMIN_FINISH_UPGRADE, request, pb.FinishUpgradeReply, "cannot finish the upgrade"
         )
         if not reply.accepted:
             raise CommandError(f"the cluster stays at level {reply.level}: {reply.reason}", hint=self._commands.upgrade)
         return reply.level
 
-    def _ask_catalog_leader(self, method: str, request: Any, reply_type: Any, failure: str) -> Any:
+    def _call_catalog_leader(self, method: str, request: Any, reply_type: Any, failure: str) -> Any:
         """The answer of the catalog's leader, whoever it is. Raises CommandError when there is none."""
         deadline_s = None
         while True:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
-from local.clients.console_api import Refused, Unanswered
+from local.clients.console_api import NoResponse, Refused
 from local.clients.router_apis import RouterApis, apis_by_region
 from local.data_dir.folder import ClusterFolder
 from runtime.json_type import Json
@@ -28,7 +28,7 @@ def _send(cluster: RouterApis, command: Json) -> tuple[dict[str, Json], str]:
     for router in routers:
         try:
             responses[router.id] = cluster.post(router, "request-faults", command)
-        except Unanswered as error:
+        except NoResponse as error:
             problem = str(error)
         except Refused as error:
             hint = "see the rules in docs/guides/request_faults.md"

@@ -10,7 +10,7 @@ from typing import Final
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
-from local.clients.console_api import Refused, Unanswered
+from local.clients.console_api import NoResponse, Refused
 from local.clients.router_apis import RouterApis, apis_by_region
 from local.data_dir.folder import ClusterFolder
 from runtime.json_type import Json
@@ -67,7 +67,7 @@ class RequestLogs:
                         # Times are rounded, so they must not override the order of one router's log.
                         ended_ms = max(ended_ms, entry["time_ms"] + entry["duration_ms"])
                         ordered.append((ended_ms, entry))
-            except Unanswered as error:
+            except NoResponse as error:
                 unreachable[name] = printable(str(error))
             except Refused as error:
                 hint = "check that your credentials allow trizone:DescribeRequests"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from local.clients.console_api import ConsoleApi, Refused, Unanswered
+from local.clients.console_api import ConsoleApi, NoResponse, Refused
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import Members
 from runtime.json_type import Json
@@ -37,7 +37,7 @@ class RouterApis:
         """The request may be sent twice. Raises Unanswered and Refused."""
         if router.id in self._apis:
             # A router that has restarted needs a new connection and a new token.
-            with suppress(Unanswered, Refused):
+            with suppress(NoResponse, Refused):
                 return self._apis[router.id].post(path, request)
             self._apis.pop(router.id).close()
         api = ConsoleApi(self.settings(), router, self.folder.cluster_id(), TIMEOUT_S, keeps_connection=True)

@@ -33,7 +33,7 @@ ROUTER_TIMEOUT_S = 2.5
 
 
 @dataclass(frozen=True, slots=True)
-class NodeAnswer:
+class NodeResponse:
     """What a node said, or why it said nothing."""
 
     node_id: str
@@ -42,7 +42,7 @@ class NodeAnswer:
 
 
 @dataclass(frozen=True, slots=True)
-class RouterAnswer:
+class RouterResponse:
     """How a router is. `ready`: it serves eventual reads at least; `reason`: why not everything; empty: everything."""
 
     router_id: str
@@ -81,7 +81,7 @@ class NodeProbe:
         self._channels = node_channels(nodes, certificates, connect_s)
         # By the id that was asked for, the status of another node of this cluster that now has its address.
         self._successors: dict[str, pb.NodeStatus] = {}
-        # The layout behind the last result of `ask_members`. It may come from a node that is no longer a member.
+        # The layout behind the last result of `query_members`. It may come from a node that is no longer a member.
         self.layout = Catalog()
 
     def __enter__(self) -> NodeProbe:
@@ -90,37 +90,37 @@ class NodeProbe:
     def __exit__(self, *_: object) -> None:
         self._channels.close()
 
-    def ask(self, timeout_s: float = PROBE_TIMEOUT_S) -> list[NodeAnswer]:
+    def query(self, timeout_s: float = PROBE_TIMEOUT_S) -> list[NodeResponse]:
         """One answer for each node that the probe knows, in the order of the settings."""
-        return self._ask(self._channels, timeout_s)
+        return self._query(self._channels, timeout_s)
 
-    def ask_members(self, timeout_s: float = PROBE_TIMEOUT_S) -> list[NodeAnswer]:
+    def query_members(self, timeout_s: float = PROBE_TIMEOUT_S) -> list[NodeResponse]:
         """One answer for each current node of the cluster, according to the newest layout in the answers.
 
         The probe remembers the nodes that it discovers and forgets removed ones. Discovering a node takes another
         round of calls.
         """
-        answers = {answer.node_id: answer for answer in self.ask(timeout_s)}
+        responses = {response.node_id: response for response in self.query(timeout_s)}
         while layout := newest_layout(
-            [*self._successors.values(), *(one.status for one in answers.values() if one.status)]
+            [*self._successors.values(), *(one.status for one in responses.values() if one.status)]
         ):
             self.layout = layout
             known = {node_id: channel.address for node_id, channel in self._channels.items()}
             current = {node_id: address for node_id, address in known.items() if node_id not in layout.former_nodes}
             # A founding node stays where the settings say. One that joined may have restarted at another address.
-            unasked = {
+            unqueried = {
                 node.id: node.address
                 for node in layout.nodes
                 if node.id not in known
-                or (node.disk_id and answers[node.id].status is None and node.address != known[node.id])
+                or (node.disk_id and responses[node.id].status is None and node.address != known[node.id])
             }
-            self._channels.set_addresses(current | unasked)
-            if not unasked:
+            self._channels.set_addresses(current | unqueried)
+            if not unqueried:
                 break
-            answers |= {answer.node_id: answer for answer in self._ask(unasked, timeout_s)}
-        return [answers[node_id] for node_id in self._channels]
+            responses |= {response.node_id: response for response in self._query(unqueried, timeout_s)}
+        return [responses[node_id] for node_id in self._channels]
 
-    def _ask(self, node_ids: Iterable[str], timeout_s: float) -> list[NodeAnswer]:
+    def _query(self, node_ids: Iterable[str], timeout_s: float) -> list[NodeResponse]:
         waiting = {
             node_id: self._channels[node_id].start(ADMIN_STATUS, pb.StatusRequest(), pb.NodeStatus, timeout_s)
             for node_id in node_ids
@@ -131,72 +131,72 @@ class NodeProbe:
                 if isinstance(reply, str) and (other := waiting[node_id].result()).cluster_id == self._cluster_id:
                     self._successors[node_id] = other
         return [
-            NodeAnswer(node_id, None, reply) if isinstance(reply, str) else NodeAnswer(node_id, reply)
+            NodeResponse(node_id, None, reply) if isinstance(reply, str) else NodeResponse(node_id, reply)
             for node_id, reply in replies.items()
         ]
 
 
-def begin_routers(
+def start_router_queries(
     routers: Sequence[RouterSettings],
     cluster_id: str = "",
     timeout_s: float = ROUTER_TIMEOUT_S,
     *,
     certificates: Certificates | None = None,
-) -> Callable[[], list[RouterAnswer]]:
+) -> Callable[[], list[RouterResponse]]:
     """Begin to ask all routers at once; the function returned waits for their answers.
 
     `cluster_id`: whose routers they must be; empty: anybody's.
     """
-    answers: dict[str, RouterHealth] = {}
+    responses: dict[str, RouterHealth] = {}
     arrived = threading.Condition()
 
-    def ask(router: RouterSettings) -> None:
+    def query(router: RouterSettings) -> None:
         try:
             tls = certificates.client_context("http/1.1") if certificates else None
             health = fetch_health(router.id, cluster_id, router.http_host, router.http_port, timeout_s, tls)
         except CertificateProblem as problem:
             health = RouterHealth(False, f"{TLS_ERROR}{problem}")
         with arrived:
-            answers[router.id] = health
+            responses[router.id] = health
             arrived.notify()
 
     for router in routers:
         # Nobody waits for one that is late: to look up a name may take longer than any time that is given.
-        threading.Thread(target=ask, args=(router,), daemon=True).start()
+        threading.Thread(target=query, args=(router,), daemon=True).start()
 
-    def collect() -> list[RouterAnswer]:
+    def collect() -> list[RouterResponse]:
         late = RouterHealth(False, TIMED_OUT)
         with arrived:
-            arrived.wait_for(lambda: len(answers) == len(routers), timeout_s)
-            found = [(router.id, answers.get(router.id, late)) for router in routers]
-        return [RouterAnswer(name, health.serves, health.reason, health.compiled) for name, health in found]
+            arrived.wait_for(lambda: len(responses) == len(routers), timeout_s)
+            found = [(router.id, responses.get(router.id, late)) for router in routers]
+        return [RouterResponse(name, health.serves, health.reason, health.compiled) for name, health in found]
 
     return collect
 
 
-def ask_routers(
+def query_routers(
     routers: Sequence[RouterSettings],
     cluster_id: str = "",
     timeout_s: float = ROUTER_TIMEOUT_S,
     *,
     certificates: Certificates | None = None,
-) -> list[RouterAnswer]:
+) -> list[RouterResponse]:
     """How every router is, in the order of the settings."""
-    return begin_routers(routers, cluster_id, timeout_s, certificates=certificates)()
+    return start_router_queries(routers, cluster_id, timeout_s, certificates=certificates)()
 
 
-def no_router_text(answers: Sequence[RouterAnswer]) -> str:
+def no_router_text(responses: Sequence[RouterResponse]) -> str:
     """The error message when none of the routers serves."""
-    responds = any(one.reason in OWN_REASONS for one in answers)
+    responds = any(one.reason in OWN_REASONS for one in responses)
     text = "no router is serving" if responds else "no router is responding"
-    return f"{text} ({'; '.join(f'{one.router_id}: {one.reason}' for one in answers)})"
+    return f"{text} ({'; '.join(f'{one.router_id}: {one.reason}' for one in responses)})"
 
 
-def ask_cluster(settings: ClusterSettings, cluster_id: str) -> tuple[list[NodeAnswer], list[RouterAnswer]]:
+def query_cluster(settings: ClusterSettings, cluster_id: str) -> tuple[list[NodeResponse], list[RouterResponse]]:
     """The state of every router and every current node. Routers and nodes are queried at the same time."""
     certificates = operator_certificates(settings)
-    routers = begin_routers(settings.routers, cluster_id, certificates=certificates)
+    routers = start_router_queries(settings.routers, cluster_id, certificates=certificates)
     with NodeProbe(settings.nodes, cluster_id, certificates) as probe:
-        nodes = probe.ask_members()
-    full = full_disks(answer.status for answer in nodes if answer.status is not None)
-    return nodes, [replace(answer, reason=answer.reason or full) for answer in routers()]
+        nodes = probe.query_members()
+    full = full_disks(response.status for response in nodes if response.status is not None)
+    return nodes, [replace(response, reason=response.reason or full) for response in routers()]

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final, Literal
 
 from local.base.errors import EXIT_USAGE, CommandError
-from local.clients.console_api import Refused, Unanswered, best_api
+from local.clients.console_api import NoResponse, Refused, best_api
 from local.data_dir.folder import ClusterFolder
 from runtime.json_type import Json
 from runtime.plurals import counted
@@ -67,6 +67,6 @@ class Throttler:
             if "not found" in text:
                 raise NotFound(text, hint="check the name and the region", exit_code=EXIT_USAGE) from error
             raise CommandError(text, hint="fix the error and try again", exit_code=EXIT_USAGE) from error
-        except Unanswered as error:
+        except NoResponse as error:
             hint = f"check the cluster with `{folder.commands.status}`, then try again"
             raise CommandError(printable(f"cannot {verb} throttling: {error}"), hint=hint) from error

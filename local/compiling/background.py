@@ -23,10 +23,10 @@ _STOP_TIMEOUT_S = 5.0
 
 
 @contextmanager
-def compiling(data: Path, say: Callable[[str], None], *, detach: bool, command: Sequence[str] = ()) -> Iterator[None]:
+def compiling(data: Path, echo: Callable[[str], None], *, detach: bool, command: Sequence[str] = ()) -> Iterator[None]:
     """Compile during the block, or with `detach` until `stop_compiling`. The log and the pid file are in `data`."""
     log = data / f"{NAME}.log"
-    child = _start(command or module_command("trizone_server", "compile", "--low-priority"), log, say, detach=detach)
+    child = _start(command or module_command("trizone_server", "compile", "--low-priority"), log, echo, detach=detach)
     if child is None or detach:
         yield
         return
@@ -37,9 +37,9 @@ def compiling(data: Path, say: Callable[[str], None], *, detach: bool, command: 
         # The terminal may be gone.
         with suppress(OSError):
             if status == 0:
-                say("compiled; the cluster will be faster from its next start")
+                echo("compiled; the cluster will be faster from its next start")
             elif not is_stopping.is_set():
-                say(f"compiling failed, so Trizone keeps running interpreted; see {shortest(log)}")
+                echo(f"compiling failed, so Trizone keeps running interpreted; see {shortest(log)}")
 
     reporter = threading.Thread(target=report, name="compile-report", daemon=True)
     reporter.start()
@@ -52,10 +52,10 @@ def compiling(data: Path, say: Callable[[str], None], *, detach: bool, command: 
 
 
 def _start(
-    command: Sequence[str], log: Path, say: Callable[[str], None], *, detach: bool
+    command: Sequence[str], log: Path, echo: Callable[[str], None], *, detach: bool
 ) -> subprocess.Popen[bytes] | None:
     if missing := missing_tool():
-        say(f"not compiling, so Trizone runs more slowly: {missing}")
+        echo(f"not compiling, so Trizone runs more slowly: {missing}")
         return None
     table, child = ProcessTable(log.parent), None
     try:
@@ -68,9 +68,9 @@ def _start(
         if child is not None:
             child.kill()
             child.wait()
-        say(f"not compiling, so Trizone runs more slowly: {error}")
+        echo(f"not compiling, so Trizone runs more slowly: {error}")
         return None
-    say(f"compiling in the background for the next start (log: {shortest(log)}; --no-compile turns this off)")
+    echo(f"compiling in the background for the next start (log: {shortest(log)}; --no-compile turns this off)")
     return child
 
 

@@ -66,27 +66,27 @@ def is_compiled(root: Path) -> bool:
     return current_modules(root) == hot_modules()
 
 
-def compile_modules(root: Path, say: Callable[[str], None]) -> None:
+def compile_modules(root: Path, echo: Callable[[str], None]) -> None:
     """Build the extensions for the sources in `root`, unless they are current. Raises CommandError."""
     if is_compiled(root):
         return
     if missing := missing_tool():
         raise CommandError(f"cannot compile: {missing}", hint=_ONLY_SLOWER, exit_code=EXIT_NO_COMPILER)
     try:
-        with workspace(root, say) as work:
+        with workspace(root, echo) as work:
             # Another build may have finished while this one waited.
             if not is_compiled(root):
-                _Build(root, work, say).run()
+                _Build(root, work, echo).run()
     except OSError as error:
         hint = f"make sure that {root} is writable and that its disk has 1 GB free, then try again"
         raise CommandError(f"cannot compile: {error}", hint=hint) from error
 
 
 class _Build:
-    def __init__(self, root: Path, work: Path, say: Callable[[str], None]) -> None:
+    def __init__(self, root: Path, work: Path, echo: Callable[[str], None]) -> None:
         self._root = root
         self._work = work
-        self._say = say
+        self._echo = echo
         self._sources = work / "sources"
         self._packages = work / "packages"
 
@@ -94,12 +94,12 @@ class _Build:
         modules = hot_modules()
         self._copy_sources()
         self._install_packages()
-        self._say(f"translating {len(modules)} modules to C")
+        self._echo(f"translating {len(modules)} modules to C")
         output = self._work / "c"
         self._run("mypyc", [sys.executable, "-m", "local.compiling.translate", output])
         extensions = [Extension(**one) for one in json.loads((output / EXTENSIONS_FILE).read_bytes())]
         files = [(extension, source) for extension in extensions for source in extension.sources]
-        self._say(f"compiling {len(files)} files (this takes a few minutes)")
+        self._echo(f"compiling {len(files)} files (this takes a few minutes)")
         with ThreadPoolExecutor(usable_cores()) as pool:
             list(pool.map(lambda file: self._compile(*file), files))
             list(pool.map(self._link, extensions))
@@ -118,7 +118,7 @@ class _Build:
         missing = missing_packages(declared_requirements())
         if not missing:
             return
-        self._say("downloading mypyc and type stubs")
+        self._echo("downloading mypyc and type stubs")
         options = ["--quiet", "--disable-pip-version-check", "--no-input", "--target", self._packages]
         constraints = ["--constraint", self._root / "requirements.lock"]
         hint = f"install the `build` extra of {DISTRIBUTION} yourself, then try again"

@@ -15,7 +15,7 @@ _LOCK, _WORK = ".lock", ".work"
 
 
 @contextmanager
-def workspace(root: Path, say: Callable[[str], None]) -> Iterator[Path]:
+def workspace(root: Path, echo: Callable[[str], None]) -> Iterator[Path]:
     """An empty directory on the file system of the extensions. Waits for a build that is running. Raises OSError."""
     parent = folder_of(root).parent
     parent.mkdir(exist_ok=True)
@@ -23,7 +23,7 @@ def workspace(root: Path, say: Callable[[str], None]) -> Iterator[Path]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            say("waiting for another process that is compiling")
+            echo("waiting for another process that is compiling")
             fcntl.flock(lock, fcntl.LOCK_EX)
         shutil.rmtree(parent / _WORK, ignore_errors=True)
         (parent / _WORK).mkdir(exist_ok=True)

@@ -19,9 +19,9 @@ def main() -> None:
     with selectors.DefaultSelector() as selector:
         selector.register(listener, selectors.EVENT_READ)
         selector.select()
-    from local.control.serving import serve_beside
+    from local.control.serving import serve_for_running_cluster
 
-    serve_beside(Path(sys.argv[1]), listener)
+    serve_for_running_cluster(Path(sys.argv[1]), listener)
 
 
 if __name__ == "__main__":

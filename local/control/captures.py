@@ -9,7 +9,7 @@ from local.base.errors import usage_error
 from local.control.cluster import ControlledCluster
 from local.reset.capture import Contents, read_contents
 from local.reset.changes import Position, position_of
-from local.reset.layers import Items, Layer, Place, applied, difference, id_of, items_of
+from local.reset.layers import Items, Layer, TableId, applied, difference, id_of, items_of
 from local.seed.model import Seed
 from runtime.clock import SystemClock
 from runtime.json_type import Json
@@ -88,6 +88,6 @@ class Captures:
     def _positions(self) -> list[Position | None]:
         return [position_of(list(cluster.snapshot().statuses.values())) for cluster in self._clusters]
 
-    def _read(self, region: str, known: Mapping[Place, Items]) -> Contents:
+    def _read(self, region: str, known: Mapping[TableId, Items]) -> Contents:
         self._settle()
         return read_contents({cluster.folder: cluster.api() for cluster in self._clusters}, region, known)

@@ -16,8 +16,8 @@ from local.clients.console_api import ConsoleApi, best_api
 from local.clients.faults import FaultClient
 from local.clients.frequent_probe import FrequentProbe
 from local.clients.node_admin import COMMAND_TIMEOUT_S, Operator
-from local.clients.status_probe import ask_routers, node_channels
-from local.control.faults import Delay, Fault, rules_of
+from local.clients.status_probe import node_channels, query_routers
+from local.control.faults import Delay, FaultEffect, rules_of
 from local.control.throttles import Throttles
 from local.control.waiting import TIMEOUT_S, Waiter
 from local.data_dir.folder import ClusterFolder
@@ -46,7 +46,7 @@ class ControlledCluster:
         self._cluster_id = folder.cluster_id()
         self._members = self._first_members = folder.members()
         self._certificates = operator_certificates(self.settings)
-        self._applied = Fault()
+        self._applied = FaultEffect()
         self._delays_ms: Mapping[Delay, int] = {}
         self._probe = FrequentProbe(self.settings, self._cluster_id)
 
@@ -127,7 +127,7 @@ class ControlledCluster:
 
     # --- changing
 
-    def apply(self, fault: Fault) -> None:
+    def apply(self, fault: FaultEffect) -> None:
         """Change from the previous fault to this one, and wait until the cluster serves as far as it can."""
         before, self._applied = self._applied, fault
         self.supervisor.kill_some(sorted(fault.killed - before.killed))
@@ -179,8 +179,8 @@ class ControlledCluster:
         """
         if is_strict and self._members != self._first_members:
             raise CommandError("the nodes, routers or partitions have changed", hint=_REPLACE)
-        was_broken = self._applied != Fault(cluster=self._applied.cluster)
-        self._applied = Fault()
+        was_broken = self._applied != FaultEffect(cluster=self._applied.cluster)
+        self._applied = FaultEffect()
         snapshot = self.snapshot()
         # Reading the process table is slow, and a process that is connected is running.
         is_connected = len(snapshot.statuses) == len(self.settings.nodes) and not was_broken
@@ -203,7 +203,7 @@ class ControlledCluster:
             self._set_delays({})
             self.catch_up(indexes=False)
 
-    def _set_rules(self, before: Fault, fault: Fault) -> None:
+    def _set_rules(self, before: FaultEffect, fault: FaultEffect) -> None:
         old, new = rules_of(before, self.settings), rules_of(fault, self.settings)
         for node in sorted(self.supervisor.running() & new.keys()):
             ended = {rule.id for rule in old[node]} - {rule.id for rule in new[node]}
@@ -239,8 +239,8 @@ class ControlledCluster:
             for partition, preferred in snapshot.misplaced_leaders().items():
                 self._transfer(partition, snapshot.leaders[partition], preferred)
                 return f"partition {partition} is not led by its preferred leader {preferred}"
-            answers = ask_routers(routers, self._cluster_id, certificates=self._certificates)
-            return ", ".join(f"router {one.router_id}: {one.reason}" for one in answers if not one.takes_writes)
+            responses = query_routers(routers, self._cluster_id, certificates=self._certificates)
+            return ", ".join(f"router {one.router_id}: {one.reason}" for one in responses if not one.takes_writes)
 
         self._waiter.until(missing)
 

@@ -16,7 +16,7 @@ from pydantic import NonNegativeInt, StringConstraints
 from access.sessions import identify
 from dynamo.errors import DynamoError
 from local.base.errors import EXIT_USAGE, CommandError, unknown_name
-from local.clients.console_api import Refused, Unanswered
+from local.clients.console_api import NoResponse, Refused
 from local.clients.request_log import POSITION_PATTERN, Cursor, RequestLogs
 from local.control import seeds
 from local.control.access import Login, control_address, control_directory
@@ -24,7 +24,7 @@ from local.control.captures import Captures
 from local.control.cluster import ControlledCluster
 from local.control.description import description, endpoints_of, require
 from local.control.failover import Failover
-from local.control.faults import ALL_TABLES, DELAY_S_MAX, Delay, Fault, Throttle, combined, delay_ms_of
+from local.control.faults import ALL_TABLES, DELAY_S_MAX, Delay, FaultEffect, Throttle, combined, delay_ms_of
 from local.control.regions import Regions
 from local.control.request_rules import RequestRules
 from local.control.waiting import Waiter
@@ -77,7 +77,7 @@ class Controller:
         self._remembered: Source | None = None
         self._needs_repair = not is_owned
         self._ids = count(1)
-        self._faults: dict[int, Fault] = {}
+        self._faults: dict[int, FaultEffect] = {}
         self._targets: dict[int, str] = {}
         self._rules = RequestRules(folder)
         # The failover that waits for a write, with the id of its fault, and why earlier ones have failed.
@@ -212,7 +212,7 @@ class Controller:
         """Kill a node, a router or a cache node."""
         key = self._key_of(region)
         self._clusters[key].supervisor.require_member(node)
-        return self._inject(node, Fault(cluster=key, killed=frozenset({node})))
+        return self._inject(node, FaultEffect(cluster=key, killed=frozenset({node})))
 
     def kill_leader(self, *, region: str | None = None) -> Json:
         return self.kill(node=self.leader(region=region)["node"], region=region)
@@ -220,7 +220,7 @@ class Controller:
     def failover_after_write(self) -> Json:
         """Lose the response to the next write. It replaces a failover that is still waiting."""
         self._disarm()
-        result = self._inject("", Fault())
+        result = self._inject("", FaultEffect())
         self._failover = result["fault"], Failover(self._clusters, self._waiter)
         return result
 
@@ -230,7 +230,7 @@ class Controller:
             number, failover = self._failover
             try:
                 self._targets[number] = failover.poll(partial(self._set, number))
-            except (CommandError, Refused, Unanswered, OSError) as error:
+            except (CommandError, Refused, NoResponse, OSError) as error:
                 self._failover_errors[number] = str(error)
             if self._targets[number] or number in self._failover_errors:
                 self._disarm()
@@ -246,11 +246,11 @@ class Controller:
         zones = sorted({node.az for node in self._clusters[key].settings.nodes})
         if zone not in zones:
             raise unknown_name("zone", zone, zones)
-        return self._inject(zone, Fault(cluster=key, cut_zones=frozenset({zone})))
+        return self._inject(zone, FaultEffect(cluster=key, cut_zones=frozenset({zone})))
 
     def cut_region(self, *, region: str) -> Json:
         """Stop the replication to and from a region."""
-        return self._inject(region, Fault(paused_links=self._regions.links_of(region)))
+        return self._inject(region, FaultEffect(paused_links=self._regions.links_of(region)))
 
     def lose_region(self, *, region: str) -> Json:
         """Kill all processes of a region."""
@@ -258,7 +258,7 @@ class Controller:
             message = f"cannot lose {region}: a single cluster serves all regions"
             hint = f"{_SEVERAL_CLUSTERS}, or use cut_region()"
             raise CommandError(message, hint=hint, exit_code=EXIT_USAGE)
-        return self._inject(region, Fault(cluster=self._key_of(region), killed=self._clusters[region].processes))
+        return self._inject(region, FaultEffect(cluster=self._key_of(region), killed=self._clusters[region].processes))
 
     def stale_reads(self, *, seconds: object = DELAY_S_MAX) -> Json:
         return self._delay("replicas", seconds)
@@ -277,7 +277,7 @@ class Controller:
         if kind == "replicas":
             for cluster in self._clusters.values():
                 cluster.release_followers()
-        return self._inject("", Fault(delays_ms={kind: delay_ms}))
+        return self._inject("", FaultEffect(delays_ms={kind: delay_ms}))
 
     def request_fault(self, **rule: object) -> Json:
         """Aim a fault at single requests. The routers check the rule."""
@@ -309,7 +309,7 @@ class Controller:
             # A region that is lost gets the cluster's switch when it is back.
             if key is not None or self._clusters[name].is_serving or len(self._clusters) == 1:
                 self._clusters[name].throttles.set(target, throttle)
-        return self._inject(table or "", Fault(cluster=key, throttles={target: throttle}))
+        return self._inject(table or "", FaultEffect(cluster=key, throttles={target: throttle}))
 
     def heal(self, *, fault: int | None = None) -> None:
         """End one fault, or all of them but the lasting rules for requests."""
@@ -380,7 +380,7 @@ class Controller:
         for cluster in self._clusters.values():
             cluster.catch_up()
 
-    def _inject(self, target: str, fault: Fault) -> Json:
+    def _inject(self, target: str, fault: FaultEffect) -> Json:
         if len(self._targets) >= FAULTS_MAX:
             raise CommandError(f"there have been {FAULTS_MAX} faults since the last repair", hint="call repair")
         # A delay or a cut between regions must hold back only the writes that follow it.
@@ -391,7 +391,7 @@ class Controller:
         self._set(number, fault)
         return {"fault": number, "target": target}
 
-    def _set(self, number: int, fault: Fault) -> None:
+    def _set(self, number: int, fault: FaultEffect) -> None:
         self._faults[number] = fault
         self._apply()
 

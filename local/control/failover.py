@@ -11,9 +11,9 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 
 from local.base.errors import CommandError
-from local.clients.console_api import ConsoleApi, Refused, Unanswered
+from local.clients.console_api import ConsoleApi, NoResponse, Refused
 from local.control.cluster import ControlledCluster
-from local.control.faults import Fault
+from local.control.faults import FaultEffect
 from local.control.waiting import TIMEOUT_S, Waiter
 
 # The key of a cluster, and the id of one of its routers.
@@ -28,7 +28,7 @@ class Failover:
         self._waiter = waiter
         self._apis: dict[_Router, ConsoleApi] = {}
 
-    def poll(self, apply: Callable[[Fault], None]) -> str:
+    def poll(self, apply: Callable[[FaultEffect], None]) -> str:
         """Fail over if a write has arrived, and return the killed node or "". Raises CommandError.
 
         `apply` replaces the effect that this fault has.
@@ -46,7 +46,7 @@ class Failover:
             with suppress(CommandError):
                 self._command(router, "release")
 
-    def _fail_over(self, router: _Router, apply: Callable[[Fault], None]) -> str:
+    def _fail_over(self, router: _Router, apply: Callable[[FaultEffect], None]) -> str:
         key, cluster = router[0], self._clusters[router[0]]
         leader, state = cluster.leader(), ""
 
@@ -56,11 +56,11 @@ class Failover:
             return "the write has not ended" if state == "running" else ""
 
         try:
-            apply(Fault(cluster=key, drops_responses=True))
+            apply(FaultEffect(cluster=key, drops_responses=True))
             self._command(router, "run")
             self._waiter.until(missing, TIMEOUT_S + cluster.settings.timeouts.operation_ms / 1000)
         finally:
-            apply(Fault(cluster=key, killed=frozenset({leader} if state == "lost" else ())))
+            apply(FaultEffect(cluster=key, killed=frozenset({leader} if state == "lost" else ())))
         if state == "lost":
             return leader
         # The router has rejected an invalid request without asking a node.
@@ -70,7 +70,7 @@ class Failover:
     def _command(self, router: _Router, command: str) -> str:
         """The router's state afterwards, or "" if it is down."""
         cluster = self._clusters[router[0]]
-        with suppress(Unanswered):
+        with suppress(NoResponse):
             try:
                 api = self._apis.pop(router, None) or cluster.api_of(router[1])
                 state = api.post("hold-write", {"command": command, "token": cluster.folder.fault_token()})["state"]

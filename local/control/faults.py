@@ -36,7 +36,7 @@ class Throttle:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Fault:
+class FaultEffect:
     """What is broken, by one fault or by several together."""
 
     # The key of the cluster that it applies to. None: every cluster.
@@ -50,13 +50,13 @@ class Fault:
     throttles: Mapping[ThrottleTarget, Throttle] = field(default_factory=dict)
 
 
-def combined(faults: Iterable[Fault], cluster: str) -> Fault:
+def combined(faults: Iterable[FaultEffect], cluster: str) -> FaultEffect:
     """The effect of all `faults` on one cluster.
 
     Of two delays of the same kind, the longer one applies. Of two throttles of the same table, the later one does.
     """
     own = [fault for fault in faults if fault.cluster in (None, cluster)]
-    return Fault(
+    return FaultEffect(
         cluster=cluster,
         killed=frozenset(name for fault in own for name in fault.killed),
         cut_zones=frozenset(zone for fault in own for zone in fault.cut_zones),
@@ -67,7 +67,7 @@ def combined(faults: Iterable[Fault], cluster: str) -> Fault:
     )
 
 
-def rules_of(fault: Fault, settings: ClusterSettings) -> RulesByNode:
+def rules_of(fault: FaultEffect, settings: ClusterSettings) -> RulesByNode:
     """The fault rules of each node.
 
     Routers stay on the healthy side of a cut, because AWS's load balancer sends clients to a zone that works.

@@ -55,7 +55,7 @@ class ControlServer(ThreadedServer):
 
     def __init__(self, listener: socket.socket, application: Application, tls: Tls | None) -> None:
         self._listener = listener
-        self._places = threading.Semaphore(CONNECTIONS_MAX)
+        self._slots = threading.Semaphore(CONNECTIONS_MAX)
         super().__init__("127.0.0.1", 0, application, _Handler, tls=tls)
 
     def server_bind(self) -> None:
@@ -68,12 +68,12 @@ class ControlServer(ThreadedServer):
         """Keep the socket's backlog."""
 
     def finish_request(self, request: Any, client_address: Any) -> None:
-        if self._places.acquire(blocking=False):
+        if self._slots.acquire(blocking=False):
             try:
                 with suppress(OSError):
                     super().finish_request(request, client_address)
             finally:
-                self._places.release()
+                self._slots.release()
 
 
 class Application:

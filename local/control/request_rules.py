@@ -16,7 +16,7 @@ from runtime.json_type import Json
 _REMEMBERED_MAX: Final = 1000
 
 
-class _Known(NamedTuple):
+class _Rule(NamedTuple):
     rule_id: str
     target: str
 
@@ -26,7 +26,7 @@ class RequestRules:
 
     def __init__(self, folder: ClusterFolder) -> None:
         self._routers = RequestFaults(folder)
-        self._known: dict[int, _Known] = {}
+        self._known: dict[int, _Rule] = {}
         # The faults that end with the test.
         self.of_test: set[int] = set()
 
@@ -37,7 +37,7 @@ class RequestRules:
         self._routers.close()
 
     def add(self, fault: int, rule: Json) -> Json:
-        self._known[fault] = _Known(self._routers.add(rule), rule.get("table") or "")
+        self._known[fault] = _Rule(self._routers.add(rule), rule.get("table") or "")
         if not rule.get("lasting"):
             self.of_test.add(fault)
         if len(self._known) > _REMEMBERED_MAX:

@@ -20,7 +20,7 @@ from pydantic import ConfigDict, ValidationError, validate_call
 from dynamo.arns import use_account
 from local.base.errors import EXIT_USAGE, CommandError, InterruptedByUser, explain
 from local.base.signals import StopRequests
-from local.clients.console_api import Refused, Unanswered
+from local.clients.console_api import NoResponse, Refused
 from local.control.access import Login, control_directory
 from local.control.cluster import ControlledCluster
 from local.control.controller import METHODS, Controller
@@ -47,9 +47,9 @@ def log(line: str) -> None:
     sys.stderr.write(f"{line}\n")
 
 
-def reply_to(error: CommandError | Refused | Unanswered | OSError) -> Reply:
+def reply_to(error: CommandError | Refused | NoResponse | OSError) -> Reply:
     """The response for an error that a request or the start of the cluster has raised."""
-    if isinstance(error, Refused | Unanswered):
+    if isinstance(error, Refused | NoResponse):
         return failure(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
     known = explain(error) if isinstance(error, OSError) else error
     status = HTTPStatus.BAD_REQUEST if known.exit_code == EXIT_USAGE else HTTPStatus.SERVICE_UNAVAILABLE
@@ -62,7 +62,7 @@ def _checked(method: str) -> Callable[..., Json | None]:
     return validate_call(config=ConfigDict(strict=True))(function)
 
 
-def carry_out(controller: Controller, method: str, arguments: Json) -> Reply:
+def execute(controller: Controller, method: str, arguments: Json) -> Reply:
     """Check the arguments against the method's annotations, and call it. Raises InterruptedByUser."""
     if method not in METHODS:
         text = f"unknown method {method!r}{did_you_mean(method, METHODS)}"
@@ -73,7 +73,7 @@ def carry_out(controller: Controller, method: str, arguments: Json) -> Reply:
     except ValidationError as error:
         problems = (f"{'.'.join(map(str, one['loc']))}: {one['msg'].lower()}" for one in error.errors()[:3])
         return failure(HTTPStatus.BAD_REQUEST, f"wrong arguments for {method}: {'; '.join(problems)}")
-    except (CommandError, Refused, Unanswered, OSError) as error:
+    except (CommandError, Refused, NoResponse, OSError) as error:
         return reply_to(error)
     except InterruptedByUser:
         raise
@@ -107,7 +107,7 @@ def _run(controller: Controller, listener: socket.socket, login: Login, stops: S
                 continue
             arrived.recv(1)
             method, arguments, reply = requests.get()
-            result = carry_out(controller, method, arguments)
+            result = execute(controller, method, arguments)
             # A router that has just been restarted must hold the next write too.
             controller.poll()
             reply.set_result(result)
@@ -132,7 +132,7 @@ def serve(
         _run(controller, listener, Login(folder, is_owned=is_owned), stops)
 
 
-def serve_beside(data: Path, listener: socket.socket) -> None:
+def serve_for_running_cluster(data: Path, listener: socket.socket) -> None:
     """Serve for a cluster that another process has started."""
     root = ClusterFolder(data)
     use_account(root.account_id())

@@ -40,7 +40,7 @@ from local.base.invocation import DATA_VARIABLE, TRIZONE, Commands, option, shor
 from local.base.processes import ProcessRecord, identify
 from local.data_dir.member_record import Members, RemoteNode
 from local.data_dir.temporary import is_temporary
-from local.settings.resolve import PortUse, Previous, Resolved, with_ports
+from local.settings.resolve import PortUse, PreviousRun, Resolved, with_ports
 from local.settings.security import with_absolute_paths
 from runtime.files import write_atomically
 from services.archive.locations import with_absolute_folders
@@ -324,11 +324,11 @@ class ClusterFolder:
         _write_settings(path, founding.model_copy(update={"routers": members.routers(founding.routers)}))
         return path
 
-    def previous(self) -> Previous | None:
+    def previous(self) -> PreviousRun | None:
         """What the last `up` left here, or None for a new folder."""
         if not self.exists:
             return None
-        return Previous(self.founding_settings(), self._ports())
+        return PreviousRun(self.founding_settings(), self._ports())
 
     def _ports(self) -> dict[str, PortUse]:
         try:

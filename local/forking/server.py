@@ -61,7 +61,7 @@ def serve(requests: socket.socket) -> None:
         _import(role)
         if descriptors:
             log, channel = descriptors
-            pid = fork(partial(_become, role, channel, os.getpid()), keep=channel, output=log)
+            pid = fork(partial(_run_role, role, channel, os.getpid()), keep=channel, output=log)
             os.close(log)
             channels[pid] = channel
             _send_number(channel, pid)
@@ -92,7 +92,7 @@ def _send_number(channel: int, number: int) -> None:
         os.write(channel, b"%d\n" % number)
 
 
-def _become(role: str, channel: int, server_pid: int) -> None:
+def _run_role(role: str, channel: int, server_pid: int) -> None:
     """Wait for the command line, then behave like a new interpreter that was started with it."""
     with open(channel, "rb") as lines:
         line = lines.readline()

@@ -15,7 +15,7 @@ from local.base.errors import CommandError
 from local.clients.console_api import ConsoleApi
 from local.clients.dynamo_client import DynamoClient, Rejected
 from local.data_dir.folder import ClusterFolder
-from local.reset.layers import Items, Place, TableSettings, TableState, by_key, node_of
+from local.reset.layers import Items, TableId, TableSettings, TableState, by_key, node_of
 from local.seed.definitions import read_table
 from local.seed.items import Budget
 from runtime.json_type import Json
@@ -27,13 +27,13 @@ _REGIONAL = ("Tags", "ResourcePolicy", "DeletionProtectionEnabled")
 @dataclass(slots=True)
 class Contents:
     # A global table is listed in one of its regions.
-    tables: dict[Place, TableState] = field(default_factory=dict)
+    tables: dict[TableId, TableState] = field(default_factory=dict)
     # Descriptions for people.
     others: set[str] = field(default_factory=set)
 
 
 def read_contents(
-    clusters: Mapping[ClusterFolder, ConsoleApi], seed_region: str, known: Mapping[Place, Items]
+    clusters: Mapping[ClusterFolder, ConsoleApi], seed_region: str, known: Mapping[TableId, Items]
 ) -> Contents:
     """The tables in `known` are not scanned. Raises CommandError, Refused and Unanswered."""
     contents, budget = Contents(), Budget()
@@ -127,7 +127,7 @@ def _items(client: DynamoClient, request: Json, budget: Budget) -> Items:
 def _merge_replicas(contents: Contents, seed_region: str) -> None:
     """Keep one replica of each global table, from which a seed can create the others."""
 
-    def has_own_settings(place: Place) -> bool:
+    def has_own_settings(place: TableId) -> bool:
         settings = contents.tables[place].settings
         return bool(settings.recovery_days or any(map(settings.request.get, _REGIONAL)))
 

@@ -21,7 +21,7 @@ from local.seed.nodes import Node, Number
 from runtime.json_type import Json
 
 # A table's region and name.
-Place = tuple[str, str]
+TableId = tuple[str, str]
 # Items by their keys, both in DynamoDB JSON.
 Items = dict[bytes, bytes]
 
@@ -66,7 +66,7 @@ def items_of(table: SeedTable) -> Items:
     return by_key(table.request, (orjson.loads(record_json(record)) for record in table.records))
 
 
-def difference(before: Mapping[Place, TableState], after: Mapping[Place, TableState], since_s: float) -> Layer:
+def difference(before: Mapping[TableId, TableState], after: Mapping[TableId, TableState], since_s: float) -> Layer:
     """A table that was created after `since_s` is new, even if it has replaced an equal one."""
     layer = [TableChange(region=region, name=name) for region, name in before if (region, name) not in after]
     for (region, name), table in after.items():
@@ -93,7 +93,7 @@ def id_of(layer: Layer) -> str:
 def applied(seed: Seed, region: str, layers: Sequence[Layer]) -> Seed:
     """The seed of `region` with the layers applied in order. Raises CommandError if the result is no valid seed."""
     tables = {(region, table.name): replace(table, region=region) for table in seed.tables}
-    changed: dict[Place, Items] = {}
+    changed: dict[TableId, Items] = {}
     for change in (change for layer in layers for change in layer):
         place = change.region, change.name
         old = None if change.is_new else tables.pop(place, None)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from local.base.errors import CommandError
-from local.clients.console_api import ConsoleApi, Refused, Unanswered, best_api
+from local.clients.console_api import ConsoleApi, NoResponse, Refused, best_api
 from local.clients.frequent_probe import FrequentProbe
 from local.clients.status_probe import PROBE_TIMEOUT_S
 from local.data_dir.folder import ClusterFolder
@@ -69,7 +69,7 @@ class _Cluster:
                 self._api = best_api(
                     self._folder.settings(), self._folder.cluster_id(), TIMEOUT_S, keeps_connection=True
                 )
-            except (Unanswered, Refused) as error:
+            except (NoResponse, Refused) as error:
                 raise self._failure(error) from error
         return self._api
 
@@ -88,22 +88,22 @@ class _Cluster:
 
     def _post(self, path: str, request: Json) -> Json:
         # The router may have been stopped or restarted since the last call, and a reset can safely be repeated.
-        with suppress(Unanswered, Refused):
+        with suppress(NoResponse, Refused):
             return self.connect().post(path, request)
         self.close()
         try:
             return self.connect().post(path, request)
-        except (Unanswered, Refused) as error:
+        except (NoResponse, Refused) as error:
             raise self._failure(error) from error
 
     def position(self) -> Position | None:
         self._probe = self._probe or FrequentProbe(self._folder.settings(), self._folder.cluster_id())
         return position_of(self._probe.statuses(PROBE_TIMEOUT_S))
 
-    def _failure(self, error: Unanswered | Refused) -> CommandError:
+    def _failure(self, error: NoResponse | Refused) -> CommandError:
         hint = f"check the cluster with `{self._folder.commands.status}`, then try again"
         text = f"cannot reset {self._name}: {printable(str(error))}"
-        return CommandError(text, hint=hint if isinstance(error, Unanswered) else "")
+        return CommandError(text, hint=hint if isinstance(error, NoResponse) else "")
 
 
 class Resetter:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import Commands
-from local.clients.console_api import Refused, Unanswered, best_api
+from local.clients.console_api import NoResponse, Refused, best_api
 from local.data_dir.folder import ClusterFolder
 from local.status.member_discovery import Survey, Surveyor
 from local.status.node_changes import cluster_obstacle, move_obstacle
@@ -49,7 +49,7 @@ def hash_of_key(folder: ClusterFolder, region: str, table: str, key: str) -> byt
     try:
         api = best_api(folder.settings(), folder.cluster_id(), LOCATE_TIMEOUT_S)
         return bytes.fromhex(api.post("key-hash", {"table": table, "key": key}, region)["hash"])
-    except Unanswered as error:
+    except NoResponse as error:
         raise CommandError(printable(f"cannot look up the key: {error}"), hint=folder.commands.status) from error
     except Refused as error:
         hint = "name a table in this region, and a value of its partition key (in base64 if it is binary)"

@@ -25,7 +25,7 @@ NODE_PORTS = (GRPC_PORT, "metrics_port")
 ROUTER_PORTS = (HTTP_PORT, "grpc_port", "metrics_port")
 CACHE_NODE_PORTS = ("port", "peer_port", "metrics_port")
 # From a router's HTTP port to that of its door for the SDK, where the file names none.
-SDK_PORT_DISTANCE = 100
+SDK_PORT_OFFSET = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class PortUse:
 
 
 @dataclass(frozen=True, slots=True)
-class Previous:
+class PreviousRun:
     """What a data folder remembers of its last `up`."""
 
     settings: ClusterSettings
@@ -60,7 +60,7 @@ class Resolved:
 
 
 @dataclass(slots=True)
-class _Chooser:
+class _PortChooser:
     """Finds free ports, none of them twice."""
 
     is_free: IsFree
@@ -122,7 +122,7 @@ def resolve(
     wanted: ClusterSettings,
     *,
     folder: Path,
-    previous: Previous | None,
+    previous: PreviousRun | None,
     http_port: int | None,
     running: frozenset[str],
     is_free: IsFree,
@@ -139,16 +139,16 @@ def resolve(
     not fit the folder, or a port that cannot be replaced is in use. `keeps_ports`: others rely on those it had.
     """
     if previous is not None:
-        _check_fit(previous.settings, wanted, folder)
-    asked = list(_asked(wanted))
-    chooser = _Chooser(is_free, spare_ports, {use.asked for use, _ in asked} | link_ports(wanted))
+        _check_compatible(previous.settings, wanted, folder)
+    asked = list(_requested_ports(wanted))
+    chooser = _PortChooser(is_free, spare_ports, {use.asked for use, _ in asked} | link_ports(wanted))
     ports: dict[str, PortUse] = {}
     hosts = _hosts(wanted)
     # By the host that others dial: members in containers all listen on 0.0.0.0.
     given_before: set[tuple[str, int]] = set()
-    is_beside = _is_beside(wanted, previous, http_port)
+    is_second_cluster = _is_second_cluster(wanted, previous, http_port)
     # Clients know the ports of a cluster of which anything runs.
-    keeps = keeps_ports or is_beside or bool(running)
+    keeps = keeps_ports or is_second_cluster or bool(running)
     router_number = {router.id: number for number, router in enumerate(wanted.routers)}
     cache_nodes = {node.id for node in wanted.dax.nodes}
     for use, host in asked:
@@ -167,7 +167,7 @@ def resolve(
         else:
             # A busy metrics port is replaced, and a new folder's gRPC port, which nobody remembers yet.
             is_new = known is None if use.member in cache_nodes else previous is None
-            candidates = () if is_beside and is_new else _candidates(use, known, keeps=keeps)
+            candidates = () if is_second_cluster and is_new else _candidates(use, known, keeps=keeps)
             free = (
                 port for port in candidates if (hosts[use.member], port) not in given_before and is_free(host, port)
             )
@@ -184,7 +184,7 @@ def resolve(
     return Resolved(settings.model_copy(update={"partitions": partitions}), ports)
 
 
-def _is_beside(wanted: ClusterSettings, previous: Previous | None, http_port: int | None) -> bool:
+def _is_second_cluster(wanted: ClusterSettings, previous: PreviousRun | None, http_port: int | None) -> bool:
     """Is this a second cluster beside the first? Then the file's ports belong to the first one, running or not."""
     first = wanted.routers[0]
     if previous is None:
@@ -200,7 +200,7 @@ def _candidates(use: PortUse, known: PortUse | None, *, keeps: bool) -> tuple[in
     return (known.given,) if keeps else (use.asked, known.given)
 
 
-def _asked(settings: ClusterSettings) -> Iterator[tuple[PortUse, str]]:
+def _requested_ports(settings: ClusterSettings) -> Iterator[tuple[PortUse, str]]:
     """Every port of the file with its host; HTTP first, so that nothing chosen can stand in its way."""
     for router in settings.routers:
         yield PortUse(router.id, HTTP_PORT, router.http_port, 0), router.bind_host
@@ -210,14 +210,14 @@ def _asked(settings: ClusterSettings) -> Iterator[tuple[PortUse, str]]:
     for router in settings.routers:
         yield PortUse(router.id, "metrics_port", router.metrics_port, 0), router.bind_host
     for router in settings.routers:
-        grpc_port = router.grpc_port or min(router.http_port + SDK_PORT_DISTANCE, 65535)
+        grpc_port = router.grpc_port or min(router.http_port + SDK_PORT_OFFSET, 65535)
         yield PortUse(router.id, "grpc_port", grpc_port, 0), router.bind_host
     for cache_node in settings.dax.nodes:
         for key in CACHE_NODE_PORTS:
             yield PortUse(cache_node.id, key, getattr(cache_node, key), 0), cache_node.bind_host
 
 
-def _check_fit(previous: ClusterSettings, wanted: ClusterSettings, folder: Path) -> None:
+def _check_compatible(previous: ClusterSettings, wanted: ClusterSettings, folder: Path) -> None:
     found = differences(previous, wanted)
     if found:
         raise CommandError(
@@ -314,7 +314,7 @@ def link_ports(settings: ClusterSettings) -> set[int]:
 
 def _check_links(
     wanted: ClusterSettings,
-    previous: Previous | None,
+    previous: PreviousRun | None,
     ports: Mapping[str, PortUse],
     running: frozenset[str],
     is_free: IsFree,

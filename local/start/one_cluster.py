@@ -20,7 +20,7 @@ from local.settings.region_layout import ports_of
 from local.settings.resolve import Resolved, resolve
 from local.settings.security import is_secured, with_security
 from local.start.dax_choice import require_same_cache_nodes
-from local.supervision.supervisor import Say, Supervisor
+from local.supervision.supervisor import Echo, Supervisor
 from runtime.clock import SystemClock
 from topology.base.addresses import is_loopback
 from topology.settings.certificates import operator_certificates
@@ -30,9 +30,9 @@ FINISH_TIMEOUT_S = 3.0
 FINISH_POLL_S = 0.2
 
 
-def in_region(region: str, say: Say) -> Say:
+def in_region(region: str, echo: Echo) -> Echo:
     """Prefix each line with the region's name, if there is one."""
-    return (lambda line: say(f"{region}: {line}")) if region else say
+    return (lambda line: echo(f"{region}: {line}")) if region else echo
 
 
 def with_faults(settings: ClusterSettings) -> ClusterSettings:
@@ -96,42 +96,42 @@ def resolve_here(
     return resolved
 
 
-def warn_of_risks(settings: ClusterSettings, say: Say, *, is_temporary: bool = False) -> None:
+def warn_of_risks(settings: ClusterSettings, echo: Echo, *, is_temporary: bool = False) -> None:
     """Say who else can change or break the cluster."""
     listening = [f"{node.id} on {node.bind_host}" for node in settings.nodes if not is_loopback(node.bind_host)]
     listening += [f"{node.id} on {node.bind_host}" for node in settings.dax.nodes if not is_loopback(node.bind_host)]
     if listening and not settings.security.certificates:
-        say(
+        echo(
             f"warning: other machines can reach nodes {', '.join(listening)}; gRPC is neither encrypted nor"
             " authenticated, so anyone who can reach their ports can read and change all data"
         )
     if settings.security.access_file and not settings.security.certificates:
-        say("warning: security.certificates is not set, so anyone who can reach a node's port can bypass the policies")
+        echo("warning: security.certificates is not set, so anyone who can reach a node's port can bypass the policies")
     for warning in policy_warnings(settings):
-        say(f"warning: {warning}")
+        echo(f"warning: {warning}")
     if is_temporary and settings.archive.url:
-        say(
+        echo(
             f"warning: the archive {settings.archive.url} is not temporary; backups written to it stay,"
             " and DeleteBackup also deletes those of other clusters"
         )
     if settings.fault_injection.enabled and not is_temporary:
-        say(
+        echo(
             "warning: fault injection is on; anyone who can read the data directory's fault-token can break the cluster"
         )
 
 
-def bring_up(cluster: Supervisor, folder: ClusterFolder, say: Say) -> None:
+def bring_up(cluster: Supervisor, folder: ClusterFolder, echo: Echo) -> None:
     """Start what is missing; if that is everything, an upgrade is finished with it."""
 
     def finish_upgrade() -> None:
         settings = folder.settings()
         with Operator(settings.nodes, folder.commands, certificates=operator_certificates(settings)) as operator:
-            finish_after_start(operator, say)
+            finish_after_start(operator, echo)
 
     cluster.up(before_cache_nodes=None if cluster.running() else finish_upgrade)
     settings = folder.settings()
     if settings.security.encryption == "all" and not folder.is_temporary:
-        say(
+        echo(
             f"the root key is {key_path(folder, settings)};"
             " back it up, because encrypted tables and their backups cannot be read without it"
         )
@@ -167,7 +167,7 @@ def first_command(settings: ClusterSettings, client: str) -> str:
     )
 
 
-def finish_after_start(operator: Operator, say: Callable[[str], None]) -> None:
+def finish_after_start(operator: Operator, echo: Callable[[str], None]) -> None:
     """All processes were started together, so none from before is left: let the cluster use this version at once.
 
     Routers are known to the catalog's leader a moment after they serve. Without success the cluster works as before.
@@ -180,6 +180,6 @@ def finish_after_start(operator: Operator, say: Callable[[str], None]) -> None:
             return
         except CommandError as error:
             if clock.monotonic() > deadline:
-                say(f"{error}; {error.hint}")
+                echo(f"{error}; {error.hint}")
                 return
         wait_for_end([], FINISH_POLL_S)

@@ -28,7 +28,7 @@ SINGLE = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class StartPlan:
     """The clusters to start, before their ports are chosen."""
 
     # By region.
@@ -38,7 +38,7 @@ class Plan:
     commands: Commands
 
 
-def plan_for(root: ClusterFolder, options: StartOptions, template: ClusterSettings | None = None) -> Plan:
+def plan_for(root: ClusterFolder, options: StartOptions, template: ClusterSettings | None = None) -> StartPlan:
     """`template` replaces the settings file. Raises CommandError."""
     config = options.config or DEFAULT_CONFIG
 
@@ -54,9 +54,9 @@ def plan_for(root: ClusterFolder, options: StartOptions, template: ClusterSettin
     return replace(plan, wanted=wanted, source=options.config if template else plan.source)
 
 
-def with_account(root: ClusterFolder, settings: ClusterSettings, asked: str | None = None) -> ClusterSettings:
+def with_account(root: ClusterFolder, settings: ClusterSettings, requested: str | None = None) -> ClusterSettings:
     """The option overrides the settings file. Without either, the directory keeps its account. Raises CommandError."""
-    account_id = (settings.chosen_account or root.account_id()) if asked is None else checked_account(asked)
+    account_id = (settings.chosen_account or root.account_id()) if requested is None else checked_account(requested)
     return settings.model_copy(update={"account_id": account_id})
 
 
@@ -66,7 +66,7 @@ def _with_options(settings: ClusterSettings, options: StartOptions) -> ClusterSe
     return settings.model_copy(update={"partitions": partitions, "durability": durability})
 
 
-def _plan_single(folder: ClusterFolder, config: Path, from_file: Callable[[], ClusterSettings]) -> Plan:
+def _plan_single(folder: ClusterFolder, config: Path, from_file: Callable[[], ClusterSettings]) -> StartPlan:
     if root := folder.regions_root:
         # With another file or other ports, it would be cut off from the other regions.
         raise CommandError(
@@ -78,15 +78,15 @@ def _plan_single(folder: ClusterFolder, config: Path, from_file: Callable[[], Cl
     if folder.exists and (
         config.resolve() == folder.settings_path or (config == DEFAULT_CONFIG and not config.exists())
     ):
-        return Plan({SINGLE: folder.own_settings()}, None, folder.commands)
+        return StartPlan({SINGLE: folder.own_settings()}, None, folder.commands)
     commands = replace(folder.commands, up=f"{TRIZONE} up{config_option(config)}{folder.option}")
-    return Plan({SINGLE: from_file()}, config, commands)
+    return StartPlan({SINGLE: from_file()}, config, commands)
 
 
 def _plan_regions(
-    root: ClusterFolder, asked: str | None, config: Path, from_file: Callable[[], ClusterSettings]
-) -> Plan:
-    names = _region_names(root, asked, config)
+    root: ClusterFolder, requested: str | None, config: Path, from_file: Callable[[], ClusterSettings]
+) -> StartPlan:
+    names = _region_names(root, requested, config)
     is_own = not config.exists() and (config == DEFAULT_CONFIG or config.resolve() == root.settings_path)
     kept = {name: folder for name, folder in root.regions().items() if is_own and folder.exists}
     wanted = {
@@ -94,17 +94,19 @@ def _plan_regions(
     }
     # The ports of private links are fixed, so only one region can have them.
     wanted |= {name: wanted[name].model_copy(update={"private_links": ()}) for name in names[1:]}
-    return Plan(wanted, None if kept else config, replace(root.commands, up=_up_command(names, config) + root.option))
+    return StartPlan(
+        wanted, None if kept else config, replace(root.commands, up=_up_command(names, config) + root.option)
+    )
 
 
 def _up_command(names: list[str], config: Path) -> str:
     return f"{TRIZONE} up --regions {','.join(names)}{config_option(config)}"
 
 
-def _region_names(root: ClusterFolder, asked: str | None, config: Path) -> list[str]:
+def _region_names(root: ClusterFolder, requested: str | None, config: Path) -> list[str]:
     """The existing regions come first, so that they keep their ports."""
     known = list(root.regions())
-    names = known if asked is None else region_names(asked)
+    names = known if requested is None else region_names(requested)
     if root.exists:
         raise CommandError(
             f"{root.path} contains a single cluster, which cannot be split into regions",
@@ -131,7 +133,7 @@ def _in_region(name: str, settings: ClusterSettings, config: Path) -> ClusterSet
 
 
 def record_plan(
-    root: ClusterFolder, plan: Plan, options: StartOptions, claims: PortClaims
+    root: ClusterFolder, plan: StartPlan, options: StartOptions, claims: PortClaims
 ) -> dict[str, ClusterSettings]:
     """Choose the ports and write the settings that the processes read. Hold the lock. Raises CommandError."""
     wanted = {name: with_faults(one) if options.fault_injection else one for name, one in plan.wanted.items()}
@@ -154,10 +156,10 @@ def record_plan(
 
 
 def _first_http_port(
-    root: ClusterFolder, wanted: Mapping[str, ClusterSettings], asked: int | None, claims: PortClaims
+    root: ClusterFolder, wanted: Mapping[str, ClusterSettings], requested: int | None, claims: PortClaims
 ) -> int | None:
-    if asked != FREE_PORT:
-        return asked
+    if requested != FREE_PORT:
+        return requested
     if any(running_in(root.region(name), one) for name, one in wanted.items()):
         # Clients know the ports that it has.
         return None

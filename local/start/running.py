@@ -20,8 +20,8 @@ from local.seed.remembered import Source, parse_parameters, remember_seed, remem
 from local.settings.ports import PortClaims
 from local.start.one_cluster import bring_up, in_region, warn_of_risks
 from local.start.options import StartOptions
-from local.start.plans import SINGLE, Plan, record_plan
-from local.supervision.supervisor import Say, Supervisor
+from local.start.plans import SINGLE, StartPlan, record_plan
+from local.supervision.supervisor import Echo, Supervisor
 from runtime import compiled
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ class Running:
 
 @contextmanager
 def running(
-    root: ClusterFolder, plan: Plan, options: StartOptions, say: Say, forks: ForkServer | None = None
+    root: ClusterFolder, plan: StartPlan, options: StartOptions, echo: Echo, forks: ForkServer | None = None
 ) -> Iterator[Running]:
     """Start what is missing and load the seed. Call it from the main thread. Raises CommandError or InterruptedByUser.
 
@@ -64,22 +64,24 @@ def running(
         stack.enter_context(root.lock())
         stops, is_temporary = stack.enter_context(StopRequests()), root.is_temporary
         settings = record_plan(root, plan, options, stack.enter_context(PortClaims()))
-        warn_of_risks(next(iter(settings.values())), say, is_temporary=is_temporary)
-        say(f"execution mode: {compiled.INTERPRETED if options.compiles else compiled.describe(TRIZONE)}")
+        warn_of_risks(next(iter(settings.values())), echo, is_temporary=is_temporary)
+        echo(f"execution mode: {compiled.INTERPRETED if options.compiles else compiled.describe(TRIZONE)}")
         clusters: dict[str, Supervisor] = {}
         with ExitStack() as undo:
             for name, one in settings.items():
-                folder, tell = root.region(name), in_region(name, say)
-                clusters[name] = Supervisor(folder, one, stops, tell, die_with_parent=not options.detach, forks=forks)
+                folder, region_echo = root.region(name), in_region(name, echo)
+                clusters[name] = Supervisor(
+                    folder, one, stops, region_echo, die_with_parent=not options.detach, forks=forks
+                )
                 undo.callback(clusters[name].stop_all, but=clusters[name].running())
-                bring_up(clusters[name], folder, tell)
+                bring_up(clusters[name], folder, region_echo)
             if seed is not None:
-                _load_seed(seed, root, options, stops, say)
+                _load_seed(seed, root, options, stops, echo)
             elif paths := unfinished_seed(root):
                 again = root.commands.up + "".join(option("--seed", path) for path in paths)
                 for name, value in remembered_source(root).parameters.items():
                     again += option("--seed-parameter", f"{name}={value}")
-                say(f"warning: the seed was not loaded completely; `{again}` finishes it")
+                echo(f"warning: the seed was not loaded completely; `{again}` finishes it")
             undo.pop_all()
         if not options.detach:
             for cluster in clusters.values():
@@ -97,12 +99,12 @@ def _read_seed(options: StartOptions, region: str) -> Seed | None:
     return read_source(source)
 
 
-def _load_seed(seed: Seed, root: ClusterFolder, options: StartOptions, stops: StopRequests, say: Say) -> None:
+def _load_seed(seed: Seed, root: ClusterFolder, options: StartOptions, stops: StopRequests, echo: Echo) -> None:
     from local.seed.loading import load_seed
 
     for warning in seed.warnings:
-        say(f"warning: {warning}")
+        echo(f"warning: {warning}")
     remember_seed(root, Source(options.seeds, "", parse_parameters(options.seed_parameters), seed.variables))
     with stops.interrupting():
         report = load_seed(seed, root)
-    say(str(report))
+    echo(str(report))

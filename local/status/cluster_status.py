@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from local.clients.cache_nodes import CacheNodeAnswer
-from local.clients.status_probe import NodeAnswer, RouterAnswer
+from local.clients.cache_nodes import CacheNodeResponse
+from local.clients.status_probe import NodeResponse, RouterResponse
 from local.data_dir.member_record import local_nodes
 from topology.catalog.state_machine import bootstrap_catalog
 from topology.placement import balance
@@ -136,7 +136,7 @@ class ClusterStatus:
     layout: catalog_pb2.Catalog | None = None
 
     @property
-    def figures(self) -> ClusterHealth:
+    def health(self) -> ClusterHealth:
         """What is counted of it, as the console does."""
         return ClusterHealth(
             nodes=sum(node.up or not node.retired for node in self.nodes),
@@ -149,22 +149,22 @@ class ClusterStatus:
     @property
     def with_leader(self) -> int:
         """How many data partitions have a leader."""
-        return self.figures.with_leader
+        return self.health.with_leader
 
     @property
     def catalog_leader(self) -> str:
         """Who leads the catalog group; empty: nobody."""
-        return self.figures.catalog_leader
+        return self.health.catalog_leader
 
     @property
     def is_led(self) -> bool:
         """Does every partition, the catalog included, have a leader? All that is known where no router was asked."""
-        return self.figures.is_led
+        return self.health.is_led
 
     @property
     def healthy(self) -> bool:
         """Can clients write to every partition?"""
-        return self.figures.takes_writes
+        return self.health.takes_writes
 
     @property
     def may_be_handing_over(self) -> bool:
@@ -194,18 +194,18 @@ class ClusterStatus:
 def collect(
     settings: ClusterSettings,
     cluster_id: str,
-    nodes: Sequence[NodeAnswer],
-    routers: Sequence[RouterAnswer],
+    nodes: Sequence[NodeResponse],
+    routers: Sequence[RouterResponse],
     pids: Mapping[str, int],
-    cache_nodes: Sequence[CacheNodeAnswer] = (),
+    cache_nodes: Sequence[CacheNodeResponse] = (),
 ) -> ClusterStatus:
     """The status of the cluster from its processes' answers; `pids` are those of live processes by name."""
-    statuses = [answer.status for answer in nodes if answer.status is not None]
+    statuses = [response.status for response in nodes if response.status is not None]
     layout = node_progress.newest_layout(statuses)
     by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {}
-    for answer in nodes:
-        for replica in answer.status.replicas if answer.status is not None else ():
-            by_partition.setdefault(replica.partition, {})[answer.node_id] = replica
+    for response in nodes:
+        for replica in response.status.replicas if response.status is not None else ():
+            by_partition.setdefault(replica.partition, {})[response.node_id] = replica
     # If no replica responds, the layout says where the replicas are, or else the placement of a new cluster.
     catalog = layout or bootstrap_catalog(settings, cluster_id)
     first = {part.id: part for part in catalog.partitions}
@@ -218,7 +218,7 @@ def collect(
         )
         for number in sorted(first.keys() | by_partition.keys())
     )
-    router_answers = {answer.router_id: answer for answer in routers}
+    router_responses = {response.router_id: response for response in routers}
     return ClusterStatus(
         cluster=settings.cluster.name,
         cluster_id=cluster_id,
@@ -229,11 +229,11 @@ def collect(
                 az=router.az,
                 endpoint=settings.endpoint_of(router),
                 grpc_address=router.grpc_address,
-                ready=router.id in router_answers and router_answers[router.id].ready,
-                reason=router_answers[router.id].reason if router.id in router_answers else "not queried",
+                ready=router.id in router_responses and router_responses[router.id].ready,
+                reason=router_responses[router.id].reason if router.id in router_responses else "not queried",
                 pid=pids.get(router.id),
-                takes_writes=router.id in router_answers and router_answers[router.id].takes_writes,
-                compiled=router.id in router_answers and router_answers[router.id].compiled,
+                takes_writes=router.id in router_responses and router_responses[router.id].takes_writes,
+                compiled=router.id in router_responses and router_responses[router.id].compiled,
             )
             for router in settings.routers
         ),
@@ -242,7 +242,7 @@ def collect(
         moves=tuple(node_progress.moves_in_progress(catalog, statuses)),
         planned_moves=len(balance.planned_moves(catalog)),
         zones_in_need=tuple(balance.zones_in_need(catalog)),
-        cache_nodes=tuple(_cache_node_row(settings, answer, pids.get(answer.node_id)) for answer in cache_nodes),
+        cache_nodes=tuple(_cache_node_row(settings, response, pids.get(response.node_id)) for response in cache_nodes),
         ranges=() if layout is None else tuple(family_of(layout, statuses)),
         layout=layout,
     )
@@ -253,18 +253,18 @@ def _not_running(reason: str) -> str:
     return reason if reason == TIMED_OUT else f"not running ({reason})"
 
 
-def _cache_node_row(settings: ClusterSettings, answer: CacheNodeAnswer, pid: int | None) -> CacheNodeRow:
-    node, status = settings.dax.node(answer.node_id), answer.status
+def _cache_node_row(settings: ClusterSettings, response: CacheNodeResponse, pid: int | None) -> CacheNodeRow:
+    node, status = settings.dax.node(response.node_id), response.status
     role = "leader" if status is not None and status.leader_id == node.id else "replica"
     return CacheNodeRow(
         id=node.id,
         az=node.az,
         endpoint=settings.dax_endpoint_of(node),
         up=status is not None,
-        caching=not answer.problem,
-        reason=_not_running(answer.problem) if status is None and pid is None else answer.problem,
+        caching=not response.problem,
+        reason=_not_running(response.problem) if status is None and pid is None else response.problem,
         pid=pid,
-        role="" if answer.problem else role,
+        role="" if response.problem else role,
     )
 
 
@@ -274,8 +274,8 @@ def _partition_row(
     leader = leader_of(replicas)
     known = replicas.get(leader)
     last_index = known.last_index if known is not None else None
-    told = most_current_replica(replicas)
-    members = {*told.voters, *told.learners} if told is not None else set(placed)
+    current = most_current_replica(replicas)
+    members = {*current.voters, *current.learners} if current is not None else set(placed)
     return PartitionRow(
         id=number,
         first_hash=first_hash,
@@ -287,7 +287,7 @@ def _partition_row(
         ),
         index_backlog_records=known.index_backlog_records if known is not None else None,
         index_lag_ms=known.index_lag_ms if known is not None else None,
-        target_replicas=tuple(told.target_replicas) if told is not None else (),
+        target_replicas=tuple(current.target_replicas) if current is not None else (),
         missing_since_ms=max((replica.missing_since_ms for replica in replicas.values()), default=0),
     )
 
@@ -310,35 +310,35 @@ def _replica_row(
 def _node_rows(
     settings: ClusterSettings,
     layout: catalog_pb2.Catalog,
-    answers: Sequence[NodeAnswer],
+    responses: Sequence[NodeResponse],
     partitions: Sequence[PartitionRow],
     pids: Mapping[str, int],
 ) -> tuple[NodeRow, ...]:
     local = {node.id for node in local_nodes(settings)}
     places = {node.id: (node.az, node.address) for node in settings.nodes if node.id not in layout.former_nodes}
     places |= {node.id: (node.az, node.address) for node in layout.nodes if node.id not in local}
-    by_node = {answer.node_id: answer for answer in answers}
+    by_node = {response.node_id: response for response in responses}
     states, retired = node_progress.node_states(layout), node_progress.retired_nodes(layout)
     rows = []
     for name, (az, address) in places.items():
-        answer = by_node.get(name, NodeAnswer(name, None, "not queried"))
-        if answer.status is None and name in local and name not in pids:
-            answer = replace(answer, reason=_not_running(answer.reason))
-        row = _node_row(answer, az, address, partitions, pids)
+        response = by_node.get(name, NodeResponse(name, None, "not queried"))
+        if response.status is None and name in local and name not in pids:
+            response = replace(response, reason=_not_running(response.reason))
+        row = _node_row(response, az, address, partitions, pids)
         rows.append(replace(row, state=states.get(name, ""), retired=name in retired))
     return tuple(rows)
 
 
 def _node_row(
-    answer: NodeAnswer, az: str, address: str, partitions: Sequence[PartitionRow], pids: Mapping[str, int]
+    response: NodeResponse, az: str, address: str, partitions: Sequence[PartitionRow], pids: Mapping[str, int]
 ) -> NodeRow:
-    name, status = answer.node_id, answer.status
+    name, status = response.node_id, response.status
     return NodeRow(
         id=name,
         az=az,
         address=address,
         up=status is not None,
-        reason=answer.reason,
+        reason=response.reason,
         pid=status.pid if status is not None and status.pid else pids.get(name),
         leads=sum(1 for partition in partitions if partition.leader == name),
         peers=tuple(sorted(status.connected_peers)) if status is not None else (),

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, replace
 
-from local.clients.console_api import ConsoleApi, Refused, Unanswered
-from local.clients.status_probe import NodeAnswer, RouterAnswer
+from local.clients.console_api import ConsoleApi, NoResponse, Refused
+from local.clients.status_probe import NodeResponse, RouterResponse
 from runtime.json_type import Json
 from topology.settings.cluster import ClusterSettings, RouterSettings
 from topology.status.problems import Problem, node_key_problems, router_key_problems, table_key_problems
@@ -70,31 +70,31 @@ class EncryptionStatus:
         return [node.id for node in self.nodes if node.is_rewriting or node.root_key_id not in ("", self.root_key_id)]
 
 
-def may_encrypt(settings: ClusterSettings, nodes: Sequence[NodeAnswer]) -> bool:
+def may_encrypt(settings: ClusterSettings, nodes: Sequence[NodeResponse]) -> bool:
     """Whether it is worth asking the routers."""
     in_use = any(node.status is not None and node.status.HasField("encryption") for node in nodes)
     return in_use or settings.security.encryption == "all"
 
 
-def ask_encryption(
-    settings: ClusterSettings, cluster_id: str, nodes: Sequence[NodeAnswer], routers: Sequence[RouterAnswer]
+def query_encryption(
+    settings: ClusterSettings, cluster_id: str, nodes: Sequence[NodeResponse], routers: Sequence[RouterResponse]
 ) -> EncryptionStatus:
     """Ask every router that accepts writes, because each has its own root key file. Raises Unanswered if none does."""
 
-    def ask(router: RouterSettings) -> Json | str:
+    def query(router: RouterSettings) -> Json | str:
         try:
             return ConsoleApi(settings, router, cluster_id, REPORT_TIMEOUT_S).post("encryption")
-        except (Unanswered, Refused) as error:
+        except (NoResponse, Refused) as error:
             return str(error)
 
     serving = [settings.router(one.router_id) for one in routers if one.takes_writes]
     if not serving:
-        raise Unanswered("no router accepts writes")
+        raise NoResponse("no router accepts writes")
     with ThreadPoolExecutor(len(serving)) as pool:
-        responses = dict(zip((router.id for router in serving), pool.map(ask, serving), strict=True))
+        responses = dict(zip((router.id for router in serving), pool.map(query, serving), strict=True))
     reports = {name: one for name, one in responses.items() if not isinstance(one, str)}
     if not reports:
-        raise Unanswered(responses[serving[0].id])
+        raise NoResponse(responses[serving[0].id])
     status = encryption_status(next(iter(reports.values())), reports, nodes)
     is_explained = any(report["RouterProblem"] for report in reports.values())
     if settings.security.encryption == "all" and not status.encrypts_all and not is_explained:
@@ -103,7 +103,7 @@ def ask_encryption(
     return status
 
 
-def encryption_status(report: Json, routers: Mapping[str, Json], nodes: Sequence[NodeAnswer]) -> EncryptionStatus:
+def encryption_status(report: Json, routers: Mapping[str, Json], nodes: Sequence[NodeResponse]) -> EncryptionStatus:
     """`report` is that of topology.status.table_status, and `routers` has the responses of /api/encryption by
     router.
     """
@@ -126,7 +126,7 @@ def encryption_status(report: Json, routers: Mapping[str, Json], nodes: Sequence
     return EncryptionStatus(report["RootKeyId"], files, report["EncryptsAll"], report["Kms"], tables, rows, problems)
 
 
-def _node_key(node: NodeAnswer) -> NodeKey:
+def _node_key(node: NodeResponse) -> NodeKey:
     own = node.status.encryption if node.status is not None else data_pb2.NodeEncryption()
     return NodeKey(node.node_id, node.status is not None, own.root_key_id, own.is_rewriting, own.problem)
 

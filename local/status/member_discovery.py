@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
 from local.clients.node_admin import Operator, busy_hint
-from local.clients.status_probe import PROBE_TIMEOUT_S, NodeAnswer, NodeProbe
+from local.clients.status_probe import PROBE_TIMEOUT_S, NodeProbe, NodeResponse
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import Members, RemoteNode
 from topology.placement.assignment import CATALOG_PARTITION
@@ -33,12 +33,12 @@ class Survey:
     # Empty if no node responded, or only nodes of an older version.
     layout: catalog_pb2.Catalog
     nodes: tuple[NodeSettings, ...]
-    answers: tuple[NodeAnswer, ...]
+    responses: tuple[NodeResponse, ...]
 
     @property
     def statuses(self) -> dict[str, data_pb2.NodeStatus]:
         """By id, the nodes that responded."""
-        return {answer.node_id: answer.status for answer in self.answers if answer.status is not None}
+        return {response.node_id: response.status for response in self.responses if response.status is not None}
 
     @property
     def leaders(self) -> dict[int, data_pb2.ReplicaStatus]:
@@ -52,7 +52,7 @@ class Survey:
 
     @property
     def has_timeouts(self) -> bool:
-        return any(answer.reason == TIMED_OUT for answer in self.answers)
+        return any(response.reason == TIMED_OUT for response in self.responses)
 
     @property
     def written_off(self) -> set[str]:
@@ -79,34 +79,34 @@ class Surveyor:
         if own := self._own:
             self._members = Members(remote_nodes=(RemoteNode(id=own.id, az=own.az, host=own.host, port=own.port),))
 
-    def poll(self, patience_s: float = 0.0) -> Survey:
-        """Ask all known nodes, and then those that only they knew of. `patience_s` replaces the usual timeouts."""
+    def poll(self, timeout_s: float = 0.0) -> Survey:
+        """Ask all known nodes, and then those that only they knew of. `timeout_s` replaces the usual timeouts."""
         if self._own is None:
             self._members = self.folder.members().with_layout(self._layout, self._founders)
-        with NodeProbe(self._members.nodes(self._founders), self._cluster_id, self.certificates, patience_s) as probe:
-            answers = {answer.node_id: answer for answer in probe.ask_members(patience_s or PROBE_TIMEOUT_S)}
+        with NodeProbe(self._members.nodes(self._founders), self._cluster_id, self.certificates, timeout_s) as probe:
+            responses = {response.node_id: response for response in probe.query_members(timeout_s or PROBE_TIMEOUT_S)}
         self._layout = max(self._layout, probe.layout, key=lambda layout: layout.version)
         self._members = self._members.with_layout(self._layout, self._founders)
         if self._own is None:
             self.folder.record_layout(self._layout)
         nodes = self._members.nodes(self._founders)
-        return Survey(self._layout, nodes, tuple(answers[node.id] for node in nodes))
+        return Survey(self._layout, nodes, tuple(responses[node.id] for node in nodes))
 
-    def poll_running(self, patience_s: float = BUSY_TIMEOUT_S) -> Survey:
+    def poll_running(self, timeout_s: float = BUSY_TIMEOUT_S) -> Survey:
         """Like `poll`, but waits longer for a busy leader of the catalog. Raises CommandError if no node responds."""
         survey = self.poll()
         if survey.has_timeouts and not survey.has_catalog_leader:
-            survey = self.poll(patience_s)
+            survey = self.poll(timeout_s)
         if not survey.statuses:
             hint = "start the node first" if self._own else f"start the cluster: {self.folder.commands.up}"
-            if tls_errors := [one for one in survey.answers if one.reason.startswith(TLS_ERROR)]:
+            if tls_errors := [one for one in survey.responses if one.reason.startswith(TLS_ERROR)]:
                 cause = f"cannot connect to node {tls_errors[0].node_id}: {tls_errors[0].reason}"
                 raise CommandError(
                     cause, hint=f"check the certificates with `{TRIZONE} certs show{self.folder.option}`"
                 )
             if survey.has_timeouts:
-                reasons = "; ".join(f"{one.node_id}: {one.reason}" for one in survey.answers)
-                cause = f"no node responded within {patience_s:g} s ({reasons})"
+                reasons = "; ".join(f"{one.node_id}: {one.reason}" for one in survey.responses)
+                cause = f"no node responded within {timeout_s:g} s ({reasons})"
                 raise CommandError(cause, hint=busy_hint(self.folder.commands))
             raise CommandError("no node is responding", hint=hint)
         return survey

@@ -46,7 +46,7 @@ def process_table(status: ClusterStatus) -> FittedTable:
     return table
 
 
-def silence(reason: str) -> str:
+def unresponsive_state(reason: str) -> str:
     """The state of a process that gave no response for this reason."""
     return "not responding" if reason == TIMED_OUT else "down"
 
@@ -54,7 +54,7 @@ def silence(reason: str) -> str:
 def _cache_state(node: CacheNodeRow) -> str:
     if node.caching:
         return f"[green]{node.role}[/]"
-    state = "[yellow]not caching[/]" if node.up else f"[red]{silence(node.reason)}[/]"
+    state = "[yellow]not caching[/]" if node.up else f"[red]{unresponsive_state(node.reason)}[/]"
     return f"{state}: {escape(node.reason)}"
 
 
@@ -62,7 +62,7 @@ def _node_state(node: NodeRow) -> str:
     change = "" if node.state in ("", "active") else f"[yellow]{node.state}[/], "
     if node.up:
         return f"{change}[green]up[/]"
-    state = silence(node.reason)
+    state = unresponsive_state(node.reason)
     return f"{change}{state}" if node.retired else f"{change}[red]{state}[/]: {escape(node.reason)}"
 
 
@@ -71,7 +71,7 @@ def _state(router: RouterRow) -> str:
     return (
         router.reason
         if router.ready or router.reason in OWN_REASONS
-        else f"is {silence(router.reason)}: {router.reason}"
+        else f"is {unresponsive_state(router.reason)}: {router.reason}"
     )
 
 
@@ -117,7 +117,7 @@ def family_table(status: ClusterStatus) -> FittedTable:
             "-" if one.size_bytes is None else f"{one.size_bytes / (1 << 20):.1f}",
             "-" if one.operations_per_s is None else f"{one.operations_per_s:.0f}",
             one.reason or "",
-            "" if one.created_at_ms is None else _moment(one.created_at_ms),
+            "" if one.created_at_ms is None else _utc_text(one.created_at_ms),
         )
     return table
 
@@ -158,7 +158,7 @@ def cache_lines(status: ClusterStatus) -> list[str]:
     return [f"DAX: {caching} of {len(status.cache_nodes)} cache nodes caching"] if status.cache_nodes else []
 
 
-def form_lines(status: ClusterStatus) -> list[str]:
+def execution_mode_lines(status: ClusterStatus) -> list[str]:
     """Which processes run compiled modules, and which their sources."""
     answering = [(node.id, node.compiled) for node in status.nodes if node.up]
     answering += [(router.id, router.compiled) for router in status.routers if router.ready]
@@ -180,14 +180,14 @@ def damage_lines(status: ClusterStatus) -> list[str]:
 def loss_lines(status: ClusterStatus) -> list[str]:
     """A line for every partition whose replicas all forgot what they had acknowledged."""
     return [
-        f"partition {partition.id}: writes since {_moment(partition.missing_since_ms)} may be missing"
+        f"partition {partition.id}: writes since {_utc_text(partition.missing_since_ms)} may be missing"
         " because no replica has them on disk"
         for partition in status.partitions
         if partition.missing_since_ms
     ]
 
 
-def _moment(wall_ms: int) -> str:
+def _utc_text(wall_ms: int) -> str:
     return datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
@@ -260,7 +260,7 @@ def next_lines(status: ClusterStatus, local: Collection[str], option: str, up_op
     return [f"next: {TRIZONE} start {name}{option}" for name in down if name in local and name not in retired]
 
 
-def trouble_lines(status: ClusterStatus) -> list[str]:
+def write_problem_lines(status: ClusterStatus) -> list[str]:
     """Why clients cannot write; nothing where they can."""
     if status.healthy:
         return []
@@ -274,7 +274,7 @@ def trouble_lines(status: ClusterStatus) -> list[str]:
 
 def summary(status: ClusterStatus) -> str:
     """One line: is the cluster whole?"""
-    return status.figures.summary
+    return status.health.summary
 
 
 def _listed(names: Sequence[str]) -> str:

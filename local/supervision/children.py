@@ -22,7 +22,7 @@ from runtime.open_files import allow_open_files
 STOP_MARGIN_S = 2.0
 KILL_TIMEOUT_S = 10.0
 _OPEN_FILES_WANTED = 1024
-_ON_PURPOSE = (None, 0, -signal.SIGTERM, -signal.SIGKILL)
+_DELIBERATE_EXITS = (None, 0, -signal.SIGTERM, -signal.SIGKILL)
 
 Child = subprocess.Popen[bytes] | ForkedProcess
 
@@ -43,7 +43,7 @@ class Children:
         """`report` takes the name of a process and what happened to it."""
         self._table = table
         self._stops = stops
-        self._patience_s = drain_ms / 1000 + STOP_MARGIN_S
+        self._timeout_s = drain_ms / 1000 + STOP_MARGIN_S
         self._report = report
         self._own: dict[int, Child] = {}
         self._names: dict[int, str] = {}
@@ -57,7 +57,7 @@ class Children:
     def crashed(self) -> list[ProcessRecord]:
         """The children that have exited with an error, as opposed to being stopped or killed."""
         ended = [ProcessRecord(name, pid, 0.0) for pid, name in self._names.items() if identify(name, pid) is None]
-        return [record for record in ended if self.exit_code(record) not in _ON_PURPOSE]
+        return [record for record in ended if self.exit_code(record) not in _DELIBERATE_EXITS]
 
     def exit_code(self, record: ProcessRecord) -> int | None:
         """The exit status of a process that has ended, negative for a signal. Only known if this process started it."""
@@ -76,17 +76,17 @@ class Children:
         # Of the signals so far one is why we are here.
         self._stops.take()
         left = [record for record in records if send(record, signal.SIGTERM) or self._forget(record)]
-        deadline = self._clock.monotonic() + self._patience_s
-        impatient = False
-        while left and not impatient and self._clock.monotonic() < deadline:
+        deadline = self._clock.monotonic() + self._timeout_s
+        is_interrupted = False
+        while left and not is_interrupted and self._clock.monotonic() < deadline:
             for record in wait_for_end(left, deadline - self._clock.monotonic(), self._stops.wake):
                 left.remove(record)
                 self._forget(record)
                 self._report(record.name, "stopped")
-            impatient = self._stops.take()
+            is_interrupted = self._stops.take()
         if left:
-            late = f"did not stop within {self._patience_s:g} s and was killed"
-            self.kill(left, "killed immediately" if impatient else late)
+            late = f"did not stop within {self._timeout_s:g} s and was killed"
+            self.kill(left, "killed immediately" if is_interrupted else late)
 
     def kill(self, records: Sequence[ProcessRecord], how: str = "killed") -> None:
         """SIGKILL, and wait until they have exited. Raises CommandError if one does not."""

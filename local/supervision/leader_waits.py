@@ -17,15 +17,15 @@ Poll = Callable[[], ClusterStatus]
 Pause = Callable[[str], None]
 
 
-def await_leaders(poll: Poll, pause: Pause, say: Callable[[str], None]) -> None:
+def await_leaders(poll: Poll, pause: Pause, echo: Callable[[str], None]) -> None:
     """Wait until every partition has a leader, and report the progress."""
     catalog_leader, with_leader = "", 0
     while True:
         status = poll()
         if status.catalog_leader and not catalog_leader:
-            say(f"catalog group has a leader: {status.catalog_leader}")
+            echo(f"catalog group has a leader: {status.catalog_leader}")
         if status.with_leader > with_leader:
-            say(f"{status.with_leader} of {len(status.partitions) - 1} partitions have leaders")
+            echo(f"{status.with_leader} of {len(status.partitions) - 1} partitions have leaders")
         catalog_leader, with_leader = status.catalog_leader or catalog_leader, max(with_leader, status.with_leader)
         if status.is_led:
             return

@@ -19,8 +19,8 @@ from local.base.errors import CommandError, InterruptedByUser, failed_start, unk
 from local.base.invocation import TRIZONE
 from local.base.processes import ProcessRecord, ProcessTable, identify, last_lines, member_command, wait_for_end
 from local.base.signals import StopRequests
-from local.clients.cache_nodes import ask_cache_nodes
-from local.clients.status_probe import NodeProbe, ask_cluster, ask_routers
+from local.clients.cache_nodes import query_cache_nodes
+from local.clients.status_probe import NodeProbe, query_cluster, query_routers
 from local.data_dir.folder import ClusterFolder
 from local.data_dir.member_record import Members
 from local.forking.client import ForkServer
@@ -38,12 +38,12 @@ from topology.settings.certificates import operator_certificates
 from topology.settings.cluster import ClusterSettings, NodeSettings
 
 START_TIMEOUT_S = 60.0
-LOOK_INTERVAL_S = 0.04
+POLL_INTERVAL_S = 0.04
 # How often the foreground looks for processes that others started (`trizone start`). Ends wake it at once.
 WATCH_INTERVAL_S = 1.0
 LOG_LINES_SHOWN = 12
 
-Say = Callable[[str], None]
+Echo = Callable[[str], None]
 
 
 class Supervisor:
@@ -54,7 +54,7 @@ class Supervisor:
         folder: ClusterFolder,
         settings: ClusterSettings,
         stops: StopRequests,
-        say: Say,
+        echo: Echo,
         *,
         die_with_parent: bool,
         forks: ForkServer | None = None,
@@ -64,11 +64,11 @@ class Supervisor:
         self._given_settings = settings
         self._certificates = operator_certificates(settings)
         self._stops = stops
-        self._say = say
+        self._echo = echo
         self._launcher = Launcher(forks, die_with_parent)
         self._table = ProcessTable(folder.run_path)
         self._children = Children(
-            self._table, stops, settings.timeouts.drain_ms, lambda name, event: say(f"{self.title(name)} {event}")
+            self._table, stops, settings.timeouts.drain_ms, lambda name, event: echo(f"{self.title(name)} {event}")
         )
         self._clock = SystemClock()
         self._reload()
@@ -114,7 +114,7 @@ class Supervisor:
         except BaseException as reason:
             # Whatever it was, also a bug of ours: a cluster that is half up must not stay behind unseen.
             if started:
-                self._say(
+                self._echo(
                     "interrupted: stopping" if isinstance(reason, InterruptedByUser) else "startup failed: stopping"
                 )
                 self._stop_in_order(started)
@@ -136,10 +136,10 @@ class Supervisor:
                 if self.start_one(name):
                     started += self._table.live([name])
                 else:
-                    self._say(f"{self.title(name)} is already running")
+                    self._echo(f"{self.title(name)} is already running")
             except CommandError as error:
-                self._say(f"warning: {error}")
-                self._say(f"to give up on it, run `{TRIZONE} node remove {name}{self._folder.option}`")
+                self._echo(f"warning: {error}")
+                self._echo(f"to give up on it, run `{TRIZONE} node remove {name}{self._folder.option}`")
 
     def start_one(self, name: str, *options: str, timeout_s: float = START_TIMEOUT_S) -> bool:
         """Start the process called `name` and wait until it answers; False when it runs already.
@@ -189,7 +189,7 @@ class Supervisor:
         for name in names:
             running = self._table.find(name)
             if running is not None:
-                self._say(f"{self.title(name)} is already running, pid {running.pid}")
+                self._echo(f"{self.title(name)} is already running, pid {running.pid}")
             else:
                 self._spawn(name, started, *options)
 
@@ -214,7 +214,7 @@ class Supervisor:
         started.append(record)
         self._table.add(record)
         self._launcher.release(child)
-        self._say(f"{title} ({self._settings.zones[name]}) started, pid {child.pid}")
+        self._echo(f"{title} ({self._settings.zones[name]}) started, pid {child.pid}")
 
     def _options_of(self, node: NodeSettings) -> list[str]:
         """The command line of a node that is not in cluster.yaml."""
@@ -233,15 +233,15 @@ class Supervisor:
         Raises CommandError when the new one does not come so far; the old one serves on then.
         """
         old = self._table.live([name])
-        ready, says_ready = os.pipe()
+        ready, child_end = os.pipe()
         started: list[ProcessRecord] = []
         deadline = self._clock.monotonic() + timeout_s
         try:
             try:
-                self._spawn(name, started, "--take-over", str(says_ready), pass_fds=(says_ready,))
+                self._spawn(name, started, "--take-over", str(child_end), pass_fds=(child_end,))
             finally:
-                os.close(says_ready)
-            while not select.select([ready], [], [], LOOK_INTERVAL_S)[0]:
+                os.close(child_end)
+            while not select.select([ready], [], [], POLL_INTERVAL_S)[0]:
                 self._pause(started, deadline, f"router {name} cannot reach any node")
             if not os.read(ready, 1):
                 raise self._ended_early(started[0])
@@ -260,11 +260,11 @@ class Supervisor:
         silent: dict[str, str] | None = None
         while silent is None or silent:
             before = silent
-            answers = [answer for answer in probe.ask() if answer.node_id in self.node_names]
-            silent = {answer.node_id: answer.reason for answer in answers if answer.status is None}
-            for answer in answers:
-                if answer.node_id not in silent and (before is None or answer.node_id in before):
-                    self._say(f"node {answer.node_id} is up")
+            responses = [response for response in probe.query() if response.node_id in self.node_names]
+            silent = {response.node_id: response.reason for response in responses if response.status is None}
+            for response in responses:
+                if response.node_id not in silent and (before is None or response.node_id in before):
+                    self._echo(f"node {response.node_id} is up")
             if silent:
                 missing = ", ".join(f"node {name}: {reason}" for name, reason in silent.items())
                 self._pause(started, deadline, missing)
@@ -273,11 +273,11 @@ class Supervisor:
         surveyor = Surveyor(self._folder)
 
         def poll() -> ClusterStatus:
-            answers = surveyor.poll().answers
+            responses = surveyor.poll().responses
             self._reload()
-            return collect(self._settings, self._folder.cluster_id(), answers, (), {})
+            return collect(self._settings, self._folder.cluster_id(), responses, (), {})
 
-        await_leaders(poll, partial(self._pause, started, deadline), self._say)
+        await_leaders(poll, partial(self._pause, started, deadline), self._echo)
         if is_new:
             await_preferred_leaders(poll, partial(self._pause, started, math.inf), self._clock)
 
@@ -286,12 +286,12 @@ class Supervisor:
     ) -> None:
         waiting = [router for router in self._settings.routers if names is None or router.id in names]
         while waiting:
-            answers = ask_routers(waiting, self._folder.cluster_id(), certificates=self._certificates)
-            ready = {answer.router_id: answer for answer in answers}
+            responses = query_routers(waiting, self._folder.cluster_id(), certificates=self._certificates)
+            ready = {response.router_id: response for response in responses}
             for router in waiting:
                 if ready[router.id].ready:
                     sdk = f" (SDK: {router.grpc_address})" if router.grpc_address else ""
-                    self._say(f"router {router.id} is serving {self._settings.endpoint_of(router)}{sdk}")
+                    self._echo(f"router {router.id} is serving {self._settings.endpoint_of(router)}{sdk}")
             waiting = [router for router in waiting if not ready[router.id].ready]
             if waiting:
                 missing = ", ".join(f"router {router.id}: {ready[router.id].reason}" for router in waiting)
@@ -301,11 +301,11 @@ class Supervisor:
         """Wait for those of `names` that are cache nodes."""
         waiting = [node for node in self._settings.dax.nodes if node.id in names]
         while waiting:
-            answers = ask_cache_nodes(waiting, self._folder.cluster_id(), self._certificates)
-            problems = {answer.node_id: answer.problem for answer in answers if answer.problem}
+            responses = query_cache_nodes(waiting, self._folder.cluster_id(), self._certificates)
+            problems = {response.node_id: response.problem for response in responses if response.problem}
             for node in waiting:
                 if node.id not in problems:
-                    self._say(f"cache node {node.id} is serving {self._settings.dax_endpoint_of(node)}")
+                    self._echo(f"cache node {node.id} is serving {self._settings.dax_endpoint_of(node)}")
             waiting = [node for node in waiting if node.id in problems]
             if waiting:
                 self._pause(started, deadline, ", ".join(f"cache node {name}: {why}" for name, why in problems.items()))
@@ -313,7 +313,7 @@ class Supervisor:
     def _pause(self, started: Sequence[ProcessRecord], deadline: float, missing: str) -> None:
         """Until something may have changed. Raises when a process ended, the user stops it, or the time is over."""
         members = [record for record in started if record.name not in self._members.removed_nodes]
-        ended = wait_for_end(members, LOOK_INTERVAL_S, self._stops.wake)
+        ended = wait_for_end(members, POLL_INTERVAL_S, self._stops.wake)
         if self._stops.take():
             raise InterruptedByUser
         for record in ended:
@@ -335,7 +335,7 @@ class Supervisor:
             Surveyor(self._folder).poll()
         self._reload()
         if name in self._members.removed_nodes:
-            self._say(f"node {name} was removed from the cluster and has exited")
+            self._echo(f"node {name} was removed from the cluster and has exited")
         return name in self._members.removed_nodes
 
     def _ended_early(self, record: ProcessRecord) -> CommandError:
@@ -364,7 +364,7 @@ class Supervisor:
             for (cluster, name), record in live().items():
                 if (cluster, name) not in current:
                     event = "is back" if (cluster, name) in known else "was added"
-                    cluster._say(f"{cluster.title(name)} {event}, pid {record.pid}")
+                    cluster._echo(f"{cluster.title(name)} {event}, pid {record.pid}")
                     known.add((cluster, name))
                 current[cluster, name] = record
         return bool(current)
@@ -378,16 +378,16 @@ class Supervisor:
             with contextlib.suppress(OSError), self._folder.changing_members():
                 self._reload()
         if record.name not in self._names:
-            self._say(f"{record.name} was removed from the cluster and has exited")
+            self._echo(f"{record.name} was removed from the cluster and has exited")
             return
-        self._say(f"{self.title(record.name)} (pid {record.pid}) {status}")
+        self._echo(f"{self.title(record.name)} (pid {record.pid}) {status}")
         if "exit status" in status and not status.endswith(" 0"):
             for line in last_lines(self._folder.log_path(record.name), LOG_LINES_SHOWN):
-                self._say(f"  {line}")
+                self._echo(f"  {line}")
         if not self.running():
             return
         again = f"{TRIZONE} start {record.name}{self._folder.option}"
-        self._say(f"the cluster continues without it; restart it with `{again}`")
+        self._echo(f"the cluster continues without it; restart it with `{again}`")
 
     def crash_report(self) -> list[str]:
         """The last log lines of each process that this supervisor started and that has exited with an error."""
@@ -445,8 +445,8 @@ class Supervisor:
         """Ask every process now."""
         pids = {record.name: record.pid for record in self._live()}
         cluster_id = self._folder.cluster_id()
-        cache_nodes = ask_cache_nodes(self._settings.dax.nodes, cluster_id, self._certificates)
-        return collect(self._settings, cluster_id, *ask_cluster(self._settings, cluster_id), pids, cache_nodes)
+        cache_nodes = query_cache_nodes(self._settings.dax.nodes, cluster_id, self._certificates)
+        return collect(self._settings, cluster_id, *query_cluster(self._settings, cluster_id), pids, cache_nodes)
 
     @property
     def _names(self) -> list[str]:

@@ -17,14 +17,14 @@ from local.forking.client import ForkServer
 from local.start.options import StartOptions
 from local.start.plans import plan_for
 from local.start.running import Running, running
-from local.supervision.supervisor import Say
+from local.supervision.supervisor import Echo
 from local.temporary.janitor import janitor
 from local.temporary.settings import for_tests
 
 
 @contextmanager
 def temporary_cluster(
-    options: StartOptions, say: Say, subcommand: str = "up --temporary", forks: ForkServer | None = None
+    options: StartOptions, echo: Echo, subcommand: str = "up --temporary", forks: ForkServer | None = None
 ) -> Iterator[Running]:
     """Call it from the main thread; it starts fastest before any other exists. Raises what `running` raises.
 
@@ -38,7 +38,7 @@ def temporary_cluster(
     plan = replace(plan, commands=replace(plan.commands, up=f"{TRIZONE} {subcommand}"))
     temporary.remove_abandoned(directory.parent)
     try:
-        with janitor(directory), temporary.create(directory), running(root, plan, options, say, forks) as cluster:
+        with janitor(directory), temporary.create(directory), running(root, plan, options, echo, forks) as cluster:
             yield cluster
             if options.detach:
                 temporary.detach(directory)

@@ -305,7 +305,7 @@ class LocalCluster:
         with NodeProbe(
             [self.settings.node(node)], self._folder.cluster_id(), operator_certificates(self.settings)
         ) as probe:
-            response = probe.ask()[0]
+            response = probe.query()[0]
         if response.status is None:
             raise RuntimeError(f"{node}: {response.reason}")
         return {replica.partition: replica for replica in response.status.replicas}

@@ -27,7 +27,7 @@ from local.base.processes import ProcessRecord, ProcessTable, wait_for_end
 from local.base.signals import StopRequests
 from local.data_dir.folder import ClusterFolder, read_settings
 from local.start.one_cluster import resolve_here
-from local.supervision.supervisor import Say, Supervisor
+from local.supervision.supervisor import Echo, Supervisor
 from runtime.clock import SystemClock
 from testbed.harness.settings import free_http_port
 from topology.settings.cluster import ClusterSettings
@@ -68,7 +68,7 @@ def own_cluster(
     parent: Path,
     durability: str,
     stops: StopRequests,
-    say: Say,
+    say: Echo,
     *,
     partitions: int | None = None,
     archive: Mapping[str, int] | None = None,

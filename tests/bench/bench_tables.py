@@ -25,7 +25,7 @@ from bench_requests import (
 
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
-from local.supervision.supervisor import Say
+from local.supervision.supervisor import Echo
 
 FILL_CONNECTIONS = 64
 FILL_TIMEOUT_S = 120.0
@@ -43,7 +43,7 @@ def looked_at(count: int) -> list[int]:
 class Tables:
     """TABLE and QUERY_TABLE of one endpoint."""
 
-    def __init__(self, target: Target, stops: StopRequests, say: Say) -> None:
+    def __init__(self, target: Target, stops: StopRequests, say: Echo) -> None:
         self._target = target
         self._stops = stops
         self._say = say

@@ -26,7 +26,7 @@ from peers.peer import Peer, empty_folder
 
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
-from local.supervision.supervisor import Say
+from local.supervision.supervisor import Echo
 from runtime.clock import SystemClock
 
 MANY_PARTITIONS = 24
@@ -74,7 +74,7 @@ def errors(*runs: Sequence[Measured]) -> int:
 class GoalRuns:
     """The visits. `generator`: the closed loop with which peaks are measured."""
 
-    def __init__(self, plan: Plan, generator: Generator, stops: StopRequests, say: Say, etcd: Peer | None) -> None:
+    def __init__(self, plan: Plan, generator: Generator, stops: StopRequests, say: Echo, etcd: Peer | None) -> None:
         """`etcd` is installed and not running."""
         self._plan = plan
         self._etcd = etcd
@@ -118,7 +118,7 @@ class GoalRuns:
     # --- clusters and runs
 
     def _cluster(self, running: ExitStack, partitions: int | None = None) -> Target:
-        quiet: Say = lambda _: None  # noqa: E731
+        quiet: Echo = lambda _: None  # noqa: E731
         cluster = own_cluster(self._plan.folder, "sync", self._stops, quiet, partitions=partitions)
         return running.enter_context(cluster)
 

@@ -136,7 +136,7 @@ def test_routers_add_up_and_the_hidden_table_stays_out_of_sight(cluster, db):
         positions = []
 
         def is_idle():
-            positions.append(position_of([answer.status for answer in probe.ask() if answer.status is not None]))
+            positions.append(position_of([answer.status for answer in probe.query() if answer.status is not None]))
             return positions[-1] is not None and positions[-10:] == positions[-1:] * 10
 
         until(is_idle, what="the logs no longer grow")

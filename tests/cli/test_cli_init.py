@@ -12,7 +12,7 @@ import pytest
 from cli.init import init
 from cli.status import health
 from local.base.errors import CommandError
-from local.clients.status_probe import ask_routers
+from local.clients.status_probe import query_routers
 from local.data_dir.folder import DEFAULT_CONFIG, ClusterFolder, settings_to_start
 
 pytestmark = pytest.mark.unit
@@ -115,7 +115,7 @@ def test_health_dials_where_the_process_is_bound_not_its_name(tmp_path: Path, co
         # The router's host is unreachable, as in a container whose networks are cut off.
         config.write_text(UNREACHABLE.replace("http_port: 8000", f"http_port: {server.server_port}"))
         init(config=config, data=tmp_path / "shared")
-        assert not ask_routers(ClusterFolder(tmp_path / "shared").settings().routers)[0].ready
+        assert not query_routers(ClusterFolder(tmp_path / "shared").settings().routers)[0].ready
         health("r1", data=tmp_path / "shared")
         server.shutdown()
 

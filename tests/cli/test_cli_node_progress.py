@@ -14,7 +14,7 @@ from rich.console import Console
 from cli.members.listing import node_list, node_table, notes
 from cli.members.waiting import bars, lines, until_complete
 from local.base.errors import CommandError
-from local.clients.status_probe import NodeAnswer
+from local.clients.status_probe import NodeResponse
 from local.status.node_changes import Progress, is_settled, progress
 from wire import catalog_pb2 as pb
 
@@ -87,8 +87,8 @@ def test_a_stalled_move_is_named_once_no_other_can_continue() -> None:
 
 def test_the_list_tells_a_timeout_from_a_stopped_node() -> None:
     survey = survey_of(layout_of(3))
-    silent = NodeAnswer("n1", None, "timed out"), NodeAnswer("n3", None, "no connection")
-    table = node_table(node_list(replace(survey, answers=(*silent, survey.answers[1]))))
+    silent = NodeResponse("n1", None, "timed out"), NodeResponse("n3", None, "no connection")
+    table = node_table(node_list(replace(survey, responses=(*silent, survey.responses[1]))))
     assert list(table.columns[3].cells) == ["[red]not responding[/]", "up", "[red]down[/]"]
 
 

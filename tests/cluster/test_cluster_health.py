@@ -13,7 +13,7 @@ from in_process_cli import run_on
 
 from cli.faults import az_rules
 from local.clients.faults import FaultClient, machine_rule
-from local.clients.status_probe import NodeProbe, ask_cluster, ask_routers
+from local.clients.status_probe import NodeProbe, query_cluster, query_routers
 from local.data_dir.folder import ClusterFolder
 from testbed.harness.clients import make_table
 from testbed.harness.cluster import LocalCluster
@@ -88,7 +88,7 @@ def test_two_of_three_nodes_are_paused(
     cluster.pause("n3")
     try:
         began_s = time.monotonic()
-        nodes, _ = ask_cluster(cluster.settings, cluster.cluster_id)
+        nodes, _ = query_cluster(cluster.settings, cluster.cluster_id)
         measured(f"two nodes paused: the cluster's status took {time.monotonic() - began_s:.2f} s")
         assert {"n2", "n3"} <= {node.node_id for node in nodes if node.status is None}
         assert_ill(cluster, "cannot reach a majority")
@@ -103,9 +103,9 @@ def test_two_of_three_disks_are_full(cluster: LocalCluster, clients: dict[str, F
         clients[name].set([machine_rule(for_s=120, disk_full=True)])
     with NodeProbe(cluster.settings.nodes, cluster.cluster_id) as probe:
         # Clients have written nothing yet; what nodes do by themselves may have ended them already.
-        heard = {one.node_id: one.status.disk_full for one in probe.ask() if one.status is not None}
+        heard = {one.node_id: one.status.disk_full for one in probe.query() if one.status is not None}
     assert heard.items() <= {"n1": True, "n2": True, "n3": False}.items()
-    _, (router,) = ask_cluster(cluster.settings, cluster.cluster_id)
+    _, (router,) = query_cluster(cluster.settings, cluster.cluster_id)
     assert not router.takes_writes
     with pytest.raises((ClientError, BotoCoreError)):
         write(cluster)
@@ -128,7 +128,7 @@ def test_all_routers_are_dead(cluster: LocalCluster, clients: dict[str, FaultCli
 
 
 def test_a_router_of_another_cluster_is_not_ours(cluster: LocalCluster) -> None:
-    (answer,) = ask_routers(cluster.settings.routers, "another-cluster")
+    (answer,) = query_routers(cluster.settings.routers, "another-cluster")
     assert not answer.takes_writes
     assert answer.reason == f"its address is in use by router r1 of cluster {cluster.cluster_id}"
 

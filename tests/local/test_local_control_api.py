@@ -21,7 +21,7 @@ from local.control import seeds
 from local.control.controller import METHODS
 from local.control.description import endpoints_of
 from local.control.http import BODY_BYTES_MAX, Application, ControlServer
-from local.control.serving import carry_out
+from local.control.serving import execute
 from local.data_dir.folder import SHIPPED_CONFIG, read_settings
 
 pytestmark = pytest.mark.integration
@@ -112,7 +112,7 @@ def test_the_lock_is_held_until_its_connection_is_closed(api):
     ],
 )
 def test_wrong_arguments_are_named(method, arguments, status, text):
-    reply = carry_out(SimpleNamespace(reload=lambda: None), method, arguments)
+    reply = execute(SimpleNamespace(reload=lambda: None), method, arguments)
     assert (reply[0], text in reply[1]["error"]) == (status, True), reply
 
 

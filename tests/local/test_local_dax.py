@@ -12,11 +12,11 @@ from cli.faults import az_rules
 from cli.inspection.condition import port_finding
 from cli.upgrade import missing
 from local.base.errors import CommandError
-from local.clients.cache_nodes import CacheNodeAnswer
+from local.clients.cache_nodes import CacheNodeResponse
 from local.data_dir.folder import ClusterFolder
 from local.security.certificates import hosts_of
 from local.settings.region_layout import ports_of
-from local.settings.resolve import Previous, Resolved, resolve
+from local.settings.resolve import PreviousRun, Resolved, resolve
 from local.status.cluster_status import collect
 from local.status.text import cache_lines, next_lines
 from topology.settings.cluster import ClusterSettings, load_settings
@@ -86,7 +86,7 @@ def resolved(
     return resolve(
         settings,
         folder=Path("/data"),
-        previous=previous and Previous(previous.settings, previous.ports),
+        previous=previous and PreviousRun(previous.settings, previous.ports),
         http_port=http_port,
         running=frozenset(running),
         is_free=lambda _host, port: port not in busy,
@@ -131,9 +131,9 @@ def test_an_isolated_az_takes_its_cache_node_along() -> None:
 
 def test_status_tells_caching_waiting_and_dead_cache_nodes_apart() -> None:
     answers = [
-        CacheNodeAnswer("d1", DaxStatus(leader_id="d1", is_caching=True)),
-        CacheNodeAnswer("d2", DaxStatus()),
-        CacheNodeAnswer("d3", None, "no connection"),
+        CacheNodeResponse("d1", DaxStatus(leader_id="d1", is_caching=True)),
+        CacheNodeResponse("d2", DaxStatus()),
+        CacheNodeResponse("d3", None, "no connection"),
     ]
     status = collect(WITH_DAX, "id", (), (), {"d1": 11, "d2": 12}, answers)
     assert [(one["up"], one["caching"], one["role"], one["reason"]) for one in status.to_json()["cache_nodes"]] == [

@@ -9,25 +9,25 @@ import pytest
 from cli.encryption import Rotation, rotation_of
 from cli.inspection.encryption import table_findings
 from cli.inspection.findings import Level
-from local.clients.status_probe import NodeAnswer
+from local.clients.status_probe import NodeResponse
 from local.status.encryption import EncryptionStatus, encryption_status, summary_lines
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit
 
-DOWN = NodeAnswer("n3", None, "no connection")
+DOWN = NodeResponse("n3", None, "no connection")
 
 
-def node(name: str, root_key_id: str = "new", **fields: Any) -> NodeAnswer:
+def node(name: str, root_key_id: str = "new", **fields: Any) -> NodeResponse:
     own = data_pb2.NodeEncryption(root_key_id=root_key_id, **fields)
-    return NodeAnswer(name, data_pb2.NodeStatus(node_id=name, encryption=own))
+    return NodeResponse(name, data_pb2.NodeStatus(node_id=name, encryption=own))
 
 
 def table(name: str, **fields: str) -> dict[str, str]:
     return {"Region": "us-east-1", "TableName": name, "State": "encrypted", "TableStatus": "ACTIVE", **fields}
 
 
-def status_of(tables: list[dict[str, str]], *nodes: NodeAnswer, router_problem: str = "") -> EncryptionStatus:
+def status_of(tables: list[dict[str, str]], *nodes: NodeResponse, router_problem: str = "") -> EncryptionStatus:
     report = {"RootKeyId": "new", "EncryptsAll": False, "Kms": "built-in", "Tables": tables}
     routers = {"r1": {"RootKeyFile": "/root.key", "RouterProblem": router_problem}}
     return encryption_status(report, routers, nodes)
@@ -66,7 +66,7 @@ def test_every_problem_is_reported_with_its_remedy() -> None:
 
 
 def test_a_rotation_is_complete_when_every_node_has_finished() -> None:
-    def state(*nodes: NodeAnswer) -> Rotation:
+    def state(*nodes: NodeResponse) -> Rotation:
         return rotation_of(status_of([], *nodes))
 
     assert state(node("n1", "old"), node("n2", is_rewriting=True), DOWN) == Rotation(["n1", "n2"], "")

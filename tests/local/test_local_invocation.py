@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from local.base.invocation import spelling
+from local.base.invocation import command_name
 
 pytestmark = pytest.mark.unit
 
@@ -32,7 +32,7 @@ VENV = "/home/me/trizone/.venv/bin/trizone"
     ],
 )
 def test_spelling(called_as: str, folder: Path, on_path: str | None, expected: str) -> None:
-    assert spelling(called_as, folder, on_path) == expected
+    assert command_name(called_as, folder, on_path) == expected
 
 
 @pytest.mark.parametrize("arguments", [["status"], ["logs", "n1"]], ids=["status", "logs"])

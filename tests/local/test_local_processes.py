@@ -28,7 +28,7 @@ from local.base.processes import (
     wait_for_end,
 )
 from local.base.signals import StopRequests
-from local.clients.status_probe import NodeProbe, ask_routers
+from local.clients.status_probe import NodeProbe, query_routers
 from local.settings.ports import CHOSEN_PORT_MIN, RANGE_VARIABLE, ephemeral_begin, is_free, spare_ports
 from runtime.listening import reachable_host
 from topology.base.addresses import is_loopback
@@ -312,7 +312,7 @@ def test_probes_tell_a_silent_process_from_a_missing_one(silent_port: int, close
         return NodeSettings(id=name, az="a", port=port, metrics_port=1)
 
     with NodeProbe([node("n1", silent_port), node("n2", closed_port)], "c") as probe:
-        answers = probe.ask(0.4)
+        answers = probe.query(0.4)
     assert [answer.status for answer in answers] == [None, None]
     assert [answer.node_id for answer in answers] == ["n1", "n2"]
     assert [answer.reason for answer in answers] == ["timed out", "no connection"]
@@ -320,7 +320,7 @@ def test_probes_tell_a_silent_process_from_a_missing_one(silent_port: int, close
     def router(name: str, port: int) -> RouterSettings:
         return RouterSettings(id=name, az="a", http_port=port, metrics_port=1)
 
-    routers = ask_routers([router("r1", silent_port), router("r2", closed_port)], 0.3)
+    routers = query_routers([router("r1", silent_port), router("r2", closed_port)], 0.3)
     assert [(answer.ready, answer.reason) for answer in routers] == [
         (False, "timed out"),
         (False, "no connection"),
@@ -337,7 +337,7 @@ def test_another_http_server_is_not_taken_for_a_router(tmp_path: Path) -> None:
         thread.start()
         try:
             router = RouterSettings(id="r1", az="a", http_port=server.server_port, metrics_port=1)
-            (answer,) = ask_routers([router], 5.0)
+            (answer,) = query_routers([router], 5.0)
         finally:
             server.shutdown()
             thread.join()

@@ -10,7 +10,7 @@ import pytest
 
 from local.base.errors import CommandError
 from local.base.invocation import DEFAULT_COMMANDS, Commands
-from local.settings.resolve import Previous, Resolved, resolve
+from local.settings.resolve import PreviousRun, Resolved, resolve
 from topology.settings.cluster import ClusterSettings, load_settings
 
 pytestmark = pytest.mark.unit
@@ -51,7 +51,7 @@ def run(
     return resolve(
         settings or wanted(),
         folder=FOLDER,
-        previous=Previous(previous.settings, previous.ports) if previous else None,
+        previous=PreviousRun(previous.settings, previous.ports) if previous else None,
         http_port=http_port,
         running=frozenset(running),
         is_free=lambda host, port: port not in busy_ports,

@@ -10,7 +10,7 @@ import pytest
 from rich.console import Console
 from rich.table import Table
 
-from local.clients.status_probe import NodeAnswer, RouterAnswer, no_router_text
+from local.clients.status_probe import NodeResponse, RouterResponse, no_router_text
 from local.status.cluster_status import ClusterStatus, PartitionRow, collect
 from local.status.text import (
     index_lag_table,
@@ -20,7 +20,7 @@ from local.status.text import (
     partition_table,
     process_table,
     summary,
-    trouble_lines,
+    write_problem_lines,
 )
 from server.admin.cluster_view import UP, LagHistory, NodeSnapshot, partitions_of
 from topology.settings.cluster import load_settings
@@ -70,15 +70,15 @@ def replica(partition: int, role: str, *, term: int = 5, applied: int = 90, last
     return status
 
 
-def answer(node: str, *replicas: pb.ReplicaStatus) -> NodeAnswer:
+def answer(node: str, *replicas: pb.ReplicaStatus) -> NodeResponse:
     status = pb.NodeStatus(
         node_id=node, replicas=replicas, connected_peers=["n3", "n2"], pid=41, connected_routers=1, uptime_s=2.5
     )
-    return NodeAnswer(node, status)
+    return NodeResponse(node, status)
 
 
-def silent(node: str, reason: str = "no connection") -> NodeAnswer:
-    return NodeAnswer(node, None, reason)
+def silent(node: str, reason: str = "no connection") -> NodeResponse:
+    return NodeResponse(node, None, reason)
 
 
 # Every partition has a leader.
@@ -90,7 +90,7 @@ LED = [
 
 
 def whole() -> ClusterStatus:
-    return collect(SETTINGS, "c-1", LED, [RouterAnswer("r1", True)], {"n1": 41, "r1": 77})
+    return collect(SETTINGS, "c-1", LED, [RouterResponse("r1", True)], {"n1": 41, "r1": 77})
 
 
 def partition(status: ClusterStatus, number: int) -> PartitionRow:
@@ -229,7 +229,7 @@ def test_a_dead_cluster_shows_where_replicas_should_be() -> None:
         SETTINGS,
         "c-1",
         [silent("n1"), silent("n2", "timed out"), silent("n3")],
-        [RouterAnswer("r1", False, "no connection")],
+        [RouterResponse("r1", False, "no connection")],
         {"n2": 9},
     )
     assert [row.id for row in status.partitions] == [0, 1, 2]
@@ -245,7 +245,7 @@ def test_a_dead_cluster_shows_where_replicas_should_be() -> None:
 
 def test_a_process_that_times_out_is_not_said_to_have_stopped_even_if_its_pid_is_unknown() -> None:
     nodes = [silent("n1"), silent("n2", "timed out"), silent("n3")]
-    status = collect(SETTINGS, "c-1", nodes, [RouterAnswer("r1", False, "timed out")], {})
+    status = collect(SETTINGS, "c-1", nodes, [RouterResponse("r1", False, "timed out")], {})
     assert status.nodes[1].reason == "timed out"
     assert next_lines(status, ["n1", "n2", "n3", "r1"], "", "") == ["next: trizone start n1", "next: trizone start n3"]
     assert list(process_table(status).columns[4].cells)[:4] == [
@@ -316,16 +316,16 @@ def test_tables_show_every_process_partition_and_replica() -> None:
 
 
 def test_reasons_with_brackets_are_text_and_not_markup() -> None:
-    status = collect(SETTINGS, "c-1", [silent("n1", "[bold]x[/] [/]")], [RouterAnswer("r1", False, "[/red]")], {})
+    status = collect(SETTINGS, "c-1", [silent("n1", "[bold]x[/] [/]")], [RouterResponse("r1", False, "[/red]")], {})
     processes = rendered(process_table(status))
     assert "[bold]x[/] [/]" in processes
     assert "[/red]" in processes
 
 
 def test_a_router_without_a_catalog_is_neither_down_nor_to_be_started() -> None:
-    routers = [RouterAnswer("r1", False, "has no catalog yet, or cannot reach any node")]
+    routers = [RouterResponse("r1", False, "has no catalog yet, or cannot reach any node")]
     status = collect(SETTINGS, "c-1", LED, routers, {})
-    assert trouble_lines(status) == ["clients cannot write: r1 has no catalog yet, or cannot reach any node"]
+    assert write_problem_lines(status) == ["clients cannot write: r1 has no catalog yet, or cannot reach any node"]
     assert next_lines(status, ["r1"], "", "") == []
     assert no_router_text(routers).startswith("no router is serving (r1: has no catalog")
 
@@ -333,25 +333,25 @@ def test_a_router_without_a_catalog_is_neither_down_nor_to_be_started() -> None:
 @pytest.mark.parametrize(
     ("router", "trouble"),
     [
-        (RouterAnswer("r1", True), []),
-        (RouterAnswer("r1", True, "cannot reach a majority"), ["clients cannot write: r1 cannot reach a majority"]),
-        (RouterAnswer("r1", False, "no connection"), ["clients cannot write: r1 is down: no connection"]),
-        (RouterAnswer("r1", False, "is stopping"), ["clients cannot write: r1 is stopping"]),
+        (RouterResponse("r1", True), []),
+        (RouterResponse("r1", True, "cannot reach a majority"), ["clients cannot write: r1 cannot reach a majority"]),
+        (RouterResponse("r1", False, "no connection"), ["clients cannot write: r1 is down: no connection"]),
+        (RouterResponse("r1", False, "is stopping"), ["clients cannot write: r1 is stopping"]),
     ],
 )
-def test_leaders_alone_do_not_make_a_cluster_well(router: RouterAnswer, trouble: list[str]) -> None:
+def test_leaders_alone_do_not_make_a_cluster_well(router: RouterResponse, trouble: list[str]) -> None:
     status = collect(SETTINGS, "c-1", LED, [router], {})
     assert status.is_led
     assert status.healthy is status.to_json()["healthy"] is not bool(trouble)
-    assert trouble_lines(status) == trouble
+    assert write_problem_lines(status) == trouble
     assert f"{0 if trouble else 1} of 1 routers serving" in summary(status)
 
 
 def test_what_has_no_leader_is_named() -> None:
-    lost = collect(SETTINGS, "c-1", [LED[0], silent("n2"), silent("n3")], [RouterAnswer("r1", True, "x")], {})
-    assert trouble_lines(lost) == ["clients cannot write to some partitions: no leader for partitions 1, 2"]
+    lost = collect(SETTINGS, "c-1", [LED[0], silent("n2"), silent("n3")], [RouterResponse("r1", True, "x")], {})
+    assert write_problem_lines(lost) == ["clients cannot write to some partitions: no leader for partitions 1, 2"]
     dead = collect(SETTINGS, "c-1", [silent("n1"), silent("n2"), silent("n3")], [], {})
-    assert trouble_lines(dead) == ["clients cannot write: no partition has a leader"]
+    assert write_problem_lines(dead) == ["clients cannot write: no partition has a leader"]
 
 
 def test_who_led_an_older_term_is_deposed() -> None:
@@ -361,7 +361,7 @@ def test_who_led_an_older_term_is_deposed() -> None:
 
 
 def test_the_console_says_the_same_of_the_same_answers() -> None:
-    status = collect(SETTINGS, "c-1", LED, [RouterAnswer("r1", True)], {})
+    status = collect(SETTINGS, "c-1", LED, [RouterResponse("r1", True)], {})
     snapshots = {one.node_id: NodeSnapshot(UP, status=one.status) for one in LED}
     drawn = partitions_of(snapshots, {}, LagHistory(), 0.0)
     assert {one["id"]: (one["leader"], one["term"]) for one in drawn} == {

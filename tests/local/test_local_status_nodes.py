@@ -14,7 +14,7 @@ import pytest
 from in_process_cli import run_trizone
 
 from local.base.invocation import TRIZONE
-from local.clients.status_probe import NodeAnswer, NodeProbe, RouterAnswer
+from local.clients.status_probe import NodeProbe, NodeResponse, RouterResponse
 from local.data_dir.folder import ClusterFolder
 from local.status.cluster_status import ClusterStatus, collect
 from local.status.member_discovery import Surveyor
@@ -74,13 +74,13 @@ def layout(version: int, *, on: tuple[str, ...] = (), moving: bool = False, **st
 
 
 def status_of(known: pb.Catalog, *down: str) -> ClusterStatus:
-    answers = [
-        NodeAnswer(node.id, None, "no connection")
+    responses = [
+        NodeResponse(node.id, None, "no connection")
         if node.id in down
-        else NodeAnswer(node.id, data_pb2.NodeStatus(node_id=node.id, layout=known))
+        else NodeResponse(node.id, data_pb2.NodeStatus(node_id=node.id, layout=known))
         for node in known.nodes
     ]
-    return collect(SETTINGS, "c-1", answers, (), {})
+    return collect(SETTINGS, "c-1", responses, (), {})
 
 
 def advice(status: ClusterStatus) -> list[str]:
@@ -92,13 +92,13 @@ def status_with(**roles: str) -> ClusterStatus:
     known = layout(1)
     for partition in known.partitions:
         partition.preferred_leader = "n1"
-    answers = []
+    responses = []
     for name, role in roles.items():
         replicas = [
             data_pb2.ReplicaStatus(partition=one.id, role=role, voters=one.replicas) for one in known.partitions
         ]
-        answers.append(NodeAnswer(name, data_pb2.NodeStatus(node_id=name, layout=known, replicas=replicas)))
-    return collect(SETTINGS, "c-1", answers, [RouterAnswer("r1", ready=True, reason="")], {})
+        responses.append(NodeResponse(name, data_pb2.NodeStatus(node_id=name, layout=known, replicas=replicas)))
+    return collect(SETTINGS, "c-1", responses, [RouterResponse("r1", ready=True, reason="")], {})
 
 
 def test_a_hand_over_is_expected_only_if_the_preferred_leader_could_lead() -> None:
@@ -132,12 +132,12 @@ def test_a_missing_leader_may_be_a_hand_over_only_if_all_nodes_are_up() -> None:
 
 
 def test_the_nodes_come_from_the_newest_layout() -> None:
-    answers = [
-        NodeAnswer("n2", data_pb2.NodeStatus(node_id="n2", layout=layout(1))),
-        NodeAnswer("n3", data_pb2.NodeStatus(node_id="n3", layout=layout(9, on=MOVED, n1="removed", n4="active"))),
-        NodeAnswer("n4", None, "timed out"),
+    responses = [
+        NodeResponse("n2", data_pb2.NodeStatus(node_id="n2", layout=layout(1))),
+        NodeResponse("n3", data_pb2.NodeStatus(node_id="n3", layout=layout(9, on=MOVED, n1="removed", n4="active"))),
+        NodeResponse("n4", None, "timed out"),
     ]
-    status = collect(SETTINGS, "c-1", answers, (), {})
+    status = collect(SETTINGS, "c-1", responses, (), {})
     assert [(node.id, node.reason) for node in status.nodes] == [("n2", ""), ("n3", ""), ("n4", "timed out")]
     assert [replica.node for replica in status.partitions[1].replicas] == ["n2", "n3", "n4"]
 
@@ -310,14 +310,14 @@ def test_the_probe_discovers_nodes_and_forgets_removed_ones() -> None:
         layouts["n1"] = pb.Catalog(version=2, nodes=[pb.Node(id="n1", address=n5.address), n4])
         layouts["n4"] = layouts["n5"] = pb.Catalog(version=3, nodes=[n4, n5], former_nodes=["n1"])
         with NodeProbe([SETTINGS.node("n1").model_copy(update={"port": first})], "c-1") as probe:
-            assert [answer.node_id for answer in probe.ask(10)] == ["n1"]
+            assert [answer.node_id for answer in probe.query(10)] == ["n1"]
             for _ in range(2):
-                assert [(one.node_id, one.reason) for one in probe.ask_members(10)] == [("n4", ""), ("n5", "")]
+                assert [(one.node_id, one.reason) for one in probe.query_members(10)] == [("n4", ""), ("n5", "")]
         stale = [SETTINGS.node("n1").model_copy(update={"id": name, "port": second}) for name in ("n4", "n5")]
         with NodeProbe(stale, "c-1") as probe:
-            assert [one.reason for one in probe.ask_members(10)] == ["", ""], "n5 is found at its new address"
+            assert [one.reason for one in probe.query_members(10)] == ["", ""], "n5 is found at its new address"
         with NodeProbe([SETTINGS.node("n1").model_copy(update={"port": second})], "c-1") as probe:
-            assert [one.node_id for one in probe.ask_members(10)] == ["n4", "n5"], "n4 has the address of n1 now"
+            assert [one.node_id for one in probe.query_members(10)] == ["n4", "n5"], "n4 has the address of n1 now"
 
 
 def write_cluster(folder: Path, *ports: int) -> None:
@@ -338,7 +338,7 @@ def test_a_survey_believes_a_node_that_is_the_first_to_report_its_own_removal(tm
         layouts["n1"] = pb.Catalog(version=3, nodes=founders[1:], former_nodes=["n1"])
         survey = Surveyor(ClusterFolder(tmp_path)).poll()
     assert survey.layout.version == 3
-    assert [node.id for node in survey.nodes] == [answer.node_id for answer in survey.answers] == ["n2", "n3"]
+    assert [node.id for node in survey.nodes] == [answer.node_id for answer in survey.responses] == ["n2", "n3"]
 
 
 def test_health_finds_joined_nodes_and_explains_missing_ones(tmp_path: Path) -> None:

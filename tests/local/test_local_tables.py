@@ -7,7 +7,7 @@ import io
 import pytest
 from rich.console import Console
 
-from local.base.text_tables import ENDLESS_COLUMNS, FittedTable
+from local.base.text_tables import UNLIMITED_WIDTH, FittedTable
 
 pytestmark = pytest.mark.unit
 
@@ -38,7 +38,7 @@ def test_what_is_shown_is_whole(width: int, lines: bool) -> None:
 
 
 def test_sentences_wrap_first_then_columns_go_in_their_order() -> None:
-    full = drawn(figures(), ENDLESS_COLUMNS)
+    full = drawn(figures(), UNLIMITED_WIDTH)
     natural = len(full.splitlines()[0])
     assert "it was paused by somebody" in full
     wrapped = drawn(figures(), natural - 10)
@@ -52,4 +52,4 @@ def test_sentences_wrap_first_then_columns_go_in_their_order() -> None:
 def test_a_list_that_is_longer_than_any_terminal_is_whole_in_a_pipe() -> None:
     table = FittedTable("name")
     table.add_row("x" * 5000)
-    assert "x" * 5000 in drawn(table, ENDLESS_COLUMNS)
+    assert "x" * 5000 in drawn(table, UNLIMITED_WIDTH)

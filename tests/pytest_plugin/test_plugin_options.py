@@ -10,7 +10,7 @@ import pytest
 from pytest_trizone.options import Seed, add_options, read_options, seed_of
 
 from local.base.errors import CommandError
-from local.control.faults import Fault, combined, delay_ms_of
+from local.control.faults import FaultEffect, combined, delay_ms_of
 from router.http.write_hold import is_write
 from trizone_server import testing
 
@@ -104,12 +104,14 @@ def test_only_statements_that_change_items_are_writes() -> None:
 
 def test_overlapping_faults_add_up_in_their_own_cluster() -> None:
     faults = [
-        Fault(delays_ms={"replicas": 900}),
-        Fault(delays_ms={"replicas": 5}),
-        Fault(cluster="east", killed=frozenset({"n1"})),
-        Fault(cluster="west", killed=frozenset({"n2"})),
+        FaultEffect(delays_ms={"replicas": 900}),
+        FaultEffect(delays_ms={"replicas": 5}),
+        FaultEffect(cluster="east", killed=frozenset({"n1"})),
+        FaultEffect(cluster="west", killed=frozenset({"n2"})),
     ]
-    assert combined(faults, "east") == Fault(cluster="east", killed=frozenset({"n1"}), delays_ms={"replicas": 900})
+    assert combined(faults, "east") == FaultEffect(
+        cluster="east", killed=frozenset({"n1"}), delays_ms={"replicas": 900}
+    )
 
 
 @pytest.mark.parametrize("seconds", [0, -1, 601, float("nan"), True, "1", None])

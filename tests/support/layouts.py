@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from local.clients.status_probe import NodeAnswer
+from local.clients.status_probe import NodeResponse
 from local.data_dir.member_record import Members
 from local.status.member_discovery import Survey
 from wire import catalog_pb2 as pb
@@ -30,5 +30,5 @@ def survey_of(layout: pb.Catalog, *, silent: Collection[str] = (), leaderless: C
             if node.id in one.replicas:
                 leads = node.id == "n2" and one.id not in leaderless
                 status.replicas.add(partition=one.id, role="leader" if leads else "follower", term=1)
-        answers.append(NodeAnswer(node.id, None if node.id in silent else status))
+        answers.append(NodeResponse(node.id, None if node.id in silent else status))
     return Survey(layout, Members().with_layout(layout, ()).nodes(()), tuple(answers))

@@ -18,7 +18,7 @@ from peers.peer import HOST, DynamoDbPeer, EtcdPeer, Processes, free_ports
 
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
-from local.supervision.supervisor import Say
+from local.supervision.supervisor import Echo
 
 NODES = 3
 
@@ -32,7 +32,7 @@ class Etcd(EtcdPeer):
     operations = WITH_TRANSACTIONS
     flags: tuple[str, ...] = ()
 
-    def __init__(self, stops: StopRequests, say: Say) -> None:
+    def __init__(self, stops: StopRequests, say: Echo) -> None:
         super().__init__(stops, say)
         self._processes = Processes(stops)
         self._ports: list[int] = []
@@ -95,7 +95,7 @@ class Trizone(DynamoDbPeer):
     keeps = "three copies, synced"
     operations = WITH_TRANSACTIONS
 
-    def __init__(self, stops: StopRequests, say: Say) -> None:
+    def __init__(self, stops: StopRequests, say: Echo) -> None:
         super().__init__(stops, say)
         self._running = ExitStack()
         self._target: Target | None = None

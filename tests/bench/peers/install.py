@@ -24,7 +24,7 @@ from pathlib import Path
 from deploy.image import DEBIAN_MIRROR
 from local.base.errors import CommandError, InterruptedByUser
 from local.base.signals import StopRequests
-from local.supervision.supervisor import Say
+from local.supervision.supervisor import Echo
 from runtime.clock import SystemClock
 
 HERE = Path(__file__).parent
@@ -99,7 +99,7 @@ def etcd_version(path: str, stops: StopRequests) -> tuple[int, ...]:
 class Cache:
     """The folder with what was installed. One run at a time works in it."""
 
-    def __init__(self, path: Path, stops: StopRequests, say: Say) -> None:
+    def __init__(self, path: Path, stops: StopRequests, say: Echo) -> None:
         self.path = path.expanduser().resolve()
         self._stops = stops
         self._say = say

@@ -31,7 +31,7 @@ from local.base.errors import CommandError
 from local.base.processes import ProcessRecord, identify, last_lines, send, start, wait_for_end
 from local.base.signals import StopRequests
 from local.settings.ports import is_free, spare_ports
-from local.supervision.supervisor import Say
+from local.supervision.supervisor import Echo
 from runtime.clock import SystemClock
 
 HOST = "127.0.0.1"
@@ -67,7 +67,7 @@ class Peer(ABC):
     # What it is asked for.
     operations: ClassVar[Sequence[str]] = COMPARED
 
-    def __init__(self, stops: StopRequests, say: Say) -> None:
+    def __init__(self, stops: StopRequests, say: Echo) -> None:
         self.stops = stops
         self.say = say
         self.version = ""
@@ -254,7 +254,7 @@ class Processes:
 class Server(DynamoDbPeer):
     """A DynamoDB of one process."""
 
-    def __init__(self, stops: StopRequests, say: Say) -> None:
+    def __init__(self, stops: StopRequests, say: Echo) -> None:
         super().__init__(stops, say)
         self._processes = Processes(stops)
         self._port = 0
