@@ -7,13 +7,13 @@ testbed.histories.totals.
 from __future__ import annotations
 
 import random
-from collections.abc import Coroutine, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from chaos.clients.log import CallOutcome
 from chaos.clients.session import CallResult, Session
 from chaos.result import Verdict
-from chaos.workloads.base import BACKOFF_S, final_item, key_of, put_with_retries, randoms, read
+from chaos.workloads.base import BACKOFF_S, RandomClients, final_item, key_of, put_with_retries, read
 from testbed.histories.records import Action, Call, totals_text
 
 ACCOUNTS = 8
@@ -23,23 +23,18 @@ READ_SHARE = 0.4
 AMOUNT_MAX = 20
 
 
-class Bank:
+class Bank(RandomClients):
     """Clients that move money and count it."""
 
     def __init__(self, session: Session, *, seed: int, clients: int, think_ms: float) -> None:
-        self._session = session
+        super().__init__(session, seed, "bank", clients, think_ms)
         self._keys = session.choose_keys("bank", 1)
-        self._randoms = randoms(seed, "bank", clients)
-        self._think_s = think_ms / 1000
 
     async def setup(self) -> None:
         """Every account begins with the same balance."""
         for key in self._keys:
             self._session.log.totals[key] = TOTAL
             await put_with_retries(self._session, key, {f"a{n}": {"N": str(OPENING_BALANCE)} for n in range(ACCOUNTS)})
-
-    def clients(self) -> list[Coroutine[Any, Any, None]]:
-        return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     async def _run(self, number: int, rng: random.Random) -> None:
         session = self._session

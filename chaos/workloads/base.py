@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
@@ -32,6 +33,21 @@ class Workload(Protocol):
 
     async def check(self) -> list[Verdict]:
         """After the load, when the cluster is whole again: what this workload promises."""
+
+
+class RandomClients(ABC):
+    """Base class of the workloads whose clients all run the same loop, each with its own random generator."""
+
+    def __init__(self, session: Session, seed: int, name: str, clients: int, think_ms: float) -> None:
+        self._session = session
+        self._randoms = randoms(seed, name, clients)
+        self._think_s = think_ms / 1000
+
+    def clients(self) -> list[Coroutine[Any, Any, None]]:
+        return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
+
+    @abstractmethod
+    async def _run(self, number: int, rng: random.Random) -> None: ...
 
 
 class WorkloadError(Exception):

@@ -7,30 +7,23 @@ The history of each key is judged for linearizability (a sum may come once only)
 from __future__ import annotations
 
 import random
-from collections.abc import Coroutine
-from typing import Any
 
 from chaos.clients.log import CallOutcome
 from chaos.clients.session import Session
 from chaos.result import Verdict
-from chaos.workloads.base import BACKOFF_S, final_item, key_of, randoms
+from chaos.workloads.base import BACKOFF_S, RandomClients, final_item, key_of
 from testbed.histories.records import Action, Call
 
 
-class Counters:
+class Counters(RandomClients):
     """Clients that add one."""
 
     def __init__(self, session: Session, *, seed: int, clients: int, think_ms: float) -> None:
-        self._session = session
+        super().__init__(session, seed, "counters", clients, think_ms)
         self.keys = session.choose_keys("counter", 1)
-        self._randoms = randoms(seed, "counters", clients)
-        self._think_s = think_ms / 1000
 
     async def setup(self) -> None:
         """Keys begin without a value, which counts as 0."""
-
-    def clients(self) -> list[Coroutine[Any, Any, None]]:
-        return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     async def _run(self, number: int, rng: random.Random) -> None:
         session = self._session

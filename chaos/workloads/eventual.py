@@ -7,34 +7,28 @@ history as calls that are not strong; histories judges them as sessions.
 from __future__ import annotations
 
 import random
-from collections.abc import Coroutine, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from chaos.clients.log import CallOutcome
 from chaos.clients.session import Session
 from chaos.result import Verdict
-from chaos.workloads.base import BACKOFF_S, randoms, read
+from chaos.workloads.base import BACKOFF_S, RandomClients, read
 from testbed.histories.records import Action, Call
 
 
-class EventualReaders:
+class EventualReaders(RandomClients):
     """Readers bound to an AZ's router as long as that one accepts connections."""
 
     def __init__(
         self, session: Session, keys: Sequence[str], zones: dict[str, str], *, seed: int, each: int, think_ms: float
     ) -> None:
         """`zones`: AZ of each node; `each`: readers a router."""
-        self._session = session
+        super().__init__(session, seed, "eventual", each * len(session.pools), think_ms)
         self._keys = keys
         self._zones = zones
-        self._randoms = randoms(seed, "eventual", each * len(session.pools))
-        self._think_s = think_ms / 1000
 
     async def setup(self) -> None:
         """Reads what others write."""
-
-    def clients(self) -> list[Coroutine[Any, Any, None]]:
-        return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     async def check(self) -> list[Verdict]:
         """Judged as sessions, from the history."""

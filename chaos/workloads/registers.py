@@ -6,13 +6,13 @@ The history of each key is judged for linearizability (testbed.histories.lineari
 from __future__ import annotations
 
 import random
-from collections.abc import Coroutine, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from chaos.clients.log import CallOutcome
 from chaos.clients.session import CallResult, Session
 from chaos.result import Verdict
-from chaos.workloads.base import BACKOFF_S, final_item, key_of, randoms, read
+from chaos.workloads.base import BACKOFF_S, RandomClients, final_item, key_of, read
 from testbed.histories.records import Action, Call
 
 # Share of each operation; the rest are strong reads.
@@ -21,22 +21,17 @@ SWAP_SHARE = 0.25
 DELETE_SHARE = 0.05
 
 
-class Registers:
+class Registers(RandomClients):
     """Clients that read, put, swap and delete at random."""
 
     def __init__(self, session: Session, *, seed: int, keys_each: int, clients: int, think_ms: float) -> None:
-        self._session = session
+        super().__init__(session, seed, "registers", clients, think_ms)
         self.keys = session.choose_keys("register", keys_each)
-        self._randoms = randoms(seed, "registers", clients)
-        self._think_s = think_ms / 1000
         # The value a client last heard of, by key: makes swaps succeed often, whoever wrote it.
         self._known: dict[str, str | None] = dict.fromkeys(self.keys)
 
     async def setup(self) -> None:
         """Keys begin without a value."""
-
-    def clients(self) -> list[Coroutine[Any, Any, None]]:
-        return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     async def check(self) -> list[Verdict]:
         """A last read of every key joins the history."""

@@ -6,35 +6,28 @@ A lost acknowledged write is seen whatever was read in between. The history is j
 from __future__ import annotations
 
 import random
-from collections.abc import Coroutine
-from typing import Any
 
 from chaos.clients.log import CallOutcome
 from chaos.clients.session import Session
 from chaos.result import Verdict
-from chaos.workloads.base import BACKOFF_S, final_item, key_of, randoms
+from chaos.workloads.base import BACKOFF_S, RandomClients, final_item, key_of
 from testbed.histories.records import Action, Call, list_text
 
 # Then a new item is begun: an item may hold 400 KB, and every addition writes the whole item again.
 ELEMENTS_PER_ITEM = 300
 
 
-class Sets:
+class Sets(RandomClients):
     """Clients that add elements of their own."""
 
     def __init__(self, session: Session, *, seed: int, clients: int, think_ms: float) -> None:
-        self._session = session
+        super().__init__(session, seed, "sets", clients, think_ms)
         self._keys = session.choose_keys("set", clients)
-        self._randoms = randoms(seed, "sets", clients)
-        self._think_s = think_ms / 1000
         # Keys to which something was, or may have been, added.
         self._used: set[str] = set()
 
     async def setup(self) -> None:
         """Items begin with their first element."""
-
-    def clients(self) -> list[Coroutine[Any, Any, None]]:
-        return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     async def _run(self, number: int, rng: random.Random) -> None:
         session = self._session

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import Counter
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -21,10 +21,10 @@ from chaos.workloads.base import (
     BACKOFF_S,
     FINAL_READ_ATTEMPTS,
     FINAL_READ_PAUSE_S,
+    RandomClients,
     WorkloadError,
     key_of,
     put_with_retries,
-    randoms,
     verdict,
 )
 from runtime.plurals import counted
@@ -69,11 +69,11 @@ class Transfer:
         }
 
 
-class Transfers:
+class Transfers(RandomClients):
     """Clients that move money and look at whole banks."""
 
     def __init__(self, session: Session, *, seed: int, banks: int, clients: int, think_ms: float) -> None:
-        self._session = session
+        super().__init__(session, seed, "transfers", clients, think_ms)
         accounts: dict[int, list[str]] = {}
         for key in session.choose_keys("account", banks):
             accounts.setdefault(session.partition(key), []).append(key)
@@ -81,8 +81,6 @@ class Transfers:
         self.banks = list(zip(*accounts.values(), strict=True))
         self._ledgers = {key: Ledger() for bank in self.banks for key in bank}
         self._seed = seed
-        self._randoms = randoms(seed, "transfers", clients)
-        self._think_s = think_ms / 1000
         self._counts: Counter[str] = Counter()
 
     async def setup(self) -> None:
@@ -93,9 +91,6 @@ class Transfers:
                 await put_with_retries(
                     self._session, key, {"balance": {"N": str(OPENING_BALANCE)}, "transfers": {"N": "0"}}
                 )
-
-    def clients(self) -> list[Coroutine[Any, Any, None]]:
-        return [self._run(number, rng) for number, rng in enumerate(self._randoms)]
 
     def acknowledged(self) -> dict[str, int]:
         """How many transfers each account has had by now at least."""
