@@ -36,7 +36,7 @@ def background_warnings(
         "regions": lambda report: warning_lines(region_problems(report), f"{TRIZONE} region list{option}"),
     }
 
-    def ask(name: str) -> list[str]:
+    def fetch_warnings(name: str) -> list[str]:
         try:
             return readers[name](api.post(name))
         except (NoResponse, Refused) as error:
@@ -44,7 +44,7 @@ def background_warnings(
 
     pool = ThreadPoolExecutor(len(readers))
     try:
-        return dict(zip(readers, pool.map(ask, readers), strict=True))
+        return dict(zip(readers, pool.map(fetch_warnings, readers), strict=True))
     finally:
         pool.shutdown(wait=False)
 
@@ -54,7 +54,7 @@ def access_warnings(settings: ClusterSettings, routers: Sequence[RouterSettings]
     if not (settings.security.access_file and routers):
         return []
 
-    def ask(router: RouterSettings) -> list[str]:
+    def fetch_warnings(router: RouterSettings) -> list[str]:
         try:
             report = ConsoleApi(settings, router, cluster_id, REPORT_TIMEOUT_S).post("access")
         except (NoResponse, Refused) as error:
@@ -64,4 +64,4 @@ def access_warnings(settings: ClusterSettings, routers: Sequence[RouterSettings]
         return ([refusal] if report["problem"] else []) + list(report.get("warnings", ()))
 
     with ThreadPoolExecutor(len(routers)) as pool:
-        return list(dict.fromkeys(line for lines in pool.map(ask, routers) for line in lines))
+        return list(dict.fromkeys(line for lines in pool.map(fetch_warnings, routers) for line in lines))

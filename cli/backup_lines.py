@@ -23,7 +23,7 @@ def local_time(time_ms: int | None) -> str:
     return f"{datetime.fromtimestamp(time_ms // 1000):%Y-%m-%d %H:%M:%S}" if time_ms else "-"
 
 
-def troubles(report: Json) -> list[list[str]]:
+def problem_lines(report: Json) -> list[list[str]]:
     """Damage, missing times and what waits: a group of lines for each of them that there is."""
     return [[printable(one.text) for one in group] for group in by_kind(backup_problems(report, local_time))]
 

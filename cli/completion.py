@@ -26,7 +26,7 @@ def data_folder(context: typer.Context) -> Path:
     return default_folder() if value is None else Path(value)
 
 
-def quietly(values: Callable[[typer.Context], Iterable[Any]]) -> Completer:
+def completer_for(values: Callable[[typer.Context], Iterable[Any]]) -> Completer:
     """Complete with those of `values` that begin with what was typed; with nothing when they cannot be known."""
 
     # typer tells by the parameters' types what to pass.
@@ -60,11 +60,11 @@ def _partitions(context: typer.Context) -> list[int]:
     ]
 
 
-complete_process = quietly(_process_names)
-complete_node = quietly(_node_ids)
-complete_router = quietly(lambda context: [router.id for router in _settings(context).routers])
-complete_az = quietly(lambda context: sorted(set(_settings(context).zones.values())))
-complete_partition = quietly(_partitions)
+complete_process = completer_for(_process_names)
+complete_node = completer_for(_node_ids)
+complete_router = completer_for(lambda context: [router.id for router in _settings(context).routers])
+complete_az = completer_for(lambda context: sorted(set(_settings(context).zones.values())))
+complete_partition = completer_for(_partitions)
 
 
 def _node_list(context: typer.Context, incomplete: str) -> list[str]:

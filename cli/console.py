@@ -36,10 +36,10 @@ def show(console: Console, thing: RenderableType = "", *, soft_wrap: bool | None
     try:
         console.print(thing, soft_wrap=soft_wrap)
     except (OSError, ValueError):
-        fall_silent(console)
+        discard_output(console)
 
 
-def fall_silent(console: Console) -> None:
+def discard_output(console: Console) -> None:
     """Write nothing more to this console, and let what is buffered go nowhere."""
     console.quiet = True
     # What is still in a buffer goes nowhere: the interpreter would try it again at its end and exit with 120.

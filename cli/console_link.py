@@ -16,23 +16,23 @@ from runtime.system.machine import SOCKET_TABLES
 from topology.settings.cluster import ClusterSettings
 
 # Whether a router can tell which user owns a connection. If so, it supplies the token itself.
-_KNOWS_USERS = bool(SOCKET_TABLES)
+_IDENTIFIES_USERS = bool(SOCKET_TABLES)
 
 
-def console_link(folder: ClusterFolder, *, is_terminal: bool, knows_users: bool = _KNOWS_USERS) -> str:
+def console_link(folder: ClusterFolder, *, is_terminal: bool, identifies_users: bool = _IDENTIFIES_USERS) -> str:
     """The address of the first router's console. For a terminal, it includes the fault token if the page needs that."""
     settings = folder.settings()
     link = settings.console_of(settings.routers[0])
     if is_terminal and not is_secured(settings):
-        link += token_part(folder, settings, "#", knows_users=knows_users)
+        link += token_part(folder, settings, "#", identifies_users=identifies_users)
     return link
 
 
 def token_part(
-    folder: ClusterFolder, settings: ClusterSettings, separator: str, *, knows_users: bool = _KNOWS_USERS
+    folder: ClusterFolder, settings: ClusterSettings, separator: str, *, identifies_users: bool = _IDENTIFIES_USERS
 ) -> str:
     """The part of a URL's fragment that carries the token, if one is needed. Browsers never send a fragment."""
-    if settings.fault_injection.enabled and not knows_users:
+    if settings.fault_injection.enabled and not identifies_users:
         with suppress(CommandError):
             return f"{separator}fault-token={quote(folder.fault_token())}"
     return ""

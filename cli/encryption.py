@@ -31,7 +31,7 @@ POLL_S = 0.3
 app = typer.Typer(no_args_is_help=True, help="Show which tables are encrypted, and rotate the root key.")
 
 
-def _ask(folder: ClusterFolder) -> EncryptionStatus:
+def _fetch_status(folder: ClusterFolder) -> EncryptionStatus:
     """Raises Unanswered."""
     settings, cluster_id = folder.settings(), folder.cluster_id()
     return query_encryption(settings, cluster_id, *query_cluster(settings, cluster_id))
@@ -51,7 +51,7 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
     """
     folder = ClusterFolder(data)
     try:
-        found = _ask(folder)
+        found = _fetch_status(folder)
     except NoResponse as error:
         hint = f"run `{folder.commands.status}`, or `{TRIZONE} doctor{folder.option}` for a stopped cluster"
         raise CommandError(printable(f"cannot get the status of encryption: {error}"), hint=hint) from error
@@ -146,7 +146,7 @@ def rotation_of(found: EncryptionStatus) -> Rotation:
 def _wait(folder: ClusterFolder) -> None:
     def poll() -> Rotation:
         try:
-            return rotation_of(_ask(folder))
+            return rotation_of(_fetch_status(folder))
         except NoResponse as error:
             return Rotation((), str(error))
 

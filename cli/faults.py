@@ -227,7 +227,7 @@ def slow_disk(
 
     Example: trizone fault slow-disk n1 --ms 100
     """
-    _machine(data, node, for_s, sync_delay_ms=ms)
+    _inject_on_node(data, node, for_s, sync_delay_ms=ms)
 
 
 @fault.command("fail-sync")
@@ -236,7 +236,7 @@ def fail_sync(node: NodeArgument, for_s: ForOption = DEFAULT_FOR_S, data: DataOp
 
     Example: trizone fault fail-sync n1
     """
-    _machine(data, node, for_s, sync_fails=True)
+    _inject_on_node(data, node, for_s, sync_fails=True)
 
 
 @fault.command("full-disk")
@@ -245,7 +245,7 @@ def full_disk(node: NodeArgument, for_s: ForOption = DEFAULT_FOR_S, data: DataOp
 
     Example: trizone fault full-disk n1
     """
-    _machine(data, node, for_s, disk_full=True)
+    _inject_on_node(data, node, for_s, disk_full=True)
 
 
 @fault.command()
@@ -263,7 +263,7 @@ def clock(
     Example: trizone fault clock n1 --offset-ms=-30000
     Example: trizone fault clock n1 --drift-ppm 50000
     """
-    _machine(data, node, for_s, clock_offset_ms=offset_ms, clock_drift_ppm=drift_ppm)
+    _inject_on_node(data, node, for_s, clock_offset_ms=offset_ms, clock_drift_ppm=drift_ppm)
 
 
 @fault.command()
@@ -276,7 +276,7 @@ def stall(
 
     Example: trizone fault stall n1 --ms 3000
     """
-    _machine(data, node, ms / 1000, stall_ms=ms)
+    _inject_on_node(data, node, ms / 1000, stall_ms=ms)
 
 
 @fault.command()
@@ -291,7 +291,7 @@ def pause(
 
     Example: trizone fault pause n1 --for 10
     """
-    _machine(data, node, for_s, pause_ms=round(for_s * 1000))
+    _inject_on_node(data, node, for_s, pause_ms=round(for_s * 1000))
 
 
 @fault.command()
@@ -305,7 +305,7 @@ def kill(node: NodeArgument, data: DataOption = DEFAULT_FOLDER) -> None:
     _Cluster(data).kill(node)
 
 
-def _machine(data: Path, node: str, for_s: float, **effects: Any) -> None:
+def _inject_on_node(data: Path, node: str, for_s: float, **effects: Any) -> None:
     cluster = _Cluster(data)
     cluster.apply({cluster.require_node(node): [machine_rule(for_s=for_s, **effects)]})
 

@@ -29,7 +29,7 @@ from testbed.histories.streams import check_saved_records
 
 history = typer.Typer(no_args_is_help=True, help="Check recorded histories of client requests and responses.")
 
-_SAID = {
+_STYLED_WORDS = {
     Verdict.LINEARIZABLE: "[green]holds[/green]",
     Verdict.VIOLATED: "[bold red]VIOLATED[/bold red]",
     Verdict.UNDECIDED: "[yellow]undecided[/yellow]",
@@ -95,7 +95,7 @@ def _checker(finding: CheckerFinding) -> dict[str, str]:
 
 
 def _show_finding(finding: CheckerFinding) -> None:
-    show(out, f"{_SAID[finding.verdict]}  {escape(finding.checker)}: {escape(finding.summary)}", soft_wrap=True)
+    show(out, f"{_STYLED_WORDS[finding.verdict]}  {escape(finding.checker)}: {escape(finding.summary)}", soft_wrap=True)
     if finding.details:
         show(out, Text(finding.details), soft_wrap=True)
 

@@ -20,41 +20,41 @@ from local.base.errors import EXIT_INTERRUPTED
 _IS_THE_COMMAND = os.path.basename(sys.argv[0] if hasattr(sys, "argv") and sys.argv else "") == "trizone"
 
 
-def _end(number: int, frame: FrameType | None) -> None:
+def _exit_now(number: int, frame: FrameType | None) -> None:
     """Not by an exception: an import would wrap it into another one, and the interpreter print a traceback."""
     del number, frame
     os._exit(EXIT_INTERRUPTED)
 
 
-def end_at_once() -> None:
+def exit_on_interrupt() -> None:
     """Nothing is under way that would have to be cleaned up."""
     handler = signal.getsignal(signal.SIGINT)
     if _IS_THE_COMMAND and handler in (interrupt, signal.default_int_handler):
-        signal.signal(signal.SIGINT, _end)
+        signal.signal(signal.SIGINT, _exit_now)
     elif handler is interrupt:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def raise_them() -> None:
+def raise_on_interrupt() -> None:
     """From now on Ctrl-C is KeyboardInterrupt: a command may have to clean up."""
-    if signal.getsignal(signal.SIGINT) in (_end, signal.default_int_handler):
+    if signal.getsignal(signal.SIGINT) in (_exit_now, signal.default_int_handler):
         if sys.unraisablehook is sys.__unraisablehook__:
             sys.unraisablehook = raise_again
         signal.signal(signal.SIGINT, interrupt)
 
 
 @contextmanager
-def ending_at_once() -> Iterator[None]:
+def exiting_on_interrupt() -> Iterator[None]:
     """Let Ctrl-C end the process immediately during the block, which imports a command and has nothing to clean up."""
     if not _IS_THE_COMMAND:
         yield
         return
-    end_at_once()
+    exit_on_interrupt()
     try:
         yield
     finally:
-        raise_them()
+        raise_on_interrupt()
 
 
 # Here, not by who imports this: not a moment is left without it.
-end_at_once()
+exit_on_interrupt()

@@ -58,7 +58,7 @@ def keys(
         if region and region not in regions:
             raise unknown_name("region", region, regions)
         folder = regions[region or next(iter(regions))]
-    report = _ask(folder, request, region_in(folder, region))
+    report = _fetch_report(folder, request, region_in(folder, region))
     if as_json:
         typer.echo(json.dumps(report, indent=2))
     else:
@@ -81,7 +81,7 @@ def _seconds(duration: str) -> int:
     return seconds
 
 
-def _ask(folder: ClusterFolder, request: Json, region: str) -> Json:
+def _fetch_report(folder: ClusterFolder, request: Json, region: str) -> Json:
     settings, cluster_id = folder.settings(), folder.cluster_id()
     try:
         # Routers save their counts only every few seconds, so the end of a load would be missing.

@@ -32,7 +32,7 @@ class Command(NamedTuple):
 
     def load(self) -> Any:
         """Import the command and build its parser."""
-        with interrupts.ending_at_once():
+        with interrupts.exiting_on_interrupt():
             target = pkgutil.resolve_name(self.target)
         if not gc.isenabled():
             # trizone_server.__main__ paused the collector for the imports. It need not scan their objects later either.
@@ -67,7 +67,7 @@ class LazyGroup(TyperGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if command := self._unloaded.pop(args[0], None):
             if command.starts_cluster and not ctx.resilient_parsing and "--help" not in args:
-                with interrupts.ending_at_once():
+                with interrupts.exiting_on_interrupt():
                     from local.forking.early import early_fork_server
                 ctx.obj = ctx.with_resource(early_fork_server())
             loaded = command.load()

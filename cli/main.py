@@ -188,7 +188,7 @@ def main() -> None:
 
 def run(command: Callable[[], object]) -> None:
     """Run a command line of this distribution: expected failures become texts, and the exit code tells them apart."""
-    interrupts.raise_them()
+    interrupts.raise_on_interrupt()
     try:
         command()
     except CommandError as error:
@@ -197,15 +197,15 @@ def run(command: Callable[[], object]) -> None:
         # Stopped as asked, but what the command was to do is not done.
         sys.exit(EXIT_INTERRUPTED)
     except BrokenPipeError:
-        from cli.console import fall_silent, out
+        from cli.console import discard_output, out
 
         # `trizone logs n1 | head`: the reader has seen enough.
-        fall_silent(out)
+        discard_output(out)
         sys.exit(EXIT_FAILED)
     except OSError as error:
         sys.exit(_report(explain(error)))
     finally:
-        interrupts.end_at_once()
+        interrupts.exit_on_interrupt()
 
 
 def _report(error: CommandError) -> int:

@@ -19,7 +19,7 @@ from runtime.json_type import Json
 from runtime.pages import Pages
 from runtime.spelling import did_you_mean
 
-ANSWER_S_MAX = 5.0
+REQUEST_TIMEOUT_S = 5.0
 NAMES_SHOWN_MAX = 10
 
 
@@ -49,7 +49,7 @@ def require_table(folder: ClusterFolder, region: str, table: str, exit_code: int
 
 
 def _connect(folder: ClusterFolder) -> ConsoleApi:
-    return best_api(folder.settings(), folder.cluster_id(), ANSWER_S_MAX)
+    return best_api(folder.settings(), folder.cluster_id(), REQUEST_TIMEOUT_S)
 
 
 def _local_regions(api: ConsoleApi) -> list[str]:

@@ -127,14 +127,14 @@ def request_split(
 
 def await_split(surveyor: Surveyor, started: Split, stops: StopRequests) -> None:
     """Raises CommandError or InterruptedByUser, neither of which cancels the split."""
-    status, has_told = surveyor.folder.commands.status, False
+    status, has_noted = surveyor.folder.commands.status, False
     hint = f"a planned split happens once that is resolved; see `{status}`"
     for state in until_complete(lambda: split_progress(surveyor.poll(), started), SystemClock.monotonic, hint):
         if state.is_complete:
             return
-        if state.waits_for_move and not has_told:
+        if state.waits_for_move and not has_noted:
             note(f"waiting until partition {started.parent} has finished moving")
-            has_told = True
+            has_noted = True
         wait_for_end([], POLL_S, stops.wake)
         if stops.take():
             note(f"stopped waiting; partition {started.parent} will still be split, and `{status}` shows the progress")

@@ -12,22 +12,22 @@ import sys
 from types import CodeType, FrameType
 
 _FRAGILE_PACKAGES = frozenset({"grpc", "threading", "concurrent", "queue", "importlib"})
-_LOOK_INTERVAL_S = 0.05
+_POLL_INTERVAL_S = 0.05
 # Found at one instruction so many times in a row, it waits. On a busy machine a slow call may be met twice.
-_LOOKS_OF_A_WAIT = 4
+_POLLS_UNTIL_BLOCKED = 4
 
 
 def interrupt(_number: int, frame: FrameType | None) -> None:
     """A signal handler that raises KeyboardInterrupt, now or as soon as that is safe."""
     if not _is_fragile(frame):
         _raise()
-    _hold_back()
+    _defer()
 
 
 def raise_again(unraisable: sys.UnraisableHookArgs) -> None:
     """For sys.unraisablehook: a KeyboardInterrupt that a finalizer has swallowed is raised behind it."""
     if issubclass(unraisable.exc_type, KeyboardInterrupt):
-        _hold_back()
+        _defer()
     else:
         sys.__unraisablehook__(unraisable)
 
@@ -41,26 +41,26 @@ def _is_fragile(frame: FrameType | None) -> bool:
     return False
 
 
-def _hold_back() -> None:
+def _defer() -> None:
     if sys.getprofile() is _raise_when_safe:
         return
     places: list[tuple[CodeType, int]] = []
 
-    def look(_number: int, frame: FrameType | None) -> None:
+    def poll(_number: int, frame: FrameType | None) -> None:
         if frame is None or sys.getprofile() is not _raise_when_safe:
             return
         place = (frame.f_code, frame.f_lasti)
         if place not in places or frame.f_globals is globals():
             places.clear()
         places.append(place)
-        if len(places) == _LOOKS_OF_A_WAIT:
+        if len(places) == _POLLS_UNTIL_BLOCKED:
             _raise()
-        signal.setitimer(signal.ITIMER_REAL, _LOOK_INTERVAL_S)
+        signal.setitimer(signal.ITIMER_REAL, _POLL_INTERVAL_S)
 
     # A profile function hears of every call and return, and only a signal reaches into a wait.
     sys.setprofile(_raise_when_safe)
-    signal.signal(signal.SIGALRM, look)
-    signal.setitimer(signal.ITIMER_REAL, _LOOK_INTERVAL_S)
+    signal.signal(signal.SIGALRM, poll)
+    signal.setitimer(signal.ITIMER_REAL, _POLL_INTERVAL_S)
 
 
 def _raise_when_safe(frame: FrameType, event: str, _argument: object) -> None:

@@ -47,8 +47,8 @@ def replica_delay(
     settings = folder.settings()
     with operator_for(folder) as operator:
         operator.tune(pb.REPLICA_DELAY_MS, value)
-    held_ms = settings.replication.replica_delay_ms if value is None else value
-    say(f"eventually consistent reads lag behind writes by at least {held_ms} ms" if held_ms else "no delay")
+    effective_ms = settings.replication.replica_delay_ms if value is None else value
+    say(f"eventually consistent reads lag behind writes by at least {effective_ms} ms" if effective_ms else "no delay")
 
 
 @index.command("wait")
@@ -80,8 +80,8 @@ def index_wait(
         )
     with operator_for(folder) as operator:
         operator.tune(pb.INDEX_WAIT_MS, value)
-    held_ms = settings.timeouts.index_wait_ms if value is None else value
-    say(f"writes wait at most {held_ms} ms for global index updates" if held_ms else "writes do not wait")
+    effective_ms = settings.timeouts.index_wait_ms if value is None else value
+    say(f"writes wait at most {effective_ms} ms for global index updates" if effective_ms else "writes do not wait")
 
 
 @index.command("delay")

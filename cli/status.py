@@ -57,17 +57,17 @@ from topology.status.problems import space_problems
 from wire.http2.client import TLS_ERROR
 from wire.tls import CertificateProblem
 
-Answers = tuple[list[NodeResponse], list[RouterResponse]]
+Responses = tuple[list[NodeResponse], list[RouterResponse]]
 
 # Longer than a leadership transfer usually takes.
 HAND_OVER_S = 0.2
 
 
-def _collected(folder: ClusterFolder, settings: ClusterSettings, answers: Answers) -> ClusterStatus:
+def _collect_status(folder: ClusterFolder, settings: ClusterSettings, responses: Responses) -> ClusterStatus:
     """The status according to the processes' responses. Notes the cluster's current nodes in the data directory."""
     pids = {record.name: record.pid for record in ProcessTable(folder.run_path).live(settings.zones)}
     cache_nodes = query_cache_nodes(settings.dax.nodes, folder.cluster_id(), operator_certificates(settings))
-    found = collect(settings, folder.cluster_id(), *answers, pids, cache_nodes)
+    found = collect(settings, folder.cluster_id(), *responses, pids, cache_nodes)
     if found.layout is not None:
         folder.record_layout(found.layout)
     # The nodes go by the first router in cluster.yaml, even if it was removed.
@@ -83,10 +83,10 @@ def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterSt
 
 
 def _encryption(
-    folder: ClusterFolder, settings: ClusterSettings, answers: Answers
+    folder: ClusterFolder, settings: ClusterSettings, responses: Responses
 ) -> tuple[Json, list[str], list[str]]:
     """What encryption adds to the JSON, the text and the warnings. Nothing, in a cluster that encrypts nothing."""
-    nodes, routers = answers
+    nodes, routers = responses
     if not (may_encrypt(settings, nodes) and any(router.takes_writes for router in routers)):
         return {}, [], []
     try:
@@ -113,15 +113,15 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
     documents = {}
     for region, folder in (regions or {"": root}).items():
         settings = folder.settings()
-        answers = query_cluster(settings, folder.cluster_id())
-        found = _collected(folder, settings, answers)
+        responses = query_cluster(settings, folder.cluster_id())
+        found = _collect_status(folder, settings, responses)
         if found.may_be_handing_over:
             wait_for_end([], HAND_OVER_S)
-            answers = query_cluster(settings, folder.cluster_id())
-            found = _collected(folder, settings, answers)
-        encryption, notes, key_warnings = _encryption(folder, settings, answers)
+            responses = query_cluster(settings, folder.cluster_id())
+            found = _collect_status(folder, settings, responses)
+        encryption, notes, key_warnings = _encryption(folder, settings, responses)
         by_report = _warnings(folder, settings, found)
-        statuses = [answer.status for answer in answers[0] if answer.status is not None]
+        statuses = [response.status for response in responses[0] if response.status is not None]
         warnings = [line for lines in by_report.values() for line in lines] + key_warnings
         warnings += [problem.text for problem in space_problems(statuses)]
         advice = advice_lines(found, settings.membership.replace_after_ms, folder.option)
@@ -207,9 +207,9 @@ def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
     # Dialled where it is bound, not by its name: it serves although its network may be cut off.
     if router is not None:
         own = router.model_copy(update={"http_host": router.bind_host})
-        _, (answer,) = query_cluster(settings.model_copy(update={"routers": (own,)}), folder.cluster_id())
-        if answer.reason:
-            raise CommandError(f"{name} is unhealthy: {answer.reason}", hint=f"{TRIZONE} status{folder.option}")
+        _, (response,) = query_cluster(settings.model_copy(update={"routers": (own,)}), folder.cluster_id())
+        if response.reason:
+            raise CommandError(f"{name} is unhealthy: {response.reason}", hint=f"{TRIZONE} status{folder.option}")
     elif cache_nodes:
         (cache,) = query_cache_nodes(cache_nodes, folder.cluster_id(), operator_certificates(settings))
         if cache.problem:
@@ -224,12 +224,12 @@ def _check_node(folder: ClusterFolder, settings: ClusterSettings, name: str) -> 
     cluster_id = folder.cluster_id()
     own = [node.model_copy(update={"host": node.bind_host}) for node in local_nodes(settings) if node.id == name]
     with NodeProbe(own, cluster_id, operator_certificates(settings)) as probe:
-        answers = probe.query()
-    if answers and answers[0].status is not None:
+        responses = probe.query()
+    if responses and responses[0].status is not None:
         return
     with NodeProbe(settings.nodes, cluster_id, operator_certificates(settings)) as probe:
-        answers = [*probe.query_members(), *answers]
-    found = collect(settings, cluster_id, answers, (), {})
+        responses = [*probe.query_members(), *responses]
+    found = collect(settings, cluster_id, responses, (), {})
     if found.layout is not None and name in found.layout.former_nodes:
         raise CommandError(f"{name} was removed from the cluster", hint=f"{TRIZONE} node list{folder.option}")
     node = next((node for node in found.nodes if node.id == name), None)
@@ -237,7 +237,7 @@ def _check_node(folder: ClusterFolder, settings: ClusterSettings, name: str) -> 
         known = [one.id for members in (found.nodes, found.routers, settings.dax.nodes) for one in members]
         raise unknown_name("process", name, known)
     if not node.up:
-        reason = {answer.node_id: answer.reason for answer in answers}[name]
+        reason = {response.node_id: response.reason for response in responses}[name]
         note = f"; it is {node.state} and holds no replicas" if node.retired else ""
         command = f"node remove {name}" if node.retired else "status"
         raise CommandError(f"{name} is unhealthy: {reason}{note}", hint=f"{TRIZONE} {command}{folder.option}")

@@ -17,7 +17,7 @@ from local.base.signals import StopRequests
 Write = Callable[[str], None]
 
 # A file gives no sign when it grows.
-LOOK_INTERVAL_S = 0.2
+POLL_INTERVAL_S = 0.2
 BLOCK_BYTES = 64 * 1024
 
 
@@ -53,7 +53,7 @@ def follow_file(path: Path, position: Position, write: Write, stops: StopRequest
     """Print what is added after `position` until a stop is requested."""
     while not stops.take():
         position = print_new(path, position, write)
-        wait_for_end([], LOOK_INTERVAL_S, stops.wake)
+        wait_for_end([], POLL_INTERVAL_S, stops.wake)
 
 
 def print_new(path: Path, position: Position, write: Write) -> Position:

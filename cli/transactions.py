@@ -27,7 +27,7 @@ from wire.transaction_reports import fetch_transactions
 ROWS_SHOWN = 20
 
 
-def look(settings: ClusterSettings, cluster_id: str) -> TransactionsView:
+def fetch_view(settings: ClusterSettings, cluster_id: str) -> TransactionsView:
     """Ask every node now."""
     with closing(node_channels(settings.nodes, operator_certificates(settings))) as channels:
         return view_of(fetch_transactions(channels, cluster_id, PROBE_TIMEOUT_S))
@@ -43,7 +43,7 @@ def transactions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False)
     """
     folder = ClusterFolder(data)
     settings = current_settings(folder)
-    found = look(settings, folder.cluster_id())
+    found = fetch_view(settings, folder.cluster_id())
     if len(found.silent) == len(settings.nodes):
         reasons = ", ".join(f"{node}: {reason}" for node, reason in found.silent.items())
         raise CommandError(f"no node is responding: {reasons}", hint=folder.commands.status)
@@ -73,7 +73,7 @@ def tables(found: TransactionsView) -> list[FittedTable]:
         )
         for one in found.open[:ROWS_SHOWN]:
             table.add_row(
-                one.id, _moment(one.began_at_ms), str(one.locked_ms), _list(one.partitions), _items(one), _state(one)
+                one.id, _time_text(one.began_at_ms), str(one.locked_ms), _list(one.partitions), _items(one), _state(one)
             )
         shown.append(table)
     if found.ended:
@@ -82,7 +82,7 @@ def tables(found: TransactionsView) -> list[FittedTable]:
         table = FittedTable(*columns, title=title, numbers=("locked (ms)",), wraps=("tables",), drops=("partitions",))
         for ended in found.ended[:ROWS_SHOWN]:
             names, where = escape(", ".join(ended.tables)), _list(ended.partitions)
-            table.add_row(ended.id, _moment(ended.ended_at_ms), ended.ending, names, str(ended.locked_ms), where)
+            table.add_row(ended.id, _time_text(ended.ended_at_ms), ended.ending, names, str(ended.locked_ms), where)
         shown.append(table)
     if found.contended:
         title = _title("items in conflict", len(found.contended))
@@ -115,5 +115,5 @@ def _list(numbers: tuple[int, ...]) -> str:
     return ", ".join(map(str, numbers))
 
 
-def _moment(wall_ms: int) -> str:
+def _time_text(wall_ms: int) -> str:
     return datetime.fromtimestamp(wall_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"

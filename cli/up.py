@@ -118,7 +118,7 @@ def up(
         hint = "only a cluster for tests has a control API"
         raise CommandError("--control-port requires --temporary", hint=hint, exit_code=EXIT_USAGE)
     with (
-        _temporary(context, options) if temporary else _lasting(context, ClusterFolder(data), options) as cluster,
+        _temporary(context, options) if temporary else _persistent(context, ClusterFolder(data), options) as cluster,
         _controlled(cluster.folder, control_port, detach=detach) if temporary else nullcontext(),
         _compiling(cluster.folder, options),
     ):
@@ -144,7 +144,9 @@ def _temporary(context: typer.Context, options: StartOptions) -> AbstractContext
     return temporary_cluster(options, say, forks=context.obj)
 
 
-def _lasting(context: typer.Context, folder: ClusterFolder, options: StartOptions) -> AbstractContextManager[Running]:
+def _persistent(
+    context: typer.Context, folder: ClusterFolder, options: StartOptions
+) -> AbstractContextManager[Running]:
     if options.partitions or options.durability:
         raise CommandError(
             "--partitions and --durability require --temporary",
@@ -235,7 +237,7 @@ def down(data: DataOption = DEFAULT_FOLDER) -> None:
     """
     folder = ClusterFolder(data)
     places: list[tuple[ClusterFolder, Echo]] = [(one, in_region(name, say)) for name, one in folder.regions().items()]
-    clusters = [(one, one.settings(), tell) for one, tell in places or [(folder, say)] if one.exists]
+    clusters = [(one, one.settings(), log) for one, log in places or [(folder, say)] if one.exists]
     if not clusters:
         say(f"nothing is running in {folder.path}: the directory contains no cluster; select another with --data")
         return
@@ -249,7 +251,7 @@ def down(data: DataOption = DEFAULT_FOLDER) -> None:
     with folder.lock(), StopRequests() as stops:
         stop_compiling(folder.path)
         stopped = sum(
-            Supervisor(one, settings, stops, tell, die_with_parent=False).stop_all() for one, settings, tell in clusters
+            Supervisor(one, settings, stops, log, die_with_parent=False).stop_all() for one, settings, log in clusters
         )
     if holder is None and stopped == 0:
         say(f"nothing is running in {folder.path}")
@@ -259,10 +261,10 @@ def _stop_supervisor(holder: ProcessRecord, clusters: list[ClusterSettings]) -> 
     """Let the foreground `up` stop its cluster itself, so that it ends in order too."""
     send(holder, signal.SIGTERM)
     # It stops routers and nodes one after the other, each within their drain time.
-    patience_s = sum(2 * settings.timeouts.drain_ms / 1000 + SUPERVISOR_MARGIN_S for settings in clusters)
-    if not wait_for_end([holder], patience_s):
+    timeout_s = sum(2 * settings.timeouts.drain_ms / 1000 + SUPERVISOR_MARGIN_S for settings in clusters)
+    if not wait_for_end([holder], timeout_s):
         raise CommandError(
-            f"`trizone up` (pid {holder.pid}) did not stop within {patience_s:g} s",
+            f"`trizone up` (pid {holder.pid}) did not stop within {timeout_s:g} s",
             hint=f"run `kill -9 {holder.pid}` to kill it and its processes",
         )
     say(f"trizone up (pid {holder.pid}) stopped its cluster")

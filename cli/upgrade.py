@@ -30,7 +30,7 @@ from topology.settings.certificates import operator_certificates
 
 # A node that was away for a few seconds has little to catch up with; one that lacks more is waited for as well.
 CATCH_UP_TIMEOUT_S = 600.0
-LOOK_INTERVAL_S = 0.2
+POLL_INTERVAL_S = 0.2
 # Under writes some replica always lacks what is on its way to it.
 LAG_ENTRIES_MAX = 500
 _SHOWN_MAX = 3
@@ -38,7 +38,7 @@ _SHOWN_MAX = 3
 upgrade = typer.Typer()
 
 
-def missing(status: ClusterStatus, lost: Collection[str] = (), *, with_cache_nodes: bool = False) -> list[str]:
+def restart_blockers(status: ClusterStatus, lost: Collection[str] = (), *, with_cache_nodes: bool = False) -> list[str]:
     """What keeps a further node from being stopped without harm. The cluster no longer relies on `lost` nodes."""
     found = [f"node {node.id} is not responding" for node in status.nodes if not node.up and node.id not in lost]
     for partition in status.partitions:
@@ -88,30 +88,30 @@ class RollingUpgrade:
                     hint=f"run `{TRIZONE} start {name}{self._folder_option}`, then retry",
                 )
         for name in nodes:
-            self._await_whole(f"timed out before restarting {name}")
+            self._await_healthy(f"timed out before restarting {name}")
             self._cluster.stop_one(name)
             self._cluster.start_one(name)
-        self._await_whole("timed out after restarting the last node")
+        self._await_healthy("timed out after restarting the last node")
         for name in self._cluster.router_names:
             self._cluster.replace_router(name)
         # The leader goes last, so that there is only one failover.
         for node in sorted(self._cluster.status().cache_nodes, key=lambda node: node.role == "leader"):
-            self._await_whole(f"timed out before restarting {node.id}", with_cache_nodes=True)
+            self._await_healthy(f"timed out before restarting {node.id}", with_cache_nodes=True)
             self._cluster.stop_one(node.id)
             self._cluster.start_one(node.id)
 
-    def _await_whole(self, when: str, *, with_cache_nodes: bool = False) -> None:
+    def _await_healthy(self, when: str, *, with_cache_nodes: bool = False) -> None:
         deadline = self._clock.monotonic() + CATCH_UP_TIMEOUT_S
-        told = False
-        while found := missing(self._cluster.status(), self._lost, with_cache_nodes=with_cache_nodes):
+        has_noted = False
+        while found := restart_blockers(self._cluster.status(), self._lost, with_cache_nodes=with_cache_nodes):
             if self._clock.monotonic() > deadline:
                 raise CommandError(
                     f"{when}: {', '.join(found[:_SHOWN_MAX])}", hint="retry when all replicas are up and have caught up"
                 )
-            if not told:
+            if not has_noted:
                 self._say(f"waiting: {found[0]}")
-                told = True
-            wait_for_end([], LOOK_INTERVAL_S, self._stops.wake)
+                has_noted = True
+            wait_for_end([], POLL_INTERVAL_S, self._stops.wake)
             if self._stops.take():
                 raise InterruptedByUser
 

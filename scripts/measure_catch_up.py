@@ -24,7 +24,7 @@ from chaos.load import make_table
 from chaos.runner import unhealthy_reason
 from chaos.targets.base import TargetError
 from chaos.targets.local import LocalTarget
-from cli.interrupts import raise_them
+from cli.interrupts import raise_on_interrupt
 from cli.safe_interrupt import interrupt
 from local.base.errors import EXIT_FAILED, CommandError
 from testbed.harness.connection import Lost, Pool, Unsent
@@ -132,7 +132,7 @@ def main(
     Example: python -m scripts.measure_catch_up --writes 1000000
     """
     # Else nothing below is cleaned up.
-    raise_them()
+    raise_on_interrupt()
     signal.signal(signal.SIGTERM, interrupt)
     try:
         written_s, answered_s, total_s, installing = measured(writes)

@@ -20,7 +20,7 @@ from runtime.json_type import Json
 from runtime.spelling import did_you_mean
 from runtime.texts import printable
 
-ANSWER_S_MAX = 60.0
+REQUEST_TIMEOUT_S = 60.0
 CHOICES_SHOWN_MAX = 10
 
 
@@ -70,7 +70,7 @@ class BackupOperator:
     ) -> Json:
         """Ask once. `hints` says what to do about a refusal, by words in its message; "" matches any."""
         try:
-            self._api = self._api or best_api(self.settings, self.folder.cluster_id(), ANSWER_S_MAX)
+            self._api = self._api or best_api(self.settings, self.folder.cluster_id(), REQUEST_TIMEOUT_S)
             return self._api.post(path, request, region)
         except Refused as error:
             fitting = (hint for words, hint in (hints or {}).items() if words in str(error))

@@ -12,11 +12,11 @@ from typing import Annotated
 
 import typer
 
-from cli.backup_lines import folder_lines, local_time, table_of, troubles
+from cli.backup_lines import folder_lines, local_time, problem_lines, table_of
 from cli.backups.admin import BackupOperator, find_backup, region_of, rows_of_table
 from cli.backups.listing import tables, window
 from cli.backups.names import check_name
-from cli.backups.options import ConfigOption, FromOption, NoWaitOption, RegionOption, TableArgument, tell
+from cli.backups.options import ConfigOption, FromOption, NoWaitOption, RegionOption, TableArgument, print_result
 from cli.backups.other_archive import OtherArchive
 from cli.backups.progress import follow
 from cli.backups.restore import restore
@@ -76,7 +76,7 @@ def create(
     line = f"backup {name} is {backup['status']}"
     if backup["status"] == "AVAILABLE":
         line += f": {counted(backup['items'], 'item')} as of {local_time(backup['moment_ms'])}"
-    tell(backup, line, as_json)
+    print_result(backup, line, as_json)
 
 
 @app.command("list")
@@ -96,11 +96,11 @@ def list_backups(
     if from_url is None:
         operator = BackupOperator(folder)
         report = operator.fresh_report()
-        warnings, is_harmed = folder_lines(report, operator.settings), False
+        warnings, is_damaged = folder_lines(report, operator.settings), False
     else:
         other = OtherArchive(from_url, folder, config)
         report = {"backups": other.backups}
-        warnings, is_harmed = [], bool(other.unreadable)
+        warnings, is_damaged = [], bool(other.unreadable)
     known = {table_of(one) for kind in ROW_KINDS for one in report.get(kind, ())}
     report |= {kind: [one for one in report.get(kind, ()) if table in ("", table_of(one))] for kind in ROW_KINDS}
     if as_json:
@@ -109,14 +109,14 @@ def list_backups(
         for one in shown:
             show(out, one)
             show(out)
-        for line in (line for lines in (*troubles(report), warnings) for line in lines):
+        for line in (line for lines in (*problem_lines(report), warnings) for line in lines):
             say(f"warning: {line}")
     elif table and known:
         say(printable(f"no backups of {table}{did_you_mean(table, known)}"))
     else:
         say(f"no backups; create one with `{TRIZONE} backup create TABLE{folder.option}`")
     if (
-        is_harmed
+        is_damaged
         or any(one["damage"] for one in report["backups"])
         or any(one["missing"] for one in report["recoveries"])
     ):
@@ -139,7 +139,7 @@ def delete(
     operator = BackupOperator(ClusterFolder(data))
     found = find_backup(operator.fresh_report()["backups"], backup, operator.list_command)
     operator.call("DeleteBackup", region_of(found), BackupArn=found["arn"])
-    tell(found | {"status": "DELETED"}, f"deleted backup {found['name']} of {table_of(found)}", as_json)
+    print_result(found | {"status": "DELETED"}, f"deleted backup {found['name']} of {table_of(found)}", as_json)
 
 
 @app.command()
@@ -175,7 +175,7 @@ def schedule(
     state = (
         "removed; its backups are kept" if is_off else f"set; next run at {local_time(row['next_ms'])}, keeping {keep}"
     )
-    tell(row, f"schedule {name!r} of {table} {state}", as_json)
+    print_result(row, f"schedule {name!r} of {table} {state}", as_json)
 
 
 @app.command()
@@ -197,7 +197,7 @@ def recovery(
     wanted = {"PointInTimeRecoveryEnabled": switch is Switch.ON, "RecoveryPeriodInDays": days}
     operator.call("UpdateContinuousBackups", region, TableName=table, PointInTimeRecoverySpecification=wanted)
     if switch is Switch.OFF:
-        tell({"is_on": False}, f"recovery of {table} is off", as_json)
+        print_result({"is_on": False}, f"recovery of {table} is off", as_json)
         return
     row = follow(
         operator,
@@ -205,7 +205,7 @@ def recovery(
         lambda report: rows_of_table(report["recoveries"], region, table),
         lambda one: no_wait or one["done"] >= 1,
     )
-    tell(
+    print_result(
         row | {"is_on": True},
         f"recovery of {table} is on with a {row['days']}-day window, starting at {window(row)[0]}",
         as_json,

@@ -60,7 +60,7 @@ def _table(title: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -
     return table
 
 
-def _place(row: Json) -> str:
+def _table_label(row: Json) -> str:
     return table_of(row) if region_of(row) == DEFAULT_REGION else f"{table_of(row)} ({region_of(row)})"
 
 
@@ -75,7 +75,7 @@ def _backup(one: Json) -> Sequence[str]:
     figures = f"{one['items']:,}", decimal(one["size_bytes"])
     return (
         one["name"],
-        _place(one),
+        _table_label(one),
         state,
         local_time(one["moment_ms"]),
         *figures,
@@ -86,12 +86,12 @@ def _backup(one: Json) -> Sequence[str]:
 
 def _recovery(one: Json) -> Sequence[str]:
     state = "has gaps" if one["missing"] else "on" if one["done"] >= 1 else f"copying {_percent(one)}"
-    return _place(one), state, *window(one), str(one["days"]), decimal(one["stored_bytes"])
+    return _table_label(one), state, *window(one), str(one["days"]), decimal(one["stored_bytes"])
 
 
 def _schedule(one: Json) -> Sequence[str]:
     times = local_time(one["next_ms"]), local_time(one["last_ms"])
-    return _place(one), one["name"], f"{one['cron']} ({one['timezone']})", str(one["keep"]), *times
+    return _table_label(one), one["name"], f"{one['cron']} ({one['timezone']})", str(one["keep"]), *times
 
 
 def _job(one: Json) -> Sequence[str]:
@@ -102,4 +102,4 @@ def _job(one: Json) -> Sequence[str]:
     else:
         state = _percent(one) if one["is_active"] else "done"
     times = local_time(one.get("started_ms")), local_time(one.get("ended_ms"))
-    return one["kind"], _place(one), *times, f"{one['items']:,}", state
+    return one["kind"], _table_label(one), *times, f"{one['items']:,}", state

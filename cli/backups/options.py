@@ -21,7 +21,7 @@ FromOption = Annotated[
 ConfigOption = Annotated[Path | None, typer.Option(help="A cluster.yaml with the `s3` settings to use for --from.")]
 
 
-def tell(row: Json, line: str, as_json: bool) -> None:
+def print_result(row: Json, line: str, as_json: bool) -> None:
     """The row for programs, or the line for people."""
     if as_json:
         typer.echo(json.dumps(row, indent=2))

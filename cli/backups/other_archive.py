@@ -33,7 +33,7 @@ _ROOT_KEY_HINT = f"set security.root_key_file or {VARIABLE} to the root key of t
 
 
 @contextmanager
-def _explained() -> Iterator[None]:
+def _as_command_errors() -> Iterator[None]:
     try:
         yield
     except (BadName, BucketMissing) as error:
@@ -84,7 +84,7 @@ class OtherArchive:
         self._key_problem = ""
         settings = _settings_of(folder, config)
         self._root_key = open_root_key(str(key_path(folder, settings)))
-        with _explained():
+        with _as_command_errors():
             self._store = open_store(url, settings.s3, Path())
             self._manifests = EncryptedArchive(self._store, self._root_key)
             for backup_id in backup_ids(self._store):
@@ -109,7 +109,7 @@ class OtherArchive:
         backup = find_backup(self.backups, given, "`backup list` with the same --from lists the available backups")
         return backup | {"arn": in_own_account(backup["arn"])}
 
-    def bring(self, backup: Json, operator: BackupOperator) -> None:
+    def copy_to_cluster(self, backup: Json, operator: BackupOperator) -> None:
         """Return when the cluster has the backup."""
         if 0 < backup["expires_ms"] <= SystemClock.wall_ms():
             raise CommandError(f"the backup expired at {local_time(backup['expires_ms'])}", hint="choose another one")
@@ -120,7 +120,7 @@ class OtherArchive:
         version = operator.post("encryption")["RootKeyId"] if known.get("is_encrypted") else None
         own = stores_of(operator.settings, operator.folder.path).archive
         try:
-            with _explained(), bar(f"copying {backup['name']}") as move:
+            with _as_command_errors(), bar(f"copying {backup['name']}") as move:
                 manifest = read_manifest(self._manifests, id_of(backup))
                 _copy_kms_key(manifest, self._store, own)
                 copy_backup(manifest, self._store, own, self._root_key, move, encrypt_with=version)

@@ -18,8 +18,8 @@ from runtime.clock import SystemClock
 from runtime.json_type import Json
 from runtime.texts import printable
 
-LOOK_S_MIN = 0.1
-LOOK_S_MAX = 1.0
+POLL_S_MIN = 0.1
+POLL_S_MAX = 1.0
 SILENCE_S_MAX = 30.0
 # A job that its router could not write is added by a worker, which may have to start first.
 ABSENCE_S_MAX = 15.0
@@ -38,22 +38,22 @@ def bar(title: str) -> Iterator[Callable[[float, float], None]]:
 
 
 def follow(
-    operator: BackupOperator, title: str, rows_of: Callable[[Json], list[Json]], is_over: Callable[[Json], bool]
+    operator: BackupOperator, title: str, rows_of: Callable[[Json], list[Json]], is_finished: Callable[[Json], bool]
 ) -> Json:
     """Show the row that `rows_of` finds in the cluster's report until it is over; that row. Raises CommandError."""
-    goes_on = f"the {title} continues in the cluster; `{operator.list_command}` shows its progress"
+    continues = f"the {title} continues in the cluster; `{operator.list_command}` shows its progress"
     began_s = SystemClock.monotonic()
     problem, seen_s = "", began_s
     try:
         note(f"{title} started")
         with bar(title) as move:
-            for rows in map(rows_of, _reports(operator, goes_on)):
+            for rows in map(rows_of, _reports(operator, continues)):
                 if not rows:
                     if SystemClock.monotonic() - seen_s > ABSENCE_S_MAX:
                         break
                     continue
                 row, seen_s = rows[0], SystemClock.monotonic()
-                if is_over(row):
+                if is_finished(row):
                     return row
                 move(row["done"], 1)
                 is_queued = row.get("is_queued") and seen_s - began_s > QUEUED_S_MIN
@@ -61,20 +61,20 @@ def follow(
                     problem = reason
                     note(f"waiting: {printable(problem)}")
     except KeyboardInterrupt:
-        note(goes_on)
+        note(continues)
         raise
     raise CommandError(f"the {title} was stopped or deleted before it finished", hint=operator.list_command)
 
 
-def _reports(operator: BackupOperator, goes_on: str) -> Iterator[Json]:
-    pause_s, heard_s = LOOK_S_MIN, SystemClock.monotonic()
+def _reports(operator: BackupOperator, continues: str) -> Iterator[Json]:
+    pause_s, responded_s = POLL_S_MIN, SystemClock.monotonic()
     while True:
         try:
             yield operator.report()
-            heard_s = SystemClock.monotonic()
+            responded_s = SystemClock.monotonic()
         except CommandError as error:
-            if SystemClock.monotonic() - heard_s > SILENCE_S_MAX:
-                raise CommandError(str(error), hint=f"{error.hint}; once it is available, {goes_on}") from error
+            if SystemClock.monotonic() - responded_s > SILENCE_S_MAX:
+                raise CommandError(str(error), hint=f"{error.hint}; once it is available, {continues}") from error
         # Progress is told to nobody: it has to be asked for.
         Event().wait(pause_s)
-        pause_s = min(LOOK_S_MAX, 1.2 * pause_s)
+        pause_s = min(POLL_S_MAX, 1.2 * pause_s)

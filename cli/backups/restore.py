@@ -13,7 +13,7 @@ from cli.backup_lines import local_time, table_of
 from cli.backups.admin import BackupOperator, find_backup, id_of, region_of, rows_of_table
 from cli.backups.listing import window
 from cli.backups.names import check_name
-from cli.backups.options import ConfigOption, FromOption, NoWaitOption, tell
+from cli.backups.options import ConfigOption, FromOption, NoWaitOption, print_result
 from cli.backups.other_archive import OtherArchive
 from cli.backups.progress import follow
 from cli.backups.times import parse_time
@@ -64,10 +64,10 @@ def restore(
     check_name("table", new_table)
     operator = BackupOperator(ClusterFolder(data))
     if at is not None:
-        found = _second(operator, source, at, region or DEFAULT_REGION)
+        found = _point_in_time_source(operator, source, at, region or DEFAULT_REGION)
     else:
         other = None if from_url is None else OtherArchive(from_url, operator.folder, config)
-        found = _backup(operator, source, other, region)
+        found = _backup_source(operator, source, other, region)
     earlier = {job["id"] for job in operator.report()["jobs"]}
 
     def own_job(report: Json) -> list[Json]:
@@ -82,10 +82,10 @@ def restore(
     if job["failure"]:
         raise CommandError(printable(f"the {title} failed: {job['failure']}"), hint=operator.list_command)
     state = "CREATING" if job["is_active"] else f"ACTIVE with {counted(job['items'], 'item')}"
-    tell(job, f"{new_table} is {state}: {found.title}", as_json)
+    print_result(job, f"{new_table} is {state}: {found.title}", as_json)
 
 
-def _second(operator: BackupOperator, table: str, at: str, region: str) -> _Source:
+def _point_in_time_source(operator: BackupOperator, table: str, at: str, region: str) -> _Source:
     try:
         time_ms = parse_time(at, SystemClock.wall_ms())
     except ValueError as error:
@@ -110,7 +110,7 @@ def _second(operator: BackupOperator, table: str, at: str, region: str) -> _Sour
     )
 
 
-def _backup(operator: BackupOperator, given: str, other: OtherArchive | None, region: str) -> _Source:
+def _backup_source(operator: BackupOperator, given: str, other: OtherArchive | None, region: str) -> _Source:
     if other is None:
         hint, tables = f"`{operator.list_command}` shows all backups", operator.table_names(region or DEFAULT_REGION)
         if given in tables:
@@ -120,6 +120,6 @@ def _backup(operator: BackupOperator, given: str, other: OtherArchive | None, re
         backup = find_backup(operator.fresh_report()["backups"], given, hint)
     else:
         backup = other.find(given)
-        other.bring(backup, operator)
+        other.copy_to_cluster(backup, operator)
     title = printable(f"{table_of(backup)} as of {local_time(backup['moment_ms'])}")
     return _Source(title, region or region_of(backup), "RestoreTableFromBackup", {"BackupArn": backup["arn"]}, {})

@@ -17,7 +17,7 @@ def parse_time(given: str, now_ms: int) -> int | None:
     if text == LATEST.upper():
         return None
     try:
-        moment = _last_such(text, now_ms) if re.match(r"\d\d?:", text) else datetime.fromisoformat(text)
+        moment = _latest_occurrence(text, now_ms) if re.match(r"\d\d?:", text) else datetime.fromisoformat(text)
         first_s, second_s = (moment.replace(fold=fold).timestamp() for fold in (0, 1))
     except (ValueError, OverflowError) as error:
         raise ValueError(f"invalid time {given!r}") from error
@@ -26,7 +26,7 @@ def parse_time(given: str, now_ms: int) -> int | None:
     return round(first_s * 1000)
 
 
-def _last_such(text: str, now_ms: int) -> datetime:
+def _latest_occurrence(text: str, now_ms: int) -> datetime:
     """Today's, or yesterday's if that is still to come."""
     of_day = time.fromisoformat(f"0{text}" if text[1] == ":" else text)
     today = datetime.combine(datetime.fromtimestamp(now_ms / 1000, of_day.tzinfo), of_day)

@@ -37,8 +37,8 @@ from chaos.targets.base import Target
 from chaos.targets.compose import ComposeTarget
 from chaos.targets.local import LocalTarget
 from chaos.targets.regions import RegionsTarget
-from cli.chaos.progress import Progress, move_table, total_table, verdict_table
-from cli.completion import quietly
+from cli.chaos.progress import ChaosDisplay, check_table, move_table, total_table
+from cli.completion import completer_for
 from cli.console import PIPE_COLUMNS
 from cli.options import JsonOption
 from cli.safe_interrupt import interrupt
@@ -73,15 +73,15 @@ def list_scenarios(as_json: JsonOption = False) -> None:
 
     Example: trizone chaos list
     """
-    stories = [scenarios.load_file(scenarios.FOLDER / f"{name}.yaml") for name in scenarios.names()]
+    built_in = [scenarios.load_file(scenarios.FOLDER / f"{name}.yaml") for name in scenarios.names()]
     kinds = {type_name_of(kind): (kind.__doc__ or "").strip().splitlines()[0] for kind in CLASSES}
     if as_json:
-        told = [{"name": one.name, "seconds": one.seconds, "about": one.about} for one in stories]
-        typer.echo(json.dumps({"scenarios": told, "faults": kinds}, indent=2))
+        rows = [{"name": one.name, "seconds": one.seconds, "about": one.about} for one in built_in]
+        typer.echo(json.dumps({"scenarios": rows, "faults": kinds}, indent=2))
         return
     headings = ("name", "seconds", "description")
     table = FittedTable(*headings, title="scenarios", numbers=("seconds",), wraps=("description",))
-    for found in stories:
+    for found in built_in:
         table.add_row(found.name, f"{found.seconds:g}", escape(found.about))
     out.print(table)
     faults = FittedTable("fault", "description", title="faults", wraps=("description",))
@@ -97,7 +97,7 @@ def run(
         typer.Argument(
             metavar="NAME|FILE",
             help="Name of a built-in scenario, or path of a scenario file.",
-            autocompletion=quietly(lambda _: scenarios.names()),
+            autocompletion=completer_for(lambda _: scenarios.names()),
         ),
     ],
     seed: Annotated[
@@ -109,7 +109,7 @@ def run(
         typer.Option(
             "--against",
             help="Type of cluster to start: local (processes) or compose (containers).",
-            autocompletion=quietly(lambda _: _targets()),
+            autocompletion=completer_for(lambda _: _targets()),
         ),
     ] = "local",
     report: Annotated[
@@ -134,7 +134,7 @@ def run(
         raise CommandError(
             f"unknown target {against!r}", hint=f"use one of: {', '.join(_targets())}", exit_code=EXIT_USAGE
         )
-    _require_fitting(scenario, what, against)
+    _require_supported_target(scenario, what, against)
     scenario = _with_security(scenario, what, against, secure=secure)
     moment = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
     folder = report or REPORTS / f"{scenario.name}-{chosen}-{moment}"
@@ -143,7 +143,7 @@ def run(
     command = f"{TRIZONE} chaos run {shlex.quote(what)} --seed {chosen}{elsewhere}{' --secure' if secure else ''}"
     work = Path(tempfile.mkdtemp(prefix="trizone-chaos-"))
     try:
-        found = play(scenario, chosen, make(work, scenario), folder, command, quiet=as_json)
+        found = run_with_display(scenario, chosen, make(work, scenario), folder, command, quiet=as_json)
     except KeyboardInterrupt:
         _show_interrupted(folder)
         raise typer.Exit(EXIT_INTERRUPTED) from None
@@ -188,12 +188,12 @@ def show_report(
         raise typer.Exit(EXIT_FAILED)
 
 
-def play(
+def run_with_display(
     scenario: Scenario, seed: int, target: Target, folder: Path, command: str, *, quiet: bool = False
 ) -> RunResult:
     """One run with its display."""
     raise_open_files(OPEN_FILES_WANTED)
-    progress = Progress(out, quiet=quiet)
+    progress = ChaosDisplay(out, quiet=quiet)
     rules = FaultServiceClients(target) if scenario.needs_injection else None
     one = Run(scenario, seed, target, folder, command=command, rules=rules, on_event=progress.event)
     if not quiet:
@@ -212,7 +212,7 @@ def play(
 def _show(found: RunResult, folder: Path) -> None:
     if found.moves:
         out.print(move_table(found))
-    out.print(verdict_table(found))
+    out.print(check_table(found))
     out.print(total_table(found))
     for text, count in sorted(found.errors.items(), key=lambda entry: -entry[1])[:8]:
         out.print(f"  {count:6} {escape(text)}")
@@ -258,7 +258,7 @@ def _scenario(what: str) -> Scenario:
         raise CommandError(str(error), hint="fix the errors listed above", exit_code=EXIT_USAGE) from error
 
 
-def _require_fitting(scenario: Scenario, what: str, against: str) -> None:
+def _require_supported_target(scenario: Scenario, what: str, against: str) -> None:
     """Raises CommandError (usage) when the scenario cannot be run against this target."""
     if scenario.needs_containers and against == LocalTarget.kind:
         hint = f"{TRIZONE} chaos run {shlex.quote(what)} --against {ComposeTarget.kind}"
@@ -303,7 +303,7 @@ def _targets(*, secure: bool = False) -> dict[str, Callable[[Path, Scenario], Ta
     """What --against may name."""
     return {
         LocalTarget.kind: partial(_local_target, secure=secure),
-        ComposeTarget.kind: lambda folder, scenario: ComposeTarget(folder, settings=settings_of(scenario), say=_say),
+        ComposeTarget.kind: lambda folder, scenario: ComposeTarget(folder, settings=settings_of(scenario), say=_note),
     }
 
 
@@ -316,7 +316,7 @@ def _local_target(folder: Path, scenario: Scenario, *, secure: bool = False) -> 
     return LocalTarget(folder, settings=settings, secure=secure)
 
 
-def _say(text: str) -> None:
+def _note(text: str) -> None:
     # Not to standard output: that may be JSON.
     err.print(escape(text), soft_wrap=True)
 

@@ -17,12 +17,12 @@ from chaos.runner import RunProgress
 from local.base.text_tables import FittedTable
 from testbed.histories.percentiles import percentile
 
-LOOK_BACK_S = 2.0
+WINDOW_S = 2.0
 REFRESHES_PER_S = 4
 COLOURS = {"fault": "red", "heal": "green", "error": "bold red", "process": "yellow", "move": "cyan", "split": "cyan"}
 
 
-class Progress:
+class ChaosDisplay:
     def __init__(self, console: Console, *, quiet: bool = False) -> None:
         self._console = console
         self._quiet = quiet
@@ -59,14 +59,14 @@ class Progress:
             return Text(live.phase)
         figures = ("per s", "errors", "p50 ms", "p99 ms")
         table = FittedTable("", *figures, numbers=figures, lines=False)
-        recent = _recent(live.log.operations, now_s - LOOK_BACK_S)
+        recent = _recent(live.log.operations, now_s - WINDOW_S)
         for kind in KINDS:
             own = [operation for operation in recent if operation.kind == kind]
             times = sorted((one.ended_s - one.began_s) * 1000 for one in own if one.outcome is CallOutcome.OK)
             errors = sum(one.outcome is not CallOutcome.OK for one in own)
             table.add_row(
                 kind,
-                f"{len(own) / LOOK_BACK_S:.0f}",
+                f"{len(own) / WINDOW_S:.0f}",
                 f"[red]{errors}[/]" if errors else "0",
                 f"{percentile(times, 0.5):.1f}",
                 f"{percentile(times, 0.99):.1f}",
@@ -84,7 +84,7 @@ def _recent(operations: list[Operation], since_s: float) -> list[Operation]:
     return found
 
 
-def verdict_table(result: RunResult) -> FittedTable:
+def check_table(result: RunResult) -> FittedTable:
     """Verdicts and expectations, a line each."""
     title = f"{result.scenario}, seed {result.seed}"
     table = FittedTable("", "check", "expected", "found", title=title, wraps=("check", "found"), drops=("expected",))

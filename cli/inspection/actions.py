@@ -27,7 +27,7 @@ class Action:
         return word
 
 
-def moment(hybrid_time: int) -> str:
+def time_text(hybrid_time: int) -> str:
     """The wall time of a hybrid one, in UTC."""
     try:
         return datetime.fromtimestamp((hybrid_time >> 16) / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError
 
-from cli.inspection.reading import Gap, Salvage
+from cli.inspection.reading import Gap, SalvageReader
 from cli.inspection.replicas import Entry, Location, read_applied, read_location, read_log
 from cli.inspection.transactions import read_transactions
 from node.storage import keyspace
@@ -57,7 +57,7 @@ class Comparison:
         return not (self.differences or self.entries or self.unknown)
 
 
-class _Written:
+class _UnappliedWrites:
     """What log entries write: rows, and everything under ids that they drop."""
 
     def __init__(self, tables_of_streams: Mapping[bytes, bytes]) -> None:
@@ -100,7 +100,7 @@ class _Written:
             for write in vote.writes:
                 self.keys.update(keyspace.item_key(row.index_id, row.key) for row in write.local_writes)
 
-    def holds(self, key: bytes) -> bool:
+    def may_differ(self, key: bytes) -> bool:
         """Whether the row may differ for it. The machine's own records change with any entry."""
         table = key[: len(keyspace.OWN_RECORDS)]
         # Under the id of a stream lie versions, and each changes with its item.
@@ -109,12 +109,12 @@ class _Written:
         return table == keyspace.OWN_RECORDS or table in self.dropped or item_key in self.keys or has_moved
 
 
-def furthest(stores: Mapping[str, Salvage], partition: int) -> str:
+def most_advanced(stores: Mapping[str, SalvageReader], partition: int) -> str:
     """The node whose replica is applied furthest."""
     return max(stores, key=lambda name: read_applied(stores[name], partition).applied_index)
 
 
-def compare(reference: Salvage, other: Salvage, partition: int) -> Comparison:
+def compare(reference: SalvageReader, other: SalvageReader, partition: int) -> Comparison:
     """Compare with `reference`, which is applied at least as far as `other`."""
     newest = read_applied(reference, partition).applied_index
     applied = read_applied(other, partition).applied_index
@@ -123,7 +123,7 @@ def compare(reference: Salvage, other: Salvage, partition: int) -> Comparison:
         # Neither rows that are missing nor how far it is applied say anything then.
         found.unknown.append("data lost to the store damage reported above")
     found.entries = _different_entries(reference, other, partition, applied)
-    written: _Written | None = None
+    written: _UnappliedWrites | None = None
     if applied < newest:
         written = _written_between(reference, other, partition, applied, newest)
         if written is None:
@@ -142,7 +142,7 @@ def compare(reference: Salvage, other: Salvage, partition: int) -> Comparison:
     return found
 
 
-def _different_entries(reference: Salvage, other: Salvage, partition: int, applied: int) -> list[int]:
+def _different_entries(reference: SalvageReader, other: SalvageReader, partition: int, applied: int) -> list[int]:
     """Applied entries are committed: there is one for each index."""
     known = {one.index: (one.term, hash(one.command)) for one in _entries(reference, partition, applied)}
     return [
@@ -152,13 +152,15 @@ def _different_entries(reference: Salvage, other: Salvage, partition: int, appli
     ]
 
 
-def _entries(store: Salvage, partition: int, last: int) -> Iterable[Entry]:
+def _entries(store: SalvageReader, partition: int, last: int) -> Iterable[Entry]:
     return (one for one in read_log(store, partition, 0, last) if isinstance(one, Entry))
 
 
-def _written_between(store: Salvage, other: Salvage, partition: int, applied: int, newest: int) -> _Written | None:
+def _written_between(
+    store: SalvageReader, other: SalvageReader, partition: int, applied: int, newest: int
+) -> _UnappliedWrites | None:
     """What the entries write that `store` has applied and `other` has not; None when one of them is missing."""
-    written = _Written(dict(_tables_of_streams(store, partition)))
+    written = _UnappliedWrites(dict(_tables_of_streams(store, partition)))
     for row in read_transactions(other, partition):
         if not isinstance(row, str):
             written.vote(row.vote)
@@ -175,18 +177,18 @@ def _written_between(store: Salvage, other: Salvage, partition: int, applied: in
     return written if expected == newest + 1 else None
 
 
-def _tables_of_streams(store: Salvage, partition: int) -> Iterator[tuple[bytes, bytes]]:
+def _tables_of_streams(store: SalvageReader, partition: int) -> Iterator[tuple[bytes, bytes]]:
     """The id of each stream and of its table, as keys begin with them."""
     prefix = keyspace.prefix(partition, read_applied(store, partition).generation)
     start, end = prefix + keyspace.stream_row_key(0, 0), prefix + keyspace.stream_row_key(1, 0)
-    for one in store.scan_on(Family.HISTORY, start, end):
+    for one in store.scan_with_gaps(Family.HISTORY, start, end):
         if not isinstance(one, Gap):
             with suppress(DecodeError):
                 table_id = data_pb2.StreamShards.FromString(one[1]).table_id
                 yield keyspace.item_key(keyspace.last_number(one[0]), b""), keyspace.item_key(table_id, b"")
 
 
-def _rows(store: Salvage, partition: int, family: Family, found: Comparison) -> Iterator[tuple[bytes, bytes]]:
+def _rows(store: SalvageReader, partition: int, family: Family, found: Comparison) -> Iterator[tuple[bytes, bytes]]:
     """Rows by logical key; what cannot be read is noted."""
     for one in _stored_rows(store, read_location(store, partition), family):
         if isinstance(one, Gap):
@@ -199,31 +201,31 @@ def _rows(store: Salvage, partition: int, family: Family, found: Comparison) -> 
             yield one[0][keyspace.PREFIX_BYTES :], one[1]
 
 
-def _stored_rows(store: Salvage, location: Location, family: Family) -> Iterator[tuple[bytes, bytes] | Gap]:
+def _stored_rows(store: SalvageReader, location: Location, family: Family) -> Iterator[tuple[bytes, bytes] | Gap]:
     """A replica's pairs in one column family, in the order of their logical keys."""
     prefix, end = location.prefix, keyspace.after(location.prefix)
     if family is Family.HISTORY or (location.rows_prefix == prefix and not location.first_hash):
-        yield from store.scan_on(family, prefix, end)
+        yield from store.scan_with_gaps(family, prefix, end)
         return
     section_of = tables_section if family is Family.DATA else tokens_section
     own, shared = section_of(prefix), section_of(location.rows_prefix)
     if family is Family.DATA:
-        yield from store.scan_on(family, prefix, own.start)
-    for one in store.scan_on(family, shared.start, shared.end):
+        yield from store.scan_with_gaps(family, prefix, own.start)
+    for one in store.scan_with_gaps(family, shared.start, shared.end):
         if isinstance(one, Gap) or location.has(one[0][shared.head_bytes :]):
             yield one
     if family is Family.OUTBOX:
-        yield from store.scan_on(family, own.end, end)
+        yield from store.scan_with_gaps(family, own.end, end)
 
 
 def _compare_rows(
     rows: Iterator[tuple[bytes, bytes]],
     other_rows: Iterator[tuple[bytes, bytes]],
-    written: _Written | None,
+    written: _UnappliedWrites | None,
     found: Comparison,
 ) -> None:
     for key, value, other_value in _merged(rows, other_rows):
-        if written is not None and written.holds(key):
+        if written is not None and written.may_differ(key):
             found.ahead += 1
             continue
         if any(after < key and (before is None or key < before) for after, before in found.damaged):

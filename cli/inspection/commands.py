@@ -16,10 +16,10 @@ from typing import Annotated, Any
 import orjson
 import typer
 
-from cli.completion import complete_partition, data_folder, quietly
+from cli.completion import complete_partition, completer_for, data_folder
 from cli.console import note, out, say, show
 from cli.inspection import agreement
-from cli.inspection.actions import moment
+from cli.inspection.actions import time_text
 from cli.inspection.comparisons import comparison_document, comparison_lines
 from cli.inspection.entries import actions_of
 from cli.inspection.group import FolderFirstGroup
@@ -32,10 +32,10 @@ from cli.inspection.listings import (
     replica_table,
 )
 from cli.inspection.names import Names
-from cli.inspection.reading import Salvage
+from cli.inspection.reading import SalvageReader
 from cli.inspection.replicas import Entry, Missing, partitions_in, read_applied, read_log, read_replica
 from cli.inspection.rows import Row, ids_of, read_rows
-from cli.inspection.stores import holders, names_for, node_folders, opened, unheard
+from cli.inspection.stores import ignore_damage, names_for, node_folders, open_node_store, open_replica_stores
 from cli.inspection.transactions import read_transactions, transaction_document, transaction_line
 from cli.options import DataOption, JsonOption
 from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
@@ -55,7 +55,7 @@ def _tables(context: typer.Context) -> Iterable[str]:
     # Of the first node that has the catalog: the arguments are not known while an option is being typed.
     data = data_folder(context)
     for name in node_folders(data):
-        with opened(data, name, tell=unheard) as view:
+        with open_node_store(data, name, on_damage=ignore_damage) as view:
             names = names_for(data, view)
         if names.catalog.version:
             return [table.name for table in names.tables()]
@@ -63,7 +63,7 @@ def _tables(context: typer.Context) -> Iterable[str]:
 
 
 def _partitions(context: typer.Context) -> Iterable[int]:
-    with opened(data_folder(context), context.params["name"], tell=unheard) as view:
+    with open_node_store(data_folder(context), context.params["name"], on_damage=ignore_damage) as view:
         return partitions_in(view)
 
 
@@ -72,13 +72,16 @@ NodeArgument = Annotated[
     typer.Argument(
         metavar="NODE",
         help="Node name, such as n1, or a set-aside directory listed by `trizone inspect nodes`.",
-        autocompletion=quietly(lambda context: node_folders(data_folder(context))),
+        autocompletion=completer_for(lambda context: node_folders(data_folder(context))),
     ),
 ]
 PartitionArgument = Annotated[
     int,
     typer.Argument(
-        metavar="PARTITION", min=0, help="Partition number (0 is the catalog).", autocompletion=quietly(_partitions)
+        metavar="PARTITION",
+        min=0,
+        help="Partition number (0 is the catalog).",
+        autocompletion=completer_for(_partitions),
     ),
 ]
 
@@ -106,7 +109,7 @@ def partitions(name: NodeArgument, data: DataOption = DEFAULT_FOLDER, as_json: J
 
     Example: trizone inspect partitions n1
     """
-    with opened(data, name) as view:
+    with open_node_store(data, name) as view:
         found = [replica_document(read_replica(view, partition)) for partition in partitions_in(view)]
     if as_json:
         _print(found, indent=True)
@@ -136,7 +139,7 @@ def log(
     Example: trizone inspect log n1 3 --last 20
     Example: trizone inspect log n1 3 --from 100 --to 120 --json
     """
-    with opened(data, name) as view:
+    with open_node_store(data, name) as view:
         _require(view, data, name, partition)
         names, applied = names_for(data, view), read_applied(view, partition).applied_index
         entries: Iterable[Entry | Missing] = read_log(view, partition, first, to)
@@ -154,7 +157,7 @@ def log(
 
 def _show_entry(entry: Entry, names: Names, *, is_applied: bool, as_json: bool) -> None:
     hybrid_time, actions = actions_of(entry.command, entry.index, names)
-    time = moment(hybrid_time) if hybrid_time else None
+    time = time_text(hybrid_time) if hybrid_time else None
     if as_json:
         known = {"index": entry.index, "term": entry.term, "time": time, "applied": is_applied}
         _print(known | {"actions": [action.fields for action in actions]})
@@ -173,7 +176,7 @@ def items(
         typer.Option(
             "--table",
             help="Table name, or TABLE/INDEX for a global index (default: all tables).",
-            autocompletion=quietly(_tables),
+            autocompletion=completer_for(_tables),
         ),
     ] = "",
     limit: Annotated[
@@ -186,7 +189,7 @@ def items(
 
     Example: trizone inspect items n1 3 --table Music --limit 10
     """
-    with opened(data, name) as view:
+    with open_node_store(data, name) as view:
         _require(view, data, name, partition)
         names = names_for(data, view)
         wanted = ids_of(names, table)
@@ -221,7 +224,7 @@ def transactions(
 
     Example: trizone inspect transactions n1 3
     """
-    with opened(data, name) as view:
+    with open_node_store(data, name) as view:
         _require(view, data, name, partition)
         names = names_for(data, view)
         rows = list(read_transactions(view, partition))
@@ -243,7 +246,7 @@ def catalog(name: NodeArgument, data: DataOption = DEFAULT_FOLDER, as_json: Json
 
     Example: trizone inspect catalog n1
     """
-    with opened(data, name) as view:
+    with open_node_store(data, name) as view:
         _require(view, data, name, 0)
         names = names_for(data, view)
     if as_json:
@@ -272,14 +275,14 @@ def compare(
     Example: trizone inspect compare 3
     """
     with ExitStack() as views:
-        stores = holders(data, partition, views)
+        stores = open_replica_stores(data, partition, views)
         if len(stores) < 2:
             where = f"only {next(iter(stores))} holds" if stores else "no node in this data directory holds"
             raise CommandError(
                 f"{where} a replica of partition {partition}",
                 hint=f"{TRIZONE} inspect nodes{ClusterFolder(data).option}",
             )
-        reference = agreement.furthest(stores, partition)
+        reference = agreement.most_advanced(stores, partition)
         names = names_for(data, stores[reference])
         found = {
             name: agreement.compare(stores[reference], store, partition)
@@ -298,7 +301,7 @@ def compare(
     _fail_if(not all(one.agrees for one in found.values()))
 
 
-def _require(view: Salvage, data: Path, name: str, partition: int) -> None:
+def _require(view: SalvageReader, data: Path, name: str, partition: int) -> None:
     """Raises CommandError when a node has no replica of a partition."""
     known = partitions_in(view)
     if partition not in known:

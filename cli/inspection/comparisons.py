@@ -28,7 +28,7 @@ def comparison_document(name: str, found: Comparison, names: Names) -> dict[str,
         "different_entries": found.entries,
         "different_rows": [
             {
-                "row": _place(one, names),
+                "row": _row_text(one, names),
                 "reference_bytes": None if one.value is None else len(one.value),
                 "bytes": None if one.other_value is None else len(one.other_value),
             }
@@ -47,7 +47,7 @@ def comparison_lines(reference: str, name: str, found: Comparison, names: Names)
     for index in found.entries[:DIFFERENCES_SHOWN]:
         yield f"  log entry {index} differs"
     for one in found.differences[:DIFFERENCES_SHOWN]:
-        yield f"  {_place(one, names)}: {_size(reference, one.value)}, {_size(name, one.other_value)}"
+        yield f"  {_row_text(one, names)}: {_size(reference, one.value)}, {_size(name, one.other_value)}"
     left = len(found.entries[DIFFERENCES_SHOWN:]) + len(found.differences[DIFFERENCES_SHOWN:])
     if left:
         yield f"  and {left} more; use --json to list them"
@@ -57,7 +57,7 @@ def _size(name: str, value: bytes | None) -> str:
     return f"{name} has no such row" if value is None else f"{name} has {len(value)} bytes"
 
 
-def _place(one: Difference, names: Names) -> str:
+def _row_text(one: Difference, names: Names) -> str:
     table, key = one.key[:_TABLE_BYTES], one.key[_TABLE_BYTES:]
     if table == OWN_RECORDS:
         return f"state machine record {key!r}"

@@ -10,9 +10,9 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
-from cli.inspection.findings import Finding, good, problem, warning
+from cli.inspection.findings import DoctorFinding, good, problem, warning
 from cli.inspection.listings import node_document
-from cli.inspection.stores import is_evidence, node_folders
+from cli.inspection.stores import is_set_aside, node_folders
 from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
 from local.base.processes import ProcessTable
@@ -25,7 +25,7 @@ from topology.settings.dax import CacheNodeSettings
 _Member = NodeSettings | RouterSettings | CacheNodeSettings
 
 
-def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
+def check_folder(folder: ClusterFolder) -> Iterator[DoctorFinding]:
     """Settings, id, lock, pid files, owner, and the data of each node."""
     settings, settings_problem = None, ""
     try:
@@ -35,7 +35,7 @@ def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
         yield good("settings", f"{folder.settings_path} is valid: {counted(len(settings.nodes), 'node')}")
     except CommandError as error:
         settings_problem = str(error)
-        yield _told("settings", error)
+        yield _problem_from("settings", error)
     cluster_id = ""
     try:
         cluster_id = folder.cluster_id()
@@ -43,7 +43,7 @@ def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
     except CommandError as error:
         # The id includes the account, so damaged settings would be reported twice.
         if str(error) != settings_problem:
-            yield _told("cluster id", error)
+            yield _problem_from("cluster id", error)
     holder = folder.supervisor()
     if holder is not None:
         yield good("lock", f"held by `trizone up` (pid {holder.pid}), which supervises this cluster")
@@ -60,14 +60,14 @@ def check_folder(folder: ClusterFolder) -> Iterator[Finding]:
                 continue
             yield from data_findings(node_document(name, path), cluster_id, folder.option, folder.up_option)
     except CommandError as error:
-        yield _told("data", error)
+        yield _problem_from("data", error)
 
 
-def _told(about: str, error: CommandError) -> Finding:
+def _problem_from(about: str, error: CommandError) -> DoctorFinding:
     return problem(about, str(error), error.hint or "repair the file, or restore it from a copy of the data directory")
 
 
-def pid_finding(folder: ClusterFolder, settings: ClusterSettings) -> Finding:
+def pid_finding(folder: ClusterFolder, settings: ClusterSettings) -> DoctorFinding:
     """Who runs, and whose pid file tells of a process that ended by itself."""
     live = {record.name for record in ProcessTable(folder.run_path).live(settings.zones)}
     ended = [name for name in settings.zones if name not in live and (folder.run_path / f"{name}.pid").exists()]
@@ -80,7 +80,7 @@ def pid_finding(folder: ClusterFolder, settings: ClusterSettings) -> Finding:
     return good("processes", f"running: {', '.join(sorted(live))}" if live else "none running")
 
 
-def owner_finding(path: Path) -> Finding:
+def owner_finding(path: Path) -> DoctorFinding:
     """Whether this user may work with every file, and others cannot read them."""
     foreign = [file for file in (path, *path.rglob("*")) if not os.access(file, os.R_OK | os.W_OK)]
     if foreign:
@@ -96,11 +96,13 @@ def owner_finding(path: Path) -> Finding:
     return good("owner", "the current user can read and write all files, and the directory is not world-accessible")
 
 
-def data_findings(node: Mapping[str, object], cluster_id: str, option: str, up_option: str = "") -> Iterator[Finding]:
+def data_findings(
+    node: Mapping[str, object], cluster_id: str, option: str, up_option: str = ""
+) -> Iterator[DoctorFinding]:
     """The data of one node, as cli.inspection.listings.node_document tells of it."""
     name = str(node["name"])
     about, size = f"data of {name}", f"{int(str(node['bytes'])) / 1e6:.1f} MB"
-    if is_evidence(name):
+    if is_set_aside(name):
         yield warning(
             about, f"{size}, set aside and not used by any node", "delete the directory if you do not need it"
         )
@@ -139,7 +141,7 @@ def port_finding(
     *,
     is_new: bool,
     option: str,
-) -> Finding:
+) -> DoctorFinding:
     """Whether every process that does not run can have its ports; `is_new`: no folder remembers them yet."""
     members: list[_Member] = [*settings.nodes, *settings.routers, *settings.dax.nodes]
     busy = [

@@ -19,7 +19,7 @@ from rich.markup import escape
 from cli.console import out, say, show
 from cli.inspection.condition import check_folder, port_finding
 from cli.inspection.encryption import check_encryption
-from cli.inspection.findings import Finding, Level, good
+from cli.inspection.findings import DoctorFinding, Level, good
 from cli.inspection.installation import check_installation
 from cli.inspection.machine import check_machine
 from cli.inspection.security import check_security
@@ -36,7 +36,7 @@ from topology.settings.cluster import ClusterSettings
 _COLOURS = {Level.OK: "green", Level.WARNING: "yellow", Level.PROBLEM: "bold red"}
 _ABOUT_WIDTH = 12
 # Of a cluster that nobody has described yet.
-NODES_USUAL = 3
+DEFAULT_NODE_COUNT = 3
 
 
 def doctor(
@@ -75,11 +75,11 @@ def doctor(
         raise typer.Exit(EXIT_FAILED)
 
 
-def _check(folder: ClusterFolder, config: Path) -> Iterator[Finding]:
+def _check(folder: ClusterFolder, config: Path) -> Iterator[DoctorFinding]:
     folder.require_one_cluster()
     yield from check_installation()
     settings = _settings(folder, config)
-    nodes = len(settings.nodes) if settings else NODES_USUAL
+    nodes = len(settings.nodes) if settings else DEFAULT_NODE_COUNT
     yield from check_machine(folder.path, nodes, usable_cores(), SystemClock())
     if settings is not None:
         running = frozenset(record.name for record in ProcessTable(folder.run_path).live(settings.zones))
@@ -104,7 +104,7 @@ def _settings(folder: ClusterFolder, config: Path) -> ClusterSettings | None:
         return None
 
 
-def _show(finding: Finding) -> None:
+def _show(finding: DoctorFinding) -> None:
     word = f"[{_COLOURS[finding.level]}]{finding.level.value:<8}[/]"
     show(out, f"{word} {escape(finding.about):<{_ABOUT_WIDTH}} {escape(finding.text)}", soft_wrap=True)
     if finding.advice:

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from cli.inspection.findings import Finding, good, problem, warning
+from cli.inspection.findings import DoctorFinding, good, problem, warning
 from cli.inspection.security import is_open_to_others
-from cli.inspection.stores import is_evidence, newest_catalog, node_folders, opened, unheard
+from cli.inspection.stores import ignore_damage, is_set_aside, newest_catalog, node_folders, open_node_store
 from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
 from local.clients.console_api import NoResponse
@@ -40,7 +40,7 @@ _ADVICE = {
 }
 
 
-def check_encryption(folder: ClusterFolder, settings: ClusterSettings) -> Iterator[Finding]:
+def check_encryption(folder: ClusterFolder, settings: ClusterSettings) -> Iterator[DoctorFinding]:
     """`settings` are those of the directory, or those that it will be started with."""
     has_stores = bool(encrypted_stores(folder, settings))
     status = _status(folder, settings) if folder.exists else None
@@ -82,11 +82,11 @@ def _status(folder: ClusterFolder, settings: ClusterSettings) -> EncryptionStatu
     return None
 
 
-def _store_findings(folder: ClusterFolder, settings: ClusterSettings) -> Iterator[Finding]:
+def _store_findings(folder: ClusterFolder, settings: ClusterSettings) -> Iterator[DoctorFinding]:
     """Stopped nodes whose own key file is missing or was altered."""
     for node in local_nodes(settings):
         try:
-            with opened(folder.path, node.id, tell=unheard):
+            with open_node_store(folder.path, node.id, on_damage=ignore_damage):
                 pass
         except CannotDecrypt as error:
             yield problem(_TABLES, str(error), error.hint)
@@ -94,7 +94,7 @@ def _store_findings(folder: ClusterFolder, settings: ClusterSettings) -> Iterato
             continue  # it is running, or the check of the data directory has reported it
 
 
-def key_finding(path: Path, version: str) -> Finding:
+def key_finding(path: Path, version: str) -> DoctorFinding:
     """Whether the file has the cluster's `version`, if that is known, and who can read it."""
     try:
         versions = open_root_key(str(path)).versions()
@@ -107,7 +107,7 @@ def key_finding(path: Path, version: str) -> Finding:
     return good(_KEY, f"{path} is valid, and other users cannot read it; keep a copy in a safe place")
 
 
-def table_findings(status: EncryptionStatus, option: str) -> Iterator[Finding]:
+def table_findings(status: EncryptionStatus, option: str) -> Iterator[DoctorFinding]:
     """The encrypted tables, and what keeps them from serving or from becoming encrypted."""
     for line in table_lines(status):
         yield good(_TABLES, line)
@@ -123,14 +123,14 @@ def table_findings(status: EncryptionStatus, option: str) -> Iterator[Finding]:
             yield problem(_TABLES, printable(one.text), _ADVICE.get(one.kind, _SAME_FILE))
 
 
-def _leftovers(folder: ClusterFolder) -> Iterator[Finding]:
+def _leftovers(folder: ClusterFolder) -> Iterator[DoctorFinding]:
     """Files that no node rewrites."""
     found: list[Path] = []
     # The check of the data directory reports it if there are no stores, or if the members cannot be read.
     with suppress(CommandError):
         removed = folder.members().removed_nodes
         for name, store in node_folders(folder.path).items():
-            found += [store] if is_evidence(name) or name in removed else [log.parent for log in kept_logs(store)[:1]]
+            found += [store] if is_set_aside(name) or name in removed else [log.parent for log in kept_logs(store)[:1]]
     for path in found:
         text = f"{path} is no longer in use, and may hold plaintext from before the encryption"
         yield warning("plaintext", text, "delete the directory if you do not need it")

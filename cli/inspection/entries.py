@@ -24,7 +24,7 @@ from runtime.plurals import counted
 from wire import catalog_pb2, log_pb2
 
 # What a catalog command is told by, beside its name; the rest is in the JSON.
-_TOLD = (
+_SUMMARY_FIELDS = (
     *("region", "partition", "target_replicas", "replicas", "index_delay_ms", "tunable", "value", "state"),
     *("root_key_id", "encrypts_all", "nodes_without_key", "parent", "child"),
 )
@@ -145,7 +145,7 @@ def _catalog_action(command: catalog_pb2.CatalogCommand, names: Names) -> Action
     about = [fields["name"]] if "name" in fields else []
     if not about and "table_id" in fields:
         about = [names.of(int(fields["table_id"]))]
-    for name in _TOLD:
+    for name in _SUMMARY_FIELDS:
         value = fields.get(name)
         if value is not None:
             about.append(f"{name}={','.join(value) if isinstance(value, list) else value}")

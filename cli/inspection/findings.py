@@ -19,23 +19,23 @@ class Level(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class DoctorFinding:
     level: Level
     about: str
     text: str
     advice: str = ""
 
 
-def good(about: str, text: str) -> Finding:
+def good(about: str, text: str) -> DoctorFinding:
     """All is well with this."""
-    return Finding(Level.OK, about, text)
+    return DoctorFinding(Level.OK, about, text)
 
 
-def warning(about: str, text: str, advice: str) -> Finding:
+def warning(about: str, text: str, advice: str) -> DoctorFinding:
     """It works, and should be mended."""
-    return Finding(Level.WARNING, about, text, advice)
+    return DoctorFinding(Level.WARNING, about, text, advice)
 
 
-def problem(about: str, text: str, advice: str) -> Finding:
+def problem(about: str, text: str, advice: str) -> DoctorFinding:
     """It must be mended."""
-    return Finding(Level.PROBLEM, about, text, advice)
+    return DoctorFinding(Level.PROBLEM, about, text, advice)

@@ -13,10 +13,10 @@ from typing import Any
 from typer.core import TyperGroup
 
 # What is shown of a folder that is all somebody names.
-_FIRST_LOOK = "nodes"
+_DEFAULT_COMMAND = "nodes"
 
 
-def folder_behind(arguments: Sequence[str], commands: Container[str]) -> list[str]:
+def move_folder_to_option(arguments: Sequence[str], commands: Container[str]) -> list[str]:
     """The same line with a folder in front put behind its command, where it is an option."""
     rest = list(arguments[1:] if arguments[:1] == ["--data"] else arguments)
     if not rest or rest[0] in commands or rest[0].startswith("-"):
@@ -24,7 +24,7 @@ def folder_behind(arguments: Sequence[str], commands: Container[str]) -> list[st
     folder, *called = rest
     if called and called[0] in commands:
         return [called[0], "--data", folder, *called[1:]]
-    return [_FIRST_LOOK, "--data", folder] if not called and Path(folder).is_dir() else list(arguments)
+    return [_DEFAULT_COMMAND, "--data", folder] if not called and Path(folder).is_dir() else list(arguments)
 
 
 class FolderFirstGroup(TyperGroup):
@@ -32,5 +32,5 @@ class FolderFirstGroup(TyperGroup):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """As any group does, once the folder is where its option is read."""
-        parsed: list[str] = super().parse_args(ctx, folder_behind(args, self.commands))
+        parsed: list[str] = super().parse_args(ctx, move_folder_to_option(args, self.commands))
         return parsed

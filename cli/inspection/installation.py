@@ -16,18 +16,18 @@ from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
-from cli.inspection.findings import Finding, good, problem, warning
+from cli.inspection.findings import DoctorFinding, good, problem, warning
 from replication.raft.engine import RaftInvariantBroken, check_engine
 
 DISTRIBUTION = "trizone-server"
 LOCK = Path(__file__).parents[2] / "requirements.lock"
-_AGAIN = (
+_REINSTALL = (
     "reinstall with `make clean setup` in the source directory,"
     " or with `pip install --force-reinstall --constraint requirements.lock`"
 )
 
 
-def check_installation() -> Iterator[Finding]:
+def check_installation() -> Iterator[DoctorFinding]:
     """Interpreter, packages, engine."""
     yield python_finding(sys.version_info[:3], is_optimised(sysconfig.get_config_vars()))
     installed: dict[str, str] = {
@@ -40,7 +40,7 @@ def check_installation() -> Iterator[Finding]:
         check_engine()
         yield good("engine", f"pysyncobj {installed.get('pysyncobj')} is the version that Trizone was tested with")
     except RaftInvariantBroken as error:
-        yield problem("engine", str(error), _AGAIN)
+        yield problem("engine", str(error), _REINSTALL)
 
 
 def is_optimised(variables: Mapping[str, object]) -> bool:
@@ -55,7 +55,7 @@ def is_optimised(variables: Mapping[str, object]) -> bool:
     return is_profiled and not variables.get("Py_DEBUG")
 
 
-def python_finding(version: tuple[int, ...], optimised: bool) -> Finding:
+def python_finding(version: tuple[int, ...], optimised: bool) -> DoctorFinding:
     """The interpreter that runs this command, and so every process of a cluster that it starts."""
     text = f"Python {'.'.join(map(str, version))} ({sys.executable})"
     if not (3, 11) <= version[:2] < (3, 15):
@@ -79,19 +79,19 @@ def allowed_versions(lines: Iterable[str]) -> dict[str, SpecifierSet]:
     return found
 
 
-def package_finding(requirements: Iterable[str], lock: Iterable[str], installed: Mapping[str, str]) -> Finding:
+def package_finding(requirements: Iterable[str], lock: Iterable[str], installed: Mapping[str, str]) -> DoctorFinding:
     """Whether the installed versions meet the requirements, and which ones differ from the lock file."""
     needed, pins = allowed_versions(requirements), allowed_versions(lock)
     missing = [name for name in needed if name not in installed]
     if missing:
-        return problem("packages", f"not installed: {', '.join(missing)}", _AGAIN)
+        return problem("packages", f"not installed: {', '.join(missing)}", _REINSTALL)
     wrong = [
         f"{name} {installed[name]} instead of {allowed}"
         for name, allowed in needed.items()
         if not allowed.contains(installed[name], prereleases=True)
     ]
     if wrong:
-        return problem("packages", f"wrong versions installed: {', '.join(wrong)}", _AGAIN)
+        return problem("packages", f"wrong versions installed: {', '.join(wrong)}", _REINSTALL)
     other = [f"{name} {installed[name]}" for name in needed if name in pins and installed[name] not in pins[name]]
     differences = f"; these differ from requirements.lock: {', '.join(other)}" if other else ""
     return good("packages", f"all versions are supported{differences}")

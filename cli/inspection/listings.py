@@ -11,12 +11,12 @@ from typing import Any
 
 from rich.markup import escape
 
-from cli.inspection.actions import moment
+from cli.inspection.actions import time_text
 from cli.inspection.entries import document
 from cli.inspection.names import Names
-from cli.inspection.reading import Salvage
+from cli.inspection.reading import SalvageReader
 from cli.inspection.replicas import Replica, partitions_in
-from cli.inspection.stores import is_evidence
+from cli.inspection.stores import is_set_aside
 from local.base.text_tables import FittedTable
 from local.security.root_key import is_encrypted
 from node.storage.damaged_store import must_rebuild, noted_damage
@@ -32,7 +32,7 @@ def node_document(name: str, folder: Path) -> dict[str, Any]:
     pid = lock_holder(folder)
     found: dict[str, Any] = {
         "name": name,
-        "state": "running" if pid is not None else "set aside" if is_evidence(name) else "stopped",
+        "state": "running" if pid is not None else "set aside" if is_set_aside(name) else "stopped",
         "bytes": sum(file.stat().st_size for file in folder.rglob("*") if file.is_file()),
         "findings": [],
     }
@@ -49,7 +49,7 @@ def node_document(name: str, folder: Path) -> dict[str, Any]:
     except StoreError as error:
         found["findings"].append(str(error))
         return found
-    store = Salvage(view, view.findings, found["findings"].append)
+    store = SalvageReader(view, view.findings, found["findings"].append)
     try:
         found |= identity_in(store) or {}
         found["partitions"] = partitions_in(store)
@@ -90,7 +90,7 @@ def replica_document(replica: Replica) -> dict[str, Any]:
         "last_index": replica.last_index,
         "last_term": replica.last_term,
         "applied_index": replica.applied.applied_index,
-        "applied_time": moment(replica.applied.hybrid_time) if replica.applied.hybrid_time else None,
+        "applied_time": time_text(replica.applied.hybrid_time) if replica.applied.hybrid_time else None,
         "log_bytes": replica.log_bytes,
         "damage": replica.damage,
     }

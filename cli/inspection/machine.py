@@ -15,7 +15,7 @@ from pathlib import Path
 
 import psutil
 
-from cli.inspection.findings import Finding, good, problem, warning
+from cli.inspection.findings import DoctorFinding, good, problem, warning
 from runtime.clock import Clock
 from runtime.system.files import sync_file
 from runtime.system.machine import is_clock_synchronised
@@ -33,7 +33,7 @@ _MEMORY = ("tmpfs", "ramfs")
 _NETWORK = ("nfs", "nfs4", "cifs", "smb3", "fuse.sshfs", "9p", "smbfs", "afpfs", "webdav")
 
 
-def check_machine(data: Path, nodes: int, cores: int, clock: Clock) -> Iterator[Finding]:
+def check_machine(data: Path, nodes: int, cores: int, clock: Clock) -> Iterator[DoctorFinding]:
     """Limits, cores and clock of the machine; space, speed and kind of the disk that `data` is or would be on."""
     yield open_files_finding(resource.getrlimit(resource.RLIMIT_NOFILE)[1])
     yield cores_finding(cores, nodes)
@@ -46,7 +46,7 @@ def check_machine(data: Path, nodes: int, cores: int, clock: Clock) -> Iterator[
     yield _sync_finding(place, clock)
 
 
-def open_files_finding(limit: int) -> Finding:
+def open_files_finding(limit: int) -> DoctorFinding:
     """How many files and connections a process may have open at most: nodes and routers raise their soft limit."""
     text = "no limit" if limit == resource.RLIM_INFINITY else f"hard limit of {limit} per process"
     advice = f"raise this user's hard limit to {OPEN_FILES_WANTED} (check it with `ulimit -Hn`)"
@@ -57,7 +57,7 @@ def open_files_finding(limit: int) -> Finding:
     return warning("open files", f"{text}; enough for a small cluster, but not for many clients", advice)
 
 
-def cores_finding(cores: int, nodes: int) -> Finding:
+def cores_finding(cores: int, nodes: int) -> DoctorFinding:
     """Whether each node has a core to itself."""
     text = f"{cores} available for {nodes} nodes"
     if cores >= nodes:
@@ -67,7 +67,7 @@ def cores_finding(cores: int, nodes: int) -> Finding:
     )
 
 
-def _clock_finding() -> Finding:
+def _clock_finding() -> DoctorFinding:
     is_synchronised = is_clock_synchronised()
     if is_synchronised is None:
         return good("clock", "synchronisation can only be checked on Linux")
@@ -81,7 +81,7 @@ def _clock_finding() -> Finding:
     return good("clock", "synchronised")
 
 
-def space_finding(place: Path, free_bytes: int) -> Finding:
+def space_finding(place: Path, free_bytes: int) -> DoctorFinding:
     """Whether there is room for data."""
     text = f"{free_bytes / 1000**3:.1f} GB free in {place}"
     advice = "free some space, or move the data to another disk and use --data DIR; a node exits when its disk is full"
@@ -98,7 +98,7 @@ def _file_system(place: Path) -> str:
     return next((mounts[folder] for folder in (place, *place.parents) if folder in mounts), "")
 
 
-def file_system_finding(place: Path, kind: str) -> Finding:
+def file_system_finding(place: Path, kind: str) -> DoctorFinding:
     """Whether what is written stays, and can be locked and synced."""
     text = f"{place} is on {kind or 'an unknown file system'}"
     if kind in _MEMORY:
@@ -112,7 +112,7 @@ def file_system_finding(place: Path, kind: str) -> Finding:
     return good("file system", text)
 
 
-def _sync_finding(place: Path, clock: Clock) -> Finding:
+def _sync_finding(place: Path, clock: Clock) -> DoctorFinding:
     try:
         with tempfile.TemporaryFile(dir=place) as file:
             times_ms = []
@@ -128,7 +128,7 @@ def _sync_finding(place: Path, clock: Clock) -> Finding:
     return sync_finding(statistics.median(times_ms), max(times_ms))
 
 
-def sync_finding(median_ms: float, longest_ms: float) -> Finding:
+def sync_finding(median_ms: float, longest_ms: float) -> DoctorFinding:
     """How long a write waits for the disk at least."""
     text = f"fsync takes {median_ms:.2f} ms (median of {SYNCS}, maximum {longest_ms:.1f} ms)"
     if median_ms > SYNC_SLOW_MS:

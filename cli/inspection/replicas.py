@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from google.protobuf.message import DecodeError
 
-from cli.inspection.reading import Gap, Salvage
+from cli.inspection.reading import Gap, SalvageReader
 from node.machine.generation import ranges_around
 from node.storage import keyspace
 from node.storage.shared_prefixes import stored_prefixes
@@ -106,7 +106,7 @@ class Location:
         return key >= self.first_hash and not (self.end and key >= self.end)
 
 
-def partitions_in(store: Salvage) -> list[int]:
+def partitions_in(store: SalvageReader) -> list[int]:
     """The groups that this store knows: those here and those that left; by their rows, should their records be lost."""
     known = retired_in(store)
     try:
@@ -123,7 +123,7 @@ def partitions_in(store: Salvage) -> list[int]:
     return sorted(known)
 
 
-def retired_in(store: Salvage) -> set[int]:
+def retired_in(store: SalvageReader) -> set[int]:
     """The groups that left this node."""
     try:
         return retired_groups(store)
@@ -132,18 +132,18 @@ def retired_in(store: Salvage) -> set[int]:
         return set()
 
 
-def read_replica(store: Salvage, partition: int) -> Replica:
+def read_replica(store: SalvageReader, partition: int) -> Replica:
     """Everything but the items."""
     found = Replica(partition)
     found.is_gone = partition in retired_in(store)
     nothing: tuple[int, str | None] = (0, None)
-    found.term, found.vote = _told(
+    found.term, found.vote = _read_or_default(
         found, nothing, lambda: decode_hard_state(store.get(Family.META, hard_state_key(partition)), partition)
     )
-    found.members = _told(found, None, lambda: read_membership(store, partition))
-    found.is_rebuilding = _told(found, False, lambda: read_mark(store, partition) is not None)
+    found.members = _read_or_default(found, None, lambda: read_membership(store, partition))
+    found.is_rebuilding = _read_or_default(found, False, lambda: read_mark(store, partition) is not None)
     found.applied = read_applied(store, partition)
-    found.base_index, found.last_term = _told(found, FIRST_POSITION, lambda: read_base(store, partition))
+    found.base_index, found.last_term = _read_or_default(found, FIRST_POSITION, lambda: read_base(store, partition))
     found.last_index = found.base_index
     for one in read_log(store, partition):
         if isinstance(one, Missing):
@@ -153,25 +153,25 @@ def read_replica(store: Salvage, partition: int) -> Replica:
         found.log_bytes += len(one.command)
         found.last_index, found.last_term = one.index, one.term
         if one.command[:1] == bytes((MEMBERSHIP,)):
-            found.members = _told(found, found.members, partial(from_entry, one.command[1:], one.index))
+            found.members = _read_or_default(found, found.members, partial(from_entry, one.command[1:], one.index))
     return found
 
 
-def _told(found: Replica, otherwise: _Read, read: Callable[[], _Read]) -> _Read:
+def _read_or_default(found: Replica, default: _Read, read: Callable[[], _Read]) -> _Read:
     """What `read` gives; when a record is damaged, that is noted instead."""
     try:
         return read()
     except (JournalCorrupt, UnreadableMark, DecodeError, ValueError) as error:
         found.damage.append(str(error))
-        return otherwise
+        return default
 
 
-def read_base(store: Salvage, partition: int) -> tuple[int, int]:
+def read_base(store: SalvageReader, partition: int) -> tuple[int, int]:
     """Index and term of the entry before the first one that is kept. Raises JournalCorrupt."""
     return decode_base(store.get(Family.META, base_key(partition)), partition)
 
 
-def read_applied(store: Salvage, partition: int) -> keyspace.Applied:
+def read_applied(store: SalvageReader, partition: int) -> keyspace.Applied:
     """How far the state is. Without the record that says so: index 0, and the generation whose rows are there."""
     record = store.get(Family.META, keyspace.applied_key(partition))
     try:
@@ -191,7 +191,7 @@ def read_applied(store: Salvage, partition: int) -> keyspace.Applied:
     return keyspace.Applied(0, 0, int.from_bytes(row[0][4 : keyspace.PREFIX_BYTES], "big"))
 
 
-def read_location(store: Salvage, partition: int) -> Location:
+def read_location(store: SalvageReader, partition: int) -> Location:
     prefix = keyspace.prefix(partition, read_applied(store, partition).generation)
     shared = stored_prefixes(store).get(partition)
     if shared is None:
@@ -204,7 +204,9 @@ def read_location(store: Salvage, partition: int) -> Location:
     return Location(prefix, shared, lineage.first_hash, lineage.end)
 
 
-def read_log(store: Salvage, partition: int, first: int = 0, last: int | None = None) -> Iterator[Entry | Missing]:
+def read_log(
+    store: SalvageReader, partition: int, first: int = 0, last: int | None = None
+) -> Iterator[Entry | Missing]:
     """The entries from `first` to `last`, and what is missing between them."""
     try:
         first = max(first, read_base(store, partition)[0] + 1)
@@ -214,7 +216,7 @@ def read_log(store: Salvage, partition: int, first: int = 0, last: int | None = 
         expected = 0
     end = log_range(partition)[1] if last is None else LOG_KEY.pack(partition, last + 1)
     reason = "not found in the store"
-    for one in store.scan_on(Family.LOG, LOG_KEY.pack(partition, first), end):
+    for one in store.scan_with_gaps(Family.LOG, LOG_KEY.pack(partition, first), end):
         if isinstance(one, Gap):
             reason = one.reason
             if one.before is None:
@@ -232,7 +234,7 @@ def read_log(store: Salvage, partition: int, first: int = 0, last: int | None = 
             yield Missing(index, index, str(error))
 
 
-def read_catalog(store: Salvage) -> catalog_pb2.Catalog | None:
+def read_catalog(store: SalvageReader) -> catalog_pb2.Catalog | None:
     """The catalog as this node has it; None when it holds no replica of it."""
     prefix = keyspace.prefix(CATALOG_PARTITION, read_applied(store, CATALOG_PARTITION).generation)
     record = store.get(Family.DATA, prefix + keyspace.CATALOG)

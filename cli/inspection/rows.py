@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import orjson
 
 from cli.inspection.names import Names
-from cli.inspection.reading import Gap, Salvage
+from cli.inspection.reading import Gap, SalvageReader
 from cli.inspection.replicas import read_location
 from dynamo.records import record_json, record_size
 from dynamo.values import Item
@@ -30,11 +30,11 @@ class Row:
     size_bytes: int
 
 
-def read_rows(store: Salvage, partition: int, table_id: int) -> Iterator[Row | str]:
+def read_rows(store: SalvageReader, partition: int, table_id: int) -> Iterator[Row | str]:
     """The rows under the id of a table or a global index, in the order of their keys; a text for what is damaged."""
     location = read_location(store, partition)
     head = location.rows_prefix + keyspace.item_key(table_id, b"")
-    for one in store.scan_on(Family.DATA, *span(head, location.first_hash, location.end)):
+    for one in store.scan_with_gaps(Family.DATA, *span(head, location.first_hash, location.end)):
         if isinstance(one, Gap):
             yield f"cannot read {'some' if one.before else 'the remaining'} rows: {one.reason}"
             continue

@@ -11,7 +11,7 @@ import stat
 from collections.abc import Iterator
 from pathlib import Path
 
-from cli.inspection.findings import Finding, good, problem, warning
+from cli.inspection.findings import DoctorFinding, good, problem, warning
 from local.base.errors import CommandError
 from local.base.invocation import TRIZONE
 from local.security.certificate_report import Entry, report
@@ -26,13 +26,13 @@ _ACCESS = "access"
 _TLS = "certificates"
 
 
-def check_security(settings: ClusterSettings, option: str) -> Iterator[Finding]:
+def check_security(settings: ClusterSettings, option: str) -> Iterator[DoctorFinding]:
     """`option` is the `--data` option for hints."""
     security = settings.security
     secure = f"stop the cluster, and start it with `{TRIZONE} up --secure{option}`"
     if security.access_file:
         yield _access_finding(settings)
-        yield from _readable(_ACCESS, Path(security.access_file))
+        yield from _permission_findings(_ACCESS, Path(security.access_file))
     for text in policy_warnings(settings):
         yield warning(_ACCESS, text, "remove these conditions, or check what they do with `trizone policy test`")
     if security.access_file and not security.certificates:
@@ -44,17 +44,17 @@ def check_security(settings: ClusterSettings, option: str) -> Iterator[Finding]:
         entries = report(Path(security.certificates))
         yield from certificate_findings(security.certificates, entries, option)
         for entry in entries:
-            yield from _readable(_TLS, entry.path.with_name(KEY_FILE))
+            yield from _permission_findings(_TLS, entry.path.with_name(KEY_FILE))
     for link in settings.private_links:
         try:
             require_link_files(link)
         except CommandError as error:
             yield problem("private link", str(error), error.hint)
         if link.key_file:
-            yield from _readable("private link", Path(link.key_file))
+            yield from _permission_findings("private link", Path(link.key_file))
 
 
-def _access_finding(settings: ClusterSettings) -> Finding:
+def _access_finding(settings: ClusterSettings) -> DoctorFinding:
     try:
         accounts = read_accounts(settings)
     except CommandError as error:
@@ -66,7 +66,7 @@ def _access_finding(settings: ClusterSettings) -> Finding:
     return good(_ACCESS, f"{settings.security.access_file} is valid, with {contents}")
 
 
-def certificate_findings(directory: str, entries: list[Entry], option: str) -> Iterator[Finding]:
+def certificate_findings(directory: str, entries: list[Entry], option: str) -> Iterator[DoctorFinding]:
     """Certificates that cannot be used or should be renewed, or else when the first one expires."""
     if not entries:
         advice = f"put your own there, or create them with `{TRIZONE} up --secure{option}`"
@@ -83,7 +83,7 @@ def certificate_findings(directory: str, entries: list[Entry], option: str) -> I
         yield good(_TLS, f"{counted(len(entries), 'certificate')} in {directory}; the first expires on {first}")
 
 
-def _readable(about: str, path: Path) -> Iterator[Finding]:
+def _permission_findings(about: str, path: Path) -> Iterator[DoctorFinding]:
     """A warning if other users have access to this file of secrets."""
     if os.path.exists(path) and is_open_to_others(path):
         yield warning(about, f"other users have access to {path}", f"chmod 600 {shlex.quote(str(path))}")

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from cli.console import note
 from cli.inspection.names import Names
-from cli.inspection.reading import Salvage
+from cli.inspection.reading import SalvageReader
 from cli.inspection.replicas import partitions_in, read_catalog, retired_in
 from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import TRIZONE
@@ -58,14 +58,14 @@ def _configured(data: Path) -> ClusterSettings | None:
         return None
 
 
-def is_evidence(name: str) -> bool:
+def is_set_aside(name: str) -> bool:
     """Is it a folder set aside (`n1.damaged-...`, `n1.lost-...`), which no node uses any more?"""
     return "." in name
 
 
 @contextmanager
-def opened(data: Path, name: str, tell: Callable[[str], None] = note) -> Iterator[Salvage]:
-    """The store of one node; `tell` hears what is damaged in it.
+def open_node_store(data: Path, name: str, on_damage: Callable[[str], None] = note) -> Iterator[SalvageReader]:
+    """The store of one node; `on_damage` hears what is damaged in it.
 
     Raises CommandError when there is none, it is in use or nothing of it can be read.
     """
@@ -83,7 +83,7 @@ def opened(data: Path, name: str, tell: Callable[[str], None] = note) -> Iterato
             str(error), hint=f"run `{TRIZONE} doctor{ClusterFolder(data).option}` to check the data directory"
         ) from error
     try:
-        yield Salvage(_decrypted(view, data, name, folder), view.findings, tell)
+        yield SalvageReader(_decrypted(view, data, name, folder), view.findings, on_damage)
         # A node that started meanwhile deletes files as it likes: what was read then says nothing.
         refuse_running(data, name, folder)
     finally:
@@ -105,18 +105,18 @@ def _decrypted(view: RocksView, data: Path, name: str, folder: Path) -> StoreRea
         raise CannotDecrypt(f"cannot decrypt the data of {name}: {error}", hint=hint) from error
 
 
-def holders(data: Path, partition: int, views: ExitStack) -> dict[str, Salvage]:
+def open_replica_stores(data: Path, partition: int, views: ExitStack) -> dict[str, SalvageReader]:
     """The stores of the current nodes that hold a partition, open until `views` ends. Raises CommandError."""
     found, removed = {}, ClusterFolder(data).members().removed_nodes
     for name in node_folders(data):
-        if not is_evidence(name) and name not in removed:
-            view = views.enter_context(opened(data, name))
+        if not is_set_aside(name) and name not in removed:
+            view = views.enter_context(open_node_store(data, name))
             if partition in partitions_in(view) and partition not in retired_in(view):
                 found[name] = view
     return found
 
 
-def names_for(data: Path, view: Salvage) -> Names:
+def names_for(data: Path, view: SalvageReader) -> Names:
     """The names of tables as a node's own replica of the catalog has them; else as the newest in the folder does."""
     return Names(read_catalog(view) or newest_catalog(data))
 
@@ -125,16 +125,16 @@ def newest_catalog(data: Path) -> catalog_pb2.Catalog:
     """The newest copy that a stopped node has. Empty if none can be read."""
     found = [catalog_pb2.Catalog()]
     for name, folder in node_folders(data).items():
-        if is_evidence(name) or lock_holder(folder) is not None:
+        if is_set_aside(name) or lock_holder(folder) is not None:
             continue
         # A damaged node must not prevent the inspection of the others.
-        with suppress(CommandError), opened(data, name, tell=unheard) as other:
+        with suppress(CommandError), open_node_store(data, name, on_damage=ignore_damage) as other:
             found.append(read_catalog(other) or found[0])
     return max(found, key=lambda one: one.version)
 
 
-def unheard(finding: str) -> None:
-    """For `opened`, where damage is not what the user asked for."""
+def ignore_damage(finding: str) -> None:
+    """For `open_node_store`, where damage is not what the user asked for."""
 
 
 def refuse_running(data: Path, name: str, folder: Path) -> None:

@@ -11,9 +11,9 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from cli.inspection.actions import Action, moment, write_action
+from cli.inspection.actions import Action, time_text, write_action
 from cli.inspection.names import Names
-from cli.inspection.reading import Gap, Salvage
+from cli.inspection.reading import Gap, SalvageReader
 from cli.inspection.replicas import read_applied
 from node.storage import keyspace
 from replication.ports import Family
@@ -62,16 +62,16 @@ def _end(end: log_pb2.TransactionEnd) -> Action:
     if not end.time:
         return Action(f"transaction {name}: cancelled, unlock", {"do": "end", "transaction": name, "committed": False})
     rows = sum(len(one.local_writes) + len(one.index_changes) for one in end.effects)
-    text = f"transaction {name}: committed at {moment(end.time)}, write and unlock"
-    fields = {"do": "end", "transaction": name, "committed": True, "time": moment(end.time), "index_rows": rows}
+    text = f"transaction {name}: committed at {time_text(end.time)}, write and unlock"
+    fields = {"do": "end", "transaction": name, "committed": True, "time": time_text(end.time), "index_rows": rows}
     return Action(text + (f", {counted(rows, 'index row')}" if rows else ""), fields)
 
 
-def read_transactions(store: Salvage, partition: int) -> Iterator[log_pb2.TransactionRow | str]:
+def read_transactions(store: SalvageReader, partition: int) -> Iterator[log_pb2.TransactionRow | str]:
     """What a replica keeps of transactions; a text for what is damaged."""
     prefix = keyspace.prefix(partition, read_applied(store, partition).generation)
     start, end = prefix + keyspace.TRANSACTIONS, prefix + keyspace.REQUESTS
-    for one in store.scan_on(Family.OUTBOX, start, end):
+    for one in store.scan_with_gaps(Family.OUTBOX, start, end):
         if isinstance(one, Gap):
             yield f"cannot read {'some' if one.before else 'the remaining'} transactions: {one.reason}"
         elif one[0] != prefix + keyspace.FORGOTTEN_TRANSACTIONS:
@@ -87,9 +87,9 @@ def transaction_document(row: log_pb2.TransactionRow, names: Names) -> dict[str,
     return {
         "transaction": vote.id.hex(),
         "state": _STATES.get(vote.answer.vote, "unknown"),
-        "time": moment(vote.answer.time) if vote.answer.time else None,
+        "time": time_text(vote.answer.time) if vote.answer.time else None,
         "partitions": list(vote.partitions),
-        "closed": moment(row.closed_at) if row.closed_at else None,
+        "closed": time_text(row.closed_at) if row.closed_at else None,
         "locks": [
             {"table": names.of(table_id), "key": names.key(table_id, key) or key.hex()} for table_id, key in keys
         ],

@@ -49,7 +49,7 @@ from cli.load.options import (
     WorkersOption,
     WorkloadArgument,
 )
-from cli.load.progress import Progress
+from cli.load.progress import LoadDisplay
 from cli.options import DataOption, JsonOption
 from cli.region_option import region_in
 from local.base.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, InterruptedByUser
@@ -141,15 +141,15 @@ def run(
     Example: trizone load run hot-key --hot-share 0.5
     Example: trizone load run mine.yaml --endpoint http://127.0.0.1:8001
     """
-    asked = with_overrides(workload_of(what), records, keys, hot_items, consistent, hot_share)
+    chosen_workload = with_overrides(workload_of(what), records, keys, hot_items, consistent, hot_share)
     chosen = seed if seed is not None else random.SystemRandom().randrange(SEED_MAX)
     # Runs that begin in the same second have tables and folders of their own.
-    name = f"{asked.name}-{datetime.now(UTC):%Y%m%d-%H%M%S}-{os.getpid()}"
+    name = f"{chosen_workload.name}-{datetime.now(UTC):%Y%m%d-%H%M%S}-{os.getpid()}"
     folder = report or REPORTS / name
     if via not in VIAS:
         raise CommandError(f"invalid --via {via!r}", hint=f"use one of: {', '.join(VIAS)}", exit_code=EXIT_USAGE)
     plan = LoadPlan(
-        workload=asked,
+        workload=chosen_workload,
         table=table or f"load-{name}",
         keep_table=keep or table is not None,
         via=via,
@@ -176,7 +176,7 @@ def _run_and_report(plan: LoadPlan, cluster: ClusterFolder, folder: Path, *, as_
     # The workers inherit the limit.
     raise_open_files(plan.clients * len(plan.endpoints) + OTHER_OPEN_FILES)
     try:
-        found = _play(plan, cluster, quiet=as_json)
+        found = _run_with_display(plan, cluster, quiet=as_json)
         saved.save(folder, found)
     finally:
         # Without a result nothing is left of the run: only an empty folder can be removed so.
@@ -227,7 +227,7 @@ def _is_good(found: LoadResult) -> bool:
     return not found.interrupted and found.all.done > 0 and (found.verification is None or found.verification.held)
 
 
-def _play(plan: LoadPlan, folder: ClusterFolder, *, quiet: bool) -> LoadResult:
+def _run_with_display(plan: LoadPlan, folder: ClusterFolder, *, quiet: bool) -> LoadResult:
     """One run with its display. Raises CommandError, or InterruptedByUser when there is nothing to show."""
     try:
         return asyncio.run(_run(plan, quiet=quiet))
@@ -252,7 +252,7 @@ async def _run(plan: LoadPlan, *, quiet: bool) -> LoadResult:
     for number in STOP_SIGNALS:
         if signal.getsignal(number) is not signal.SIG_IGN:
             loop.add_signal_handler(number, end)
-    display = None if quiet else asyncio.create_task(Progress(out, one).show())
+    display = None if quiet else asyncio.create_task(LoadDisplay(out, one).show())
     try:
         found = await task
     finally:

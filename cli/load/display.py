@@ -15,7 +15,7 @@ from testbed.load.compare import Comparison
 from testbed.load.result import ALL, NOT_SENT, KindTotal, LoadResult
 
 ERRORS_SHOWN = 10
-VERDICTS = {True: "[bold]yes[/]", False: "no", None: "runs too short"}
+SIGNIFICANCE_TEXTS = {True: "[bold]yes[/]", False: "no", None: "runs too short"}
 
 
 def show_result(found: LoadResult, folder: Path) -> None:
@@ -139,7 +139,9 @@ def show_comparison(found: Comparison) -> None:
     for one in found.differences:
         ratio = "" if one.ratio is None else f"{one.ratio:.2f}"
         kind = one.kind if one.kind != before else ""
-        table.add_row(kind, one.figure, f"{one.first:,.2f}", f"{one.second:,.2f}", ratio, VERDICTS[one.is_real])
+        table.add_row(
+            kind, one.figure, f"{one.first:,.2f}", f"{one.second:,.2f}", ratio, SIGNIFICANCE_TEXTS[one.is_real]
+        )
         before = one.kind
     show(out, table)
     for line in found.unlike:

@@ -22,11 +22,11 @@ from testbed.load.totals import kind_total
 
 REFRESHES_PER_S = 4
 # How many of the last full seconds the display is about.
-LOOK_BACK_SECONDS = 2
+WINDOW_SECONDS = 2
 LINE_EVERY_S = 2.0
 
 
-class Progress:
+class LoadDisplay:
     def __init__(self, console: Console, run: Run) -> None:
         self._console = console
         self._run = run
@@ -38,12 +38,12 @@ class Progress:
                 get_renderable=self._render, console=self._console, refresh_per_second=REFRESHES_PER_S, transient=True
             ):
                 await asyncio.Event().wait()
-        said = ""
+        printed = ""
         while True:
             line = self._line()
-            if line != said:
+            if line != printed:
                 show(self._console, escape(line), soft_wrap=True)
-            said = line
+            printed = line
             await asyncio.sleep(LINE_EVERY_S)
 
     def _head(self) -> str:
@@ -60,12 +60,12 @@ class Progress:
         return f"running: {min(at_s, plan.seconds):.0f} s of {plan.seconds:g} s"
 
     def _recent(self) -> dict[str, Slice]:
-        return self._run.totals.last(LOOK_BACK_SECONDS)
+        return self._run.totals.last(WINDOW_SECONDS)
 
     def _line(self) -> str:
         if self._run.phase != "running":
             return self._head()
-        one = kind_total(ALL, self._recent()[ALL], LOOK_BACK_SECONDS)
+        one = kind_total(ALL, self._recent()[ALL], WINDOW_SECONDS)
         if not (one.done or one.throttling_reasons):
             return self._head()
         parts = [f"{one.per_s:.0f}/s", f"p50 {one.p50_ms:.1f} ms", f"p99 {one.p99_ms:.1f} ms"]
@@ -80,7 +80,7 @@ class Progress:
         head = Text(self._head(), style="bold")
         if self._run.phase != "running":
             return head
-        rows = [kind_total(kind, one, LOOK_BACK_SECONDS) for kind, one in self._recent().items()]
+        rows = [kind_total(kind, one, WINDOW_SECONDS) for kind, one in self._recent().items()]
         total = rows[-1]
         figures = ("per s", "p50 ms", "p99 ms", "errors", *throttling_cells(total, total))
         table = FittedTable("", *figures, numbers=figures, lines=False)

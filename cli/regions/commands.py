@@ -24,7 +24,7 @@ from runtime.json_type import Json
 from runtime.texts import printable
 from topology.catalog.region_links import DELAY_MS_MAX
 
-ANSWER_S_MAX = 30.0
+REQUEST_TIMEOUT_S = 30.0
 
 region = typer.Typer(help="Show and control replication between regions. The default command is `list`.")
 FirstArgument = Annotated[str, typer.Argument(metavar="A", help="First region, such as us-east-1.")]
@@ -108,14 +108,14 @@ def resume(
 
 
 def _change(data: Path, change: Json, *, as_json: bool) -> None:
-    answer = _post(data, "links", change)
+    response = _post(data, "links", change)
     if as_json:
-        typer.echo(json.dumps(answer, indent=2))
-    for name, why in answer["missed"].items():
+        typer.echo(json.dumps(response, indent=2))
+    for name, why in response["missed"].items():
         text = f"only one end of the link was changed, because {name} did not confirm the change: {why}"
         raise CommandError(printable(text), hint=f"retry when {name} is reachable")
     if not as_json:
-        say(link_line(answer["link"]))
+        say(link_line(response["link"]))
 
 
 def _post(data: Path, path: str, request: Json | None = None) -> Json:
@@ -134,5 +134,5 @@ def _connect(folder: ClusterFolder) -> ConsoleApi:
     *firsts, last = folder.regions().values() or [folder]
     for one in firsts:
         with suppress(NoResponse):
-            return best_api(one.settings(), one.cluster_id(), ANSWER_S_MAX)
-    return best_api(last.settings(), last.cluster_id(), ANSWER_S_MAX)
+            return best_api(one.settings(), one.cluster_id(), REQUEST_TIMEOUT_S)
+    return best_api(last.settings(), last.cluster_id(), REQUEST_TIMEOUT_S)

@@ -43,7 +43,7 @@ from topology.status.stream_readers import partial_read_warning, unread_partitio
 from wire import catalog_pb2 as pb
 
 ROLLOVER_TIMEOUT_S = 30.0
-_LOOK_INTERVAL_S = 0.05
+_POLL_INTERVAL_S = 0.05
 
 stream = typer.Typer(help="Read and manage table streams. The default command is `list`.")
 
@@ -169,8 +169,8 @@ def delay(
     Example: trizone stream delay --setting
     """
     value, folder = value_or_setting(delay_ms, is_setting=setting), ClusterFolder(data)
-    held_ms = _tune(folder, pb.STREAM_DELAY_MS, value, folder.settings().streams.delay_ms)
-    say(f"stream records lag behind writes by at least {held_ms} ms" if held_ms else "no delay")
+    effective_ms = _tune(folder, pb.STREAM_DELAY_MS, value, folder.settings().streams.delay_ms)
+    say(f"stream records lag behind writes by at least {effective_ms} ms" if effective_ms else "no delay")
 
 
 @stream.command()
@@ -193,8 +193,8 @@ def retention(
         value_or_setting(retention_ms, is_setting=setting, example="60000 for one minute"),
         ClusterFolder(data),
     )
-    held_ms = _tune(folder, pb.STREAM_RETENTION_MS, value, folder.settings().streams.retention_ms)
-    say(f"records are kept for {held_ms} ms")
+    effective_ms = _tune(folder, pb.STREAM_RETENTION_MS, value, folder.settings().streams.retention_ms)
+    say(f"records are kept for {effective_ms} ms")
 
 
 def _tune(folder: ClusterFolder, tunable: pb.Tunable, value: int | None, setting: int) -> int:
@@ -242,7 +242,7 @@ def _wait_closed(api: StreamsApi, arn: str, parents: set[str], folder: ClusterFo
                     hint=f"if the stream has very many shards, wait until some are trimmed;"
                     f" otherwise run {folder.commands.status}",
                 )
-            wait_for_end([], _LOOK_INTERVAL_S, stops.wake)
+            wait_for_end([], _POLL_INTERVAL_S, stops.wake)
             if stops.take():
                 raise InterruptedByUser
     raise _no_stream("the stream was disabled during the rollover", folder)

@@ -121,7 +121,9 @@ def stream_row(
     """From DescribeStream's answer, `best_replicas`, and the partitions in which the stream is not read."""
     arn = description["StreamArn"]
     # A replica names its largest streams only.
-    told = [one for one in replicas if arn in one.stream_bytes or sum(one.stream_bytes.values()) == one.history_bytes]
+    reported = [
+        one for one in replicas if arn in one.stream_bytes or sum(one.stream_bytes.values()) == one.history_bytes
+    ]
     return StreamRow(
         table=description["TableName"],
         label=description["StreamLabel"],
@@ -130,7 +132,7 @@ def stream_row(
         view=description["StreamViewType"],
         shards=len(description["Shards"]),
         open_shards=len(open_shards(description)),
-        size_bytes=sum(one.stream_bytes.get(arn, 0) for one in told) if len(told) >= partitions else None,
+        size_bytes=sum(one.stream_bytes.get(arn, 0) for one in reported) if len(reported) >= partitions else None,
         unread_shards=tuple(sorted(shard for shard in open_shards(description) if partition_of(shard) in unread)),
     )
 

@@ -31,8 +31,8 @@ class TableClient(DynamoClient):
 
     def __init__(self, folder: ClusterFolder, table: str, region: str) -> None:
         settings = folder.settings()
-        answers = query_routers(settings.routers, folder.cluster_id(), certificates=operator_certificates(settings))
-        ready = [settings.router(one.router_id) for one in answers if one.ready]
+        responses = query_routers(settings.routers, folder.cluster_id(), certificates=operator_certificates(settings))
+        ready = [settings.router(one.router_id) for one in responses if one.ready]
         super().__init__(settings, ready, region or settings.regions.own or DEFAULT_REGION, folder.commands)
         if not ready:
             raise CommandError("none of the cluster's routers is ready", hint=self._commands.status)

@@ -20,7 +20,7 @@ import orjson
 import typer
 
 from cli.backups.names import check_table_name
-from cli.backups.options import tell
+from cli.backups.options import print_result
 from cli.backups.progress import bar
 from cli.console import note
 from cli.options import DataOption, JsonOption
@@ -92,7 +92,7 @@ def export_table(
                 sink.write_all(items, ion_line if kind is Format.ION else json_line)
     if not is_stdout:
         row = {"table": table, "file": str(file), "format": kind.value, "items": sink.items}
-        tell(row, f"exported {counted(sink.items, 'item')} of {table} to {file}", as_json)
+        print_result(row, f"exported {counted(sink.items, 'item')} of {table} to {file}", as_json)
 
 
 class _Sink:

@@ -17,7 +17,7 @@ from typing import Annotated, Final
 import typer
 
 from cli.backups.names import check_table_name
-from cli.backups.options import tell
+from cli.backups.options import print_result
 from cli.backups.progress import bar
 from cli.console import note
 from cli.options import DataOption, JsonOption
@@ -218,4 +218,4 @@ def _report(table: str, counts: _Counts, *, is_new: bool, as_json: bool) -> None
     if counts.invalid:
         parts.append(f"invalid records skipped: {counts.invalid:,}")
     row = {"table": table, "created": is_new, "items": items, "replaced": counts.repeated, "skipped": counts.invalid}
-    tell(row | {"errors": counts.errors}, "; ".join(parts), as_json)
+    print_result(row | {"errors": counts.errors}, "; ".join(parts), as_json)

@@ -41,7 +41,7 @@ def find_inputs(given: Sequence[Path], forced: Format | None, scratch: Path) -> 
     """The files behind the arguments. Pipes are copied to `scratch`, because each file is read more than once."""
     found = []
     for number, path in enumerate(given):
-        with _explained(str(path)):
+        with _as_command_errors(str(path)):
             if path.is_dir() and str(path) != "-":
                 files = [(str(one), one) for one in _files_in(path)]
             elif path.is_file() and str(path) != "-":
@@ -62,7 +62,7 @@ def read_inputs(
     for file in files:
         own = reader._replace(input_format=_INPUT_FORMATS[file.format])
         batcher = Batcher(FolderStore(file.path.parent), own, "", BATCH_RECORDS_MAX, BATCH_BYTES_MAX, lambda: False)
-        with _explained(file.title):
+        with _as_command_errors(file.title):
             for step in batcher.batches([ObjectInfo(file.path.name, file.size_bytes)], Position()):
                 if isinstance(step, Batch):
                     yield file, step
@@ -71,7 +71,7 @@ def read_inputs(
 
 
 @contextmanager
-def _explained(title: str) -> Iterator[None]:
+def _as_command_errors(title: str) -> Iterator[None]:
     try:
         yield
     except (OSError, StoreUnavailable, BadName, ImportFailed) as error:

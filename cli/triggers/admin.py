@@ -32,7 +32,7 @@ from topology.settings.certificates import operator_certificates
 from topology.settings.functions import DestinationSettings, FunctionSettings
 from wire.http_client import HttpError
 
-ANSWER_S_MAX = 60.0
+REQUEST_TIMEOUT_S = 60.0
 
 
 def _mode(named: FunctionSettings | DestinationSettings) -> int:
@@ -50,15 +50,15 @@ class TriggerOperator:
         self.names = Names(self.settings, folder.path)
         self._list_hint = f"`{TRIZONE} trigger{folder.option}` lists all triggers"
         # Asked with the cluster's id: another cluster may have taken the port.
-        answers = query_routers(
+        responses = query_routers(
             self.settings.routers, folder.cluster_id(), certificates=operator_certificates(self.settings)
         )
-        ready = [one.router_id for one in answers if one.ready]
+        ready = [one.router_id for one in responses if one.ready]
         if not ready:
-            raise CommandError(no_router_text(answers), hint=folder.commands.status)
+            raise CommandError(no_router_text(responses), hint=folder.commands.status)
         router = self._router = self.settings.router(ready[0])
         self._client = RouterClient(
-            self.settings, router, ANSWER_S_MAX, connect_timeout_s=CONNECT_S_MAX, bytes_max=RESPONSE_BYTES_MAX
+            self.settings, router, REQUEST_TIMEOUT_S, connect_timeout_s=CONNECT_S_MAX, bytes_max=RESPONSE_BYTES_MAX
         )
 
     def call(self, method: str, path: str, region: str, body: Json | None = None, operation: str = "") -> Json:

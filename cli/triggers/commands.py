@@ -15,7 +15,7 @@ from rich.text import Text
 
 from cli.console import note, out, say, show
 from cli.options import DataOption, JsonOption, run_by_default
-from cli.tail import LOOK_INTERVAL_S
+from cli.tail import POLL_INTERVAL_S
 from cli.triggers.admin import TriggerOperator
 from cli.triggers.definitions import FunctionOptions, new_destination, new_function
 from cli.triggers.logs import TriggerLog, printable
@@ -114,7 +114,7 @@ def add(
     request["EventSourceArn"], is_new = operator.stream_of(table, region)
     if is_new:
         note(f"enabled a stream on {table} with new and old images")
-    _tell(operator.add(request, region, [one for one in (defined, destination) if one]), "added", as_json)
+    _print_mapping(operator.add(request, region, [one for one in (defined, destination) if one]), "added", as_json)
 
 
 @app.command("list")
@@ -189,7 +189,7 @@ def logs(
     _print_lines(log.read(lines), as_json)
     with StopRequests() as stops:
         while follow and not stops.take():
-            wait_for_end([], LOOK_INTERVAL_S, stops.wake)
+            wait_for_end([], POLL_INTERVAL_S, stops.wake)
             _print_lines(log.read(), as_json)
 
 
@@ -199,7 +199,7 @@ def enable(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as_json:
 
     Example: trizone trigger enable totals
     """
-    _tell(TriggerOperator(ClusterFolder(data)).change(trigger, "PUT", {"Enabled": True}), "enabled", as_json)
+    _print_mapping(TriggerOperator(ClusterFolder(data)).change(trigger, "PUT", {"Enabled": True}), "enabled", as_json)
 
 
 @app.command()
@@ -208,7 +208,7 @@ def disable(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as_json
 
     Example: trizone trigger disable totals
     """
-    _tell(TriggerOperator(ClusterFolder(data)).change(trigger, "PUT", {"Enabled": False}), "disabled", as_json)
+    _print_mapping(TriggerOperator(ClusterFolder(data)).change(trigger, "PUT", {"Enabled": False}), "disabled", as_json)
 
 
 @app.command()
@@ -220,10 +220,10 @@ def remove(trigger: TriggerArgument, data: DataOption = DEFAULT_FOLDER, as_json:
     operator = TriggerOperator(ClusterFolder(data))
     removed = operator.change(trigger, "DELETE")
     operator.unregister_unused(removed)
-    _tell(removed, "removed", as_json)
+    _print_mapping(removed, "removed", as_json)
 
 
-def _tell(mapping: Json, done: str, as_json: bool) -> None:
+def _print_mapping(mapping: Json, done: str, as_json: bool) -> None:
     if as_json:
         typer.echo(json.dumps(mapping, indent=2))
     else:

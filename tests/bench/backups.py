@@ -28,7 +28,7 @@ from bench_requests import CHANGE_PLAIN, ITEMS_OF_A_BATCH, REGION
 from bench_time_slices import rates_in_time_slices
 from streams import WARM_UP_S, now_s, ratio_line
 
-from cli.backup_lines import troubles
+from cli.backup_lines import problem_lines
 from cli.backups.admin import BackupOperator
 from local.base.errors import CommandError
 from local.base.signals import StopRequests
@@ -80,8 +80,8 @@ class Bench:
             report = self._operator.report()
             if report[kind] and is_so(report[kind][0]):
                 return report[kind][0]
-            if troubles(report) not in ([], told):
-                told = troubles(report)
+            if problem_lines(report) not in ([], told):
+                told = problem_lines(report)
                 say(f"warning: {told[0][0]}")
             pause(self._stops, LOOK_INTERVAL_S)
         raise CommandError(f"still waiting after {WAIT_S_MAX:g} s: {self.rows(kind)}")

@@ -31,9 +31,9 @@ routers: [{id: r1, az: a, http_port: 8000, grpc_port: 8001, metrics_port: 8002}]
     ids=["macOS", "redirected", "Linux", "no fault injection"],
 )
 def test_the_token_is_shown_only_where_it_is_needed_and_not_logged(
-    tmp_path: Path, has_faults: bool, is_terminal: bool, knows_users: bool, fragment: str
+    tmp_path: Path, has_faults: bool, is_terminal: bool, identifies_users: bool, fragment: str
 ) -> None:
     (tmp_path / "cluster.yaml").write_text(f"{SETTINGS}fault_injection: {{enabled: {has_faults}}}\n")
     (tmp_path / "fault-token").write_text("se&cret\n")
-    link = console_link(ClusterFolder(tmp_path), is_terminal=is_terminal, knows_users=knows_users)
+    link = console_link(ClusterFolder(tmp_path), is_terminal=is_terminal, identifies_users=identifies_users)
     assert link.partition("#")[::2] == ("http://127.0.0.1:8002/", fragment)

@@ -11,7 +11,7 @@ from in_process_cli import run_trizone
 
 from cli.inspection import installation, machine
 from cli.inspection.condition import data_findings, port_finding
-from cli.inspection.findings import Finding, Level
+from cli.inspection.findings import DoctorFinding, Level
 from topology.settings.cluster import ClusterSettings, load_settings
 
 pytestmark = pytest.mark.integration
@@ -56,7 +56,7 @@ STOPPED = {"name": "n1", "node": "n1", "state": "stopped", "bytes": 5, "findings
         (next(data_findings(STOPPED | {"name": "n1.lost-1"}, "c", "")), Level.WARNING, "set aside"),
     ],
 )
-def test_what_is_good_and_what_is_not(finding: Finding, level: Level, said: str) -> None:
+def test_what_is_good_and_what_is_not(finding: DoctorFinding, level: Level, said: str) -> None:
     assert finding.level is level
     assert said in finding.text
     assert bool(finding.advice) is (level is not Level.OK)

@@ -14,9 +14,9 @@ from property_tests import examples
 
 from cli.inspection.agreement import compare
 from cli.inspection.entries import actions_of
-from cli.inspection.group import folder_behind
+from cli.inspection.group import move_folder_to_option
 from cli.inspection.names import Names
-from cli.inspection.reading import Gap, Salvage
+from cli.inspection.reading import Gap, SalvageReader
 from cli.inspection.transactions import read_transactions, transaction_document, transaction_line
 from dynamo.keys import KeyAttribute, KeySchema
 from node.encryption.keys import StoreKeys
@@ -53,7 +53,9 @@ NO_NAMES = Names(catalog_pb2.Catalog())
 )
 def test_a_folder_may_come_first(typed: str, meant: str, tmp_path: Path) -> None:
     words = [str(tmp_path) if word == "DIR" else word for word in typed.split()]
-    assert folder_behind(words, COMMANDS) == [str(tmp_path) if word == "DIR" else word for word in meant.split()]
+    assert move_folder_to_option(words, COMMANDS) == [
+        str(tmp_path) if word == "DIR" else word for word in meant.split()
+    ]
 
 
 class BadBlocks(MemoryStore):
@@ -78,7 +80,7 @@ def read(present: list[bytes], bad: list[tuple[bytes, bytes]]) -> tuple[list[byt
         store.put(Family.DATA, key, b"")
     store.write_batch()
     store.bad = tuple((min(pair), max(pair)) for pair in bad)
-    found = list(Salvage(store, (), lambda _: None).scan_on(Family.DATA, b"", b"\xff" * 8))
+    found = list(SalvageReader(store, (), lambda _: None).scan_with_gaps(Family.DATA, b"", b"\xff" * 8))
     gaps = [one for one in found if isinstance(one, Gap)]
     readable = [key for key in sorted(present) if not any(first <= key <= last for first, last in store.bad)]
     return [one[0] for one in found if not isinstance(one, Gap)], gaps, readable
@@ -99,7 +101,7 @@ def test_no_row_is_read_twice_around_altered_ciphertext(altered: int) -> None:
     key, value = list(disk.scan(Family.DATA, start, end))[altered]
     disk.put(Family.DATA, key, value[:-1])
     disk.write_batch()
-    found = list(islice(Salvage(store, (), lambda _: None).scan_on(Family.DATA, start, end), 10))
+    found = list(islice(SalvageReader(store, (), lambda _: None).scan_with_gaps(Family.DATA, start, end), 10))
     # Without a readable row before it, the search cannot find the rest of the item collection.
     gap_end = altered + 1 if altered % 2 else altered + 2
     assert [None if isinstance(one, Gap) else one[0] for one in found] == [*present[:altered], None, *present[gap_end:]]
@@ -187,9 +189,9 @@ def partition_store(applied_index: int, rows: dict[bytes, bytes]) -> MemoryStore
     return store
 
 
-def salvaged(store: MemoryStore) -> Salvage:
+def salvaged(store: MemoryStore) -> SalvageReader:
     store.write_batch()
-    return Salvage(store, (), lambda _: None)
+    return SalvageReader(store, (), lambda _: None)
 
 
 def test_what_a_store_keeps_of_transactions_is_read() -> None:

@@ -10,7 +10,7 @@ from in_process_cli import run_trizone
 
 from cli.faults import az_rules
 from cli.inspection.condition import port_finding
-from cli.upgrade import missing
+from cli.upgrade import restart_blockers
 from local.base.errors import CommandError
 from local.clients.cache_nodes import CacheNodeResponse
 from local.data_dir.folder import ClusterFolder
@@ -143,7 +143,7 @@ def test_status_tells_caching_waiting_and_dead_cache_nodes_apart() -> None:
     ]
     assert cache_lines(status) == ["DAX: 1 of 3 cache nodes caching"]
     assert [line.split()[-1] for line in next_lines(status, ["d1", "d2", "d3"], "", "")] == ["d3"]
-    waited_for = set(missing(status, with_cache_nodes=True)) - set(missing(status))
+    waited_for = set(restart_blockers(status, with_cache_nodes=True)) - set(restart_blockers(status))
     assert waited_for == {"cache node d2 is not caching", "cache node d3 is not caching"}
 
 

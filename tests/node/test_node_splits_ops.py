@@ -11,7 +11,7 @@ from moving_support import GROUP, TABLE_ID, MovingCluster
 from cli.inspection.agreement import compare
 from cli.inspection.entries import actions_of
 from cli.inspection.names import Names
-from cli.inspection.reading import Salvage
+from cli.inspection.reading import SalvageReader
 from cli.inspection.replicas import partitions_in, read_log, read_replica
 from cli.inspection.rows import read_rows
 from dynamo.records import encode_record
@@ -57,7 +57,7 @@ def split(cluster):
 
 
 def view(cluster, node_id):
-    return Salvage(cluster.machines[node_id].store, (), pytest.fail)
+    return SalvageReader(cluster.machines[node_id].store, (), pytest.fail)
 
 
 def names_in(cluster, node_id, partition):
