@@ -1,1 +1,1 @@
-"""replication: see OVERVIEW.md."""
+"""Raft over opaque bytes. See OVERVIEW.md."""

@@ -1,7 +1,7 @@
-"""What the node knows of one Raft group: what it is made of, its callbacks, its settings and its status.
+"""The types that a node and its Raft replicas share: callbacks, settings, dependencies and status.
 
-Implemented by replication.raft.replica. Invariant: everything is called on the node's event loop and returns at once;
-outcomes come by callback, at most once each.
+Invariant: every method of a replica is called on the node's event loop and returns at once. Each outcome is delivered
+by a callback, at most once.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from replication.membership import Membership
 from replication.outcomes import ProposalOutcome
 from replication.ports import Host, StateMachine
 
-# (outcome, what StateMachine.apply returned, or None)
+# Gets the outcome, and the result of StateMachine.apply if the entry was committed.
 ProposalCallback = Callable[[ProposalOutcome, object], None]
-# The index a strong read must see applied; None: not confirmed, nothing was read.
+# Gets the index that must be applied before a strong read, or None if the leadership was not confirmed.
 ReadCallback = Callable[[int | None], None]
-# (follower, a head of replication.messages.SHARED_APPEND, payload): an entry that leaves with those of other groups.
+# Queues an entry for a message shared with other groups. Takes the follower, a SHARED_APPEND record and the payload.
 ShareAppend = Callable[[str, bytes, bytes], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicationSettings:
-    """Limits and times of every group, in seconds and bytes."""
+    """The timeouts and limits of every group."""
 
     election_timeout_min_s: float = 0.5
     election_timeout_max_s: float = 1.0
@@ -41,24 +41,23 @@ class ReplicationSettings:
     # voters are not limited.
     learner_bytes_per_s: int = 1 << 40
     repair_bytes_per_s: int = 1 << 40
-    # Every answer of a follower is a lease for an election time-out.
+    # Whether every response of a follower grants a lease for the minimum election timeout.
     read_lease: bool = False
-    # A read round is a lease for replication.raft.read_barrier.SHORT_LEASE_S.
+    # Whether a confirmed read round grants a lease for replication.raft.read_barrier.SHORT_LEASE_S.
     short_lease: bool = False
-    # There are more nodes than cores: what a follower does that no commit needs is taken from the others.
+    # Whether there are more nodes than cores, so that unnecessary work on a follower slows down the other nodes.
     shares_cores: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
 class ReplicaParts:
-    """What one replica is made of and what it is given of the world."""
+    """The identity and the dependencies of one replica."""
 
     group_id: int
     self_id: str
     journal: GroupJournal
     machine: StateMachine
     host: Host
-    # Seconds that never go back.
     monotonic: Callable[[], float]
     randomness: random.Random
     settings: ReplicationSettings
@@ -70,7 +69,7 @@ class ReplicaParts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupStatus:
-    """One replica as `trizone status` shows it."""
+    """The state of one replica, as shown by `trizone status`."""
 
     role: str
     leader: str | None

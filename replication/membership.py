@@ -1,11 +1,8 @@
-"""Who belongs to a group, and what may change about that at once. Pure.
+"""The members of a group, and the changes that are allowed (Raft dissertation, Ongaro 2014, sections 4.1 to 4.2.1).
 
-A membership is a log entry and counts from the moment it is in a log, committed or not; the journal knows which one
-counts where, replication.raft.members lets the engine count by it and replication.raft.replica proposes the next one.
-Source: Raft dissertation (Ongaro 2014) sections 4.1 to 4.2.1; docs/decisions/0013.
+A membership is a log entry, and takes effect as soon as it is in a log, committed or not (docs/decisions/0013).
 
-Invariant: two memberships that follow each other differ by one voter at most, so that any majority of one meets any
-majority of the other.
+Invariant: consecutive memberships differ by at most one voter, so that any two of their majorities overlap.
 """
 
 from __future__ import annotations
@@ -16,13 +13,11 @@ from dataclasses import dataclass, replace
 
 from wire import replication_pb2
 
-# A leader without another voter would commit before its own sync: its copy counts as far as another one's is known.
+# A leader commits by its followers' acknowledgements, so it needs at least one other voter.
 VOTERS_MIN = 2
 
 
 class ChangeKind(enum.Enum):
-    """What can be done to one node of a group."""
-
     ADD_LEARNER = "add learner"
     PROMOTE = "promote"
     REMOVE = "remove"
@@ -30,14 +25,12 @@ class ChangeKind(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class MembershipChange:
-    """One change of one node."""
-
     kind: ChangeKind
     node_id: str
 
 
 class Refusal(enum.StrEnum):
-    """Why a change was not begun; nothing happened."""
+    """The reason why a change was refused. Nothing was appended."""
 
     NOT_LEADER = "this replica is not the leader, or has not yet committed an entry in its term"
     CHANGE_PENDING = "the previous membership change is not committed"
@@ -52,7 +45,9 @@ class Refusal(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """The members of a group by node id, sorted; `index` is that of the log entry that says so, 0 for the first."""
+    """The sorted node ids of a group's members. `index` is that of the defining log entry, or 0 for the initial
+    members.
+    """
 
     voters: tuple[str, ...] = ()
     learners: tuple[str, ...] = ()
@@ -65,11 +60,10 @@ class Membership:
 
     @property
     def majority(self) -> int:
-        """How many voters decide."""
         return len(self.voters) // 2 + 1
 
     def after(self, change: MembershipChange) -> Membership | Refusal:
-        """The membership that `change` makes of this one; its index is not known yet."""
+        """Return the membership that results from `change`, with index 0, or the reason why it is not allowed."""
         node_id = change.node_id
         voters, learners = set(self.voters), set(self.learners)
         if change.kind is ChangeKind.ADD_LEARNER:
@@ -91,17 +85,16 @@ class Membership:
         return Membership(tuple(sorted(voters)), tuple(sorted(learners)))
 
     def at(self, index: int) -> Membership:
-        """The same, said by the log entry at `index`."""
+        """Return a copy with the given log index."""
         return replace(self, index=index)
 
 
 def first_membership(voters: Iterable[str]) -> Membership:
-    """The members that a group begins with; none for a replica that a leader will tell."""
+    """The initial membership of a group. `voters` is empty for a replica that will get its members from a leader."""
     return Membership(tuple(sorted(voters)))
 
 
 def to_wire(membership: Membership) -> replication_pb2.Membership:
-    """As a part of a message or a record."""
     return replication_pb2.Membership(voters=membership.voters, learners=membership.learners, index=membership.index)
 
 
@@ -110,10 +103,10 @@ def from_wire(source: replication_pb2.Membership) -> Membership:
 
 
 def to_entry(membership: Membership) -> bytes:
-    """The body of a log entry, equal on every replica: without an index, which the entry has itself."""
+    """Encode a membership as the body of a log entry. The index is omitted, because the entry has its own."""
     return to_wire(membership.at(0)).SerializeToString(deterministic=True)
 
 
 def from_entry(body: bytes, index: int) -> Membership:
-    """The membership that the log entry at `index` says. Raises google.protobuf.message.DecodeError."""
+    """Decode the body of the membership entry at `index`. Raises google.protobuf.message.DecodeError."""
     return from_wire(replication_pb2.Membership.FromString(body)).at(index)

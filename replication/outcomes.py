@@ -1,8 +1,7 @@
-"""What became of an entry that was appended to a leader's log: committed, or not known.
+"""The outcome of an entry that was appended to a leader's log.
 
-Given by replication.raft.replica to the node. Invariant: a proposal that is refused has no outcome: `propose` returns
-None, and nothing was or will be appended. Whoever cannot promise that says UNKNOWN (hashicorp/raft: ErrNotLeader versus
-ErrLeadershipLost).
+A refused proposal has no outcome: `propose` returns None, and nothing is appended. The distinction is that between
+ErrNotLeader and ErrLeadershipLost in hashicorp/raft.
 """
 
 from __future__ import annotations
@@ -11,7 +10,5 @@ import enum
 
 
 class ProposalOutcome(enum.Enum):
-    """The end of a proposal."""
-
     COMMITTED = 1  # durable on a majority and applied here
-    UNKNOWN = 2  # appended, then leadership was lost: it may be committed by somebody else
+    UNKNOWN = 2  # the leadership was lost first, and a later leader may still commit it

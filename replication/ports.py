@@ -1,7 +1,6 @@
-"""What replication asks of its host: storage, messages out, a state machine. Interfaces only.
+"""The interfaces that a host provides to replication: a store, a state machine and a way to send messages.
 
-Implemented by node (real) and by the simulation (memory twins). Invariant: replication never touches a clock, a random
-source, a socket or a disk but through these.
+The node implements them, and the simulation has in-memory versions.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from typing import Protocol
 
 from replication.messages import Message
 
-# The pairs with keys in [start, end). A call ends the scan before it.
+# Scans the keys in [start, end). Each call invalidates the iterator that the previous call returned.
 FrozenScan = Callable[[bytes, bytes], Iterator[tuple[bytes, bytes]]]
 
 
@@ -22,78 +21,69 @@ class Family(enum.IntEnum):
     LOG = 0
     DATA = 1
     META = 2
-    # What waits to be fed to other groups: written and deleted without end, so that no scan of DATA may pass it.
+    # Changes waiting to be sent to other groups. They are deleted constantly, and would slow down scans of DATA.
     OUTBOX = 3
-    # The records of streams: appended at one end and trimmed at the other, and compacted by themselves.
+    # Stream records. They are appended at one end and trimmed at the other, so they are compacted separately.
     HISTORY = 4
 
 
 class StoreReader(Protocol):
-    """What can be asked of a node's ordered byte store, an opened one or one that is only looked at."""
+    """Read access to a node's ordered byte store, which may have been opened read-only."""
 
     def get(self, family: Family, key: bytes) -> bytes | None:
-        """The value as of the last write_batch."""
+        """Return the value as of the last `write_batch`."""
         ...
 
     def scan(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Keys in [start, end) in byte order, a consistent view as of the call."""
+        """Iterate over the keys in [start, end) in byte order, in a consistent view as of this call."""
         ...
 
     def scan_back(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """The same keys from the last one down."""
+        """Like `scan`, but in descending order."""
         ...
 
-    def close(self) -> None:
-        """Release the files."""
-        ...
+    def close(self) -> None: ...
 
 
 class Store(StoreReader, Protocol):
-    """One node's ordered byte store with one shared write batch.
+    """One node's ordered byte store, with one shared write batch.
 
-    `put`, `delete` and `delete_range` collect into the batch and are seen by `get`, `scan` and `scan_back` only after
-    `write_batch`.
-    Written is not durable: what `write_batch` wrote survives the process, and after the next `sync` the machine.
+    `put`, `delete` and `delete_range` add to the batch, and reads see their effects only after `write_batch`. Written
+    data survives a crash of the process. It survives a power failure only after the next `sync`.
     """
 
     def freeze(self, family: Family) -> FrozenScan:
-        """Scans that show a family as it is now. As long as they are kept, so are its memtable and its files."""
+        """Return a way to scan the family as it is now. Keeping it pins the family's memtable and files."""
         ...
 
-    def put(self, family: Family, key: bytes, value: bytes) -> None:
-        """Collect a write."""
-        ...
+    def put(self, family: Family, key: bytes, value: bytes) -> None: ...
 
-    def delete(self, family: Family, key: bytes) -> None:
-        """Collect a deletion."""
-        ...
+    def delete(self, family: Family, key: bytes) -> None: ...
 
     def delete_range(self, family: Family, start: bytes, end: bytes) -> None:
-        """Collect the deletion of [start, end)."""
+        """Delete the keys in [start, end)."""
         ...
 
     def write_batch(self) -> bool:
-        """Write what was collected, all or nothing; false when there was nothing."""
+        """Write the batch atomically. Returns False if it was empty."""
         ...
 
     def sync(self) -> None:
-        """Make everything written so far durable. Blocks: call it in a thread."""
+        """Make everything written so far durable. This blocks, so call it in a thread."""
         ...
 
 
 class StateInstaller(Protocol):
-    """A new state being put in place beside the old one."""
+    """Stages a snapshot's state alongside the current state."""
 
-    def put(self, key: bytes, value: bytes) -> None:
-        """Add one pair of the new state."""
-        ...
+    def put(self, key: bytes, value: bytes) -> None: ...
 
     def commit(self, applied_index: int) -> None:
-        """Collect, in the shared batch, the switch from the old state to the new one."""
+        """Add the switch to the staged state to the write batch."""
         ...
 
     def abort(self) -> None:
-        """Drop what was staged."""
+        """Discard the staged state."""
         ...
 
 
@@ -102,56 +92,58 @@ class StateMachine(Protocol):
 
     @property
     def applied_index(self) -> int:
-        """The last index whose effect is in the store; read once, at start."""
+        """The last index whose effect is in the store. It is read once, at startup."""
         ...
 
     def apply(self, index: int, payload: bytes) -> object:
-        """Collect the effect of a committed entry, total and deterministic, and remember `index`."""
+        """Add a committed entry's effects to the write batch, and record `index`. Must be deterministic and never
+        fail.
+        """
         ...
 
     def recover_from_quorum_loss(self) -> int:
-        """Go on from a state whose successors were forgotten; no id or version that they gave out is given out again.
+        """Continue from a state whose later entries may have been lost, without reusing any id or version they issued.
 
-        Returns when the last write that is left was made, in milliseconds since the Unix epoch.
+        Returns the time of the last surviving write, in milliseconds since the Unix epoch.
         """
         ...
 
     def note_applied(self, index: int) -> None:
-        """The same for an entry without effect (no-op)."""
+        """Record `index` as applied, for an entry that has no effect on the state."""
         ...
 
     def release_entries(self, last_index: int) -> None:
-        """The log is cut up to this applied entry with the batch being collected: collect what is needed of it."""
+        """Save whatever is still needed from the applied entries up to `last_index`. The current batch deletes them."""
         ...
 
     def flush(self) -> None:
-        """Collect the applied index; called once a turn before write_batch, in the same batch as the effects."""
+        """Add the applied index to the batch that contains its effects. Called once per turn, before `write_batch`."""
         ...
 
     def snapshot(self) -> Iterator[tuple[bytes, bytes]]:
-        """All pairs as of the last write_batch."""
+        """Iterate over all key-value pairs of the state, as of the last `write_batch`."""
         ...
 
     def begin_install(self) -> StateInstaller:
-        """Stage a new state; an unfinished one from before is dropped."""
+        """Start staging a new state, and discard any unfinished one."""
         ...
 
 
 class Host(Protocol):
-    """The node around its groups."""
+    """The node, as seen by its Raft groups."""
 
     def send(self, group_id: int, target: str, message: Message, *, durable: bool) -> None:
-        """Send now or, with `durable`, not before everything journalled so far is synced."""
+        """Send a message. A durable one is held until everything in the journal so far is synced."""
         ...
 
     def journal_changed(self, group_id: int) -> None:
-        """The group's journal collected writes that need a sync."""
+        """Note that the group has added writes that need a sync."""
         ...
 
     def wake(self, group_id: int) -> None:
-        """The group wants a turn."""
+        """Schedule a turn for the group."""
         ...
 
     def leadership_changed(self, group_id: int) -> None:
-        """The group's leader, term or role may differ from before."""
+        """Note that the group's leader, term or role may have changed."""
         ...

@@ -1,12 +1,10 @@
-"""Appends of all groups of a node in one message for each other node, and the answers in another.
+"""Combines the appends of a node's groups into one message per follower, and likewise the acknowledgements.
 
-Driven by node.hosting.turn_scheduler. Under load nearly every turn gives each group that a node leads one new entry,
-for a follower that has all before it. Each would be a message, one that is held for the sync, and one more for the
-answer.
+Under load, nearly every turn gives each group one new entry, for a follower that has all earlier ones.
 
-Invariants: such an append is an APPEND of one entry, and its answer an APPEND_OK: it leaves after the sync that covers
-the entries, and names group, term and index. What a follower or a leader cannot take in passing it judges as the
-message that it stands for. Only nodes of a cluster at `wire.levels.SHARED_APPENDS_LEVEL` are sent any.
+Invariants: each record is equivalent to an APPEND of one entry, or to an APPEND_OK. The acknowledgement is sent after
+the sync that covers the entries. A record that does not qualify for the fast path is handled as the equivalent message.
+These messages are sent only in a cluster that has reached `wire.levels.SHARED_APPENDS_LEVEL`.
 """
 
 from __future__ import annotations
@@ -19,7 +17,7 @@ from replication.raft.replica import RaftReplica
 
 
 class _Batch:
-    """What leaves for one node with this turn."""
+    """The appends to send to one node in this turn."""
 
     __slots__ = ("headers", "payloads")
 
@@ -36,7 +34,7 @@ class SharedAppends:
         send_when_synced: Callable[[str, Message], None],
         deliver: Callable[[str, int, Message], None],
     ) -> None:
-        """`deliver` gets a message from a node for a group."""
+        """`deliver` passes an ordinary message to a group, for the records that cannot take the fast path."""
         self._groups = groups
         self._send = send
         self._send_when_synced = send_when_synced
@@ -44,7 +42,7 @@ class SharedAppends:
         self._batches: dict[str, _Batch] = {}
 
     def add(self, follower: str, header: bytes, payload: bytes) -> None:
-        """Let an entry leave with the turn (replication.group.ShareAppend)."""
+        """Add an entry to this turn's message for `follower`."""
         batch = self._batches.get(follower)
         if batch is None:
             batch = self._batches[follower] = _Batch()
@@ -52,7 +50,7 @@ class SharedAppends:
         batch.payloads.append(payload)
 
     def flush(self, now: float) -> None:
-        """Send what was added. Before anything else is sent in its groups: a follower takes them in order."""
+        """Send the added entries. Call this before their groups send anything else, so that the order is preserved."""
         if self._batches:
             batches, self._batches = self._batches, {}
             for follower, batch in batches.items():
@@ -60,7 +58,7 @@ class SharedAppends:
                 self._send(follower, ALL_GROUPS, message)
 
     def arrived(self, sender: str, message: Message) -> list[int]:
-        """Take APPENDS or APPENDS_OK; returns the groups that have something to commit or to apply."""
+        """Handle APPENDS or APPENDS_OK. Returns the groups that now have entries to commit or to apply."""
         return self._appended(sender, message) if message.kind is Kind.APPENDS else self._acknowledged(sender, message)
 
     def _appended(self, sender: str, message: Message) -> list[int]:
@@ -111,7 +109,7 @@ class SharedAppends:
 
 
 def drop_group(message: Message, group_id: int) -> Message:
-    """An APPENDS_OK that says nothing of one group."""
+    """Return a copy of an APPENDS_OK without the record of one group."""
     kept = [one for one in SHARED_ACKNOWLEDGEMENT.iter_unpack(message.chunk) if one[0] != group_id]
     chunk = b"".join([SHARED_ACKNOWLEDGEMENT.pack(*one) for one in kept])
     return Message(message.kind, message.term, sent_at=message.sent_at, chunk=chunk)

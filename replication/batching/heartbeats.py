@@ -1,13 +1,12 @@
-"""Heartbeats of all quiet groups of a node in one message for each other node, and the answers in another.
+"""Combines the heartbeats of a node's quiet groups into one message per follower, and likewise the responses.
 
-Driven by node.hosting.quiescence. A leader whose followers have its whole log and know that it is committed would tell
-each of them, ten times a second, what it knows already: a message, a turn and two answers for each group. Instead a
-node says it of all such groups together, in rounds, and what it has to answer leaves with its next round.
+A group is quiet when its followers have the whole log and it is all committed. Its own heartbeats would cost a message,
+a turn and two responses per follower, ten times a second. Instead, the node sends one round for all quiet groups, and
+sends its responses to other nodes with its next round.
 
-Invariants: a shared heartbeat is an APPEND without entries at the end of the leader's log, all of it committed. Whoever
-learns something from it takes it as one; to all others it does what the append would: they are loyal from then on.
-While nothing else happens on a node its groups are not even touched: `wake` tells them what was heard before anything
-else reaches them.
+Invariants: a shared heartbeat is equivalent to an empty APPEND at the end of a fully committed log. If it carries
+anything new for a follower, it is handled as that append. While the node is quiescent, its groups are not updated at
+all: `wake` passes them the latest heartbeats before any other event reaches them.
 """
 
 from __future__ import annotations
@@ -20,36 +19,34 @@ from replication.group import ReplicationSettings
 from replication.messages import Kind, Message
 from replication.raft.replica import RaftReplica
 
-# Where such messages are addressed to: no group has this number.
+# The group id of the messages that cover many groups. No real group has it.
 ALL_GROUPS: Final = 0xFFFF_FFFF
-# As many must be missed in a row before a follower stands for election, as of other heartbeats
+# A follower must miss three rounds in a row before it campaigns, as with ordinary heartbeats
 # (topology.settings.cross_checks).
 ROUNDS_PER_ELECTION_TIMEOUT: Final = 3.2
-# A node that was not heard for so many rounds is looked after group by group.
+# If a node is silent for this many rounds, the groups are checked individually again.
 _ROUNDS_MISSED: Final = 2.5
-# Group, the leader's term, the last index of its log.
+# A record: the group, the leader's term and the last index of its log.
 _HEARTBEAT: Final = struct.Struct("<IQQ")
 
 
 class _Peer:
-    """What another node and this one say to each other."""
+    """The heartbeats exchanged with one other node."""
 
     __slots__ = ("echoed_sent_at", "received", "received_at", "responded_at", "response", "sent")
 
     def __init__(self) -> None:
-        # The groups led here that it was told of in the last round, and when it answered.
+        # The records sent to the peer in the last round, and when it responded.
         self.sent = b""
         self.responded_at = 0.0
         self.echoed_sent_at = 0.0
-        # The groups led there that were told of last, if that was news to none since this node is quiescent.
+        # The last records from the peer. Kept only if this node is quiescent and they carried nothing new.
         self.received = b""
         self.received_at = 0.0
         self.response: Message | None = None
 
 
 class Heartbeats:
-    """The rounds of one node."""
-
     def __init__(
         self,
         groups: Mapping[int, RaftReplica],
@@ -59,7 +56,7 @@ class Heartbeats:
         send: Callable[[str, int, Message], None],
         deliver: Callable[[str, int, Message], None],
     ) -> None:
-        """`has_work`: whether turns may further something in a group; `deliver`: a message from a node for a group."""
+        """`has_work` returns whether a group has pending work. `deliver` passes an ordinary message to a group."""
         self._groups = groups
         self._interval_s = max(settings.heartbeat_s, settings.election_timeout_min_s / ROUNDS_PER_ELECTION_TIMEOUT)
         self._monotonic = monotonic
@@ -70,12 +67,12 @@ class Heartbeats:
         # When the next round is due.
         self.next_at = 0.0
         self._is_quiescent = False
-        # Every group here is in what was said or heard last, and knows nothing of what was heard since.
+        # Whether the last records cover every group, so that rounds are repeated without updating the groups.
         self._is_repeating = False
 
     # ------------------------------------------------------------------ rounds
     def begin_round(self, now: float) -> None:
-        """Tell every follower of a quiet group that its leader lives."""
+        """Send a heartbeat to the followers of every quiet group."""
         self._schedule(now)
         records: dict[str, bytes] = {}
         covered = 0
@@ -98,7 +95,7 @@ class Heartbeats:
         self._is_repeating = self._is_quiescent and covered == len(self._groups)
 
     def repeat_round(self, now: float) -> bool:
-        """Say the same again; false when groups must be looked at, because one has changed or a node is silent."""
+        """Repeat the last round if it is due. Returns False if a group has changed or a node has gone silent."""
         if not self._is_repeating:
             return False
         since = now - _ROUNDS_MISSED * self._interval_s
@@ -113,7 +110,7 @@ class Heartbeats:
         return True
 
     def _schedule(self, now: float) -> None:
-        """On a grid that nodes of one machine share: they wake once for what all say."""
+        """Align the next round to a grid, so that the nodes of one machine wake up once for all their rounds."""
         self.next_at = (now // self._interval_s + 1) * self._interval_s
 
     def _send_round(self, peer_id: str, peer: _Peer, now: float) -> None:
@@ -128,18 +125,18 @@ class Heartbeats:
 
     # ------------------------------------------------------------------ quiescence
     def quiesce(self) -> None:
-        """Nothing is under way in any group."""
+        """Note that no group has any pending work."""
         self._is_quiescent = True
 
     def wake(self) -> None:
-        """Something is about to reach a group."""
+        """Leave quiescence. Call this before any event reaches a group."""
         self._is_quiescent = False
         self._update_groups()
         for peer in self._peers.values():
             peer.received = b""
 
     def _update_groups(self) -> None:
-        """Let them know what was heard since the rounds repeat, and touch them from now on."""
+        """Stop repeating rounds, and pass the latest heartbeats and responses to the groups."""
         if not self._is_repeating:
             return
         self._is_repeating = False
@@ -159,7 +156,7 @@ class Heartbeats:
 
     # ------------------------------------------------------------------ messages
     def arrived(self, sender: str, message: Message) -> None:
-        """Take HEARTBEATS of leaders on another node, or the HEARTBEATS_OK of its followers."""
+        """Handle HEARTBEATS from the leaders on another node, or HEARTBEATS_OK from its followers."""
         peer, now = self._peer(sender), self._monotonic()
         is_response = message.kind is Kind.HEARTBEATS_OK
         is_repeated = self._is_repeating and message.chunk == (peer.sent if is_response else peer.received)
@@ -173,13 +170,13 @@ class Heartbeats:
             peer.responded_at, peer.echoed_sent_at = now, message.sent_at
             return
         confirmed = message.chunk if is_repeated else self._receive(sender, message, now)
-        # What was news to nobody may be repeated, as long as nothing else happens here.
+        # While this node stays quiescent, a repetition of records that carried nothing new needs no processing.
         peer.received = confirmed if self._is_quiescent and confirmed == message.chunk else b""
         peer.received_at = now
         peer.response = Message(Kind.HEARTBEATS_OK, 0, sent_at=message.sent_at, chunk=confirmed)
 
     def _receive(self, sender: str, message: Message, now: float) -> bytes:
-        """Those of the heartbeats that were no news."""
+        """Pass the heartbeats to their groups, and return the records that carried nothing new."""
         confirmed = b""
         for group_id, term, index in _HEARTBEAT.iter_unpack(message.chunk):
             group = self._groups.get(group_id)

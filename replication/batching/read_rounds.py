@@ -1,12 +1,11 @@
-"""Read rounds of all groups of a node in one message for each other node, and the answers in another.
+"""Combines the read index rounds of a node's groups into one message per follower, and likewise the responses.
 
-Driven by node.leader.reads. A leader must hear from a majority that it still leads before it answers a strong read. For
-each group that would be a message, its answer and a turn, though in one turn all groups of a node ask the same node.
+A leader must confirm its leadership with a majority before it serves a strong read. In one turn, all groups of a node
+usually ask the same follower.
 
-Invariants: an answer names the groups whose replicas follow the sender, each in the term and with the round that was
-asked for; silence about a group means nothing. What an answer proves is judged by the group
-(replication.raft.read_barrier). A question that says when it left asks for short leases, and an answer that repeats
-that time grants them: a program that knows none does not repeat it.
+Invariants: a response lists the groups that follow the sender, each with the requested term and round. An omitted group
+means nothing. Each group counts its own confirmations (replication.raft.read_barrier). A request with a send time also
+asks for short leases, and a response that echoes the time grants them. Versions without short leases do not echo it.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from replication.batching.heartbeats import ALL_GROUPS
 from replication.messages import Kind, Message
 from replication.raft.replica import RaftReplica
 
-# Group, the leader's term, the number of the round within the group.
+# A record: the group, the leader's term and the group's round number.
 _ROUND: Final = struct.Struct("<IQQ")
 
 
@@ -32,14 +31,14 @@ class ReadRounds:
         asks_for_leases: bool = False,
         other_clocks: Set[str] = frozenset(),
     ) -> None:
-        """`other_clocks` is a live set of the nodes on other hosts. Their promises would not be safe to rely on."""
+        """`other_clocks` is a live set of the nodes on other hosts. Leases from them would not be safe to rely on."""
         self._other_clocks = other_clocks
         self._groups = groups
         self._send = send
         self._asks_for_leases = asks_for_leases
 
     def begin(self, group_ids: Iterable[int], now: float) -> None:
-        """Begin the rounds that reads of these groups wait for, and repeat those that may be lost."""
+        """Start the rounds that the reads of these groups are waiting for, and resend those that may have been lost."""
         requests: dict[str, list[bytes]] = {}
         for group_id in group_ids:
             group = self._groups[group_id]
@@ -54,7 +53,7 @@ class ReadRounds:
             self._send(follower, ALL_GROUPS, Message(Kind.READ_ROUNDS, 0, sent_at=sent_at, chunk=b"".join(rounds)))
 
     def on_request(self, sender: str, message: Message) -> None:
-        """Confirm the leaders on another node, as far as they are followed here."""
+        """Confirm the sender's leadership of each requested group in which this node follows it."""
         confirmed: list[bytes] = []
         for group_id, term, number in _ROUND.iter_unpack(message.chunk):
             group = self._groups.get(group_id)
@@ -67,7 +66,7 @@ class ReadRounds:
             self._send(sender, ALL_GROUPS, response)
 
     def on_response(self, sender: str, message: Message, now: float) -> list[int]:
-        """Let reads go on that a majority has confirmed; returns the groups in which others wait for a round."""
+        """Release the reads that are now confirmed. Returns the groups in which other reads still need a round."""
         groups = self._groups
         return [
             group_id

@@ -17,7 +17,7 @@ from replication.ports import Family, Store
 
 
 def can_create_group(store: Store, group_id: int, parent: GroupJournal, index: int) -> bool:
-    """Whether this node has never had the group, nor had an earlier replica of its parent that was past `index`."""
+    """Whether this node has never had the group, and no previous replica of its parent here had reached `index`."""
     return store.get(Family.META, membership_key(group_id)) is None and not parent.previous_replica_reached(index)
 
 
@@ -32,10 +32,10 @@ def create_group(
 
 
 def inherit_mark(store: Store, group_id: int, parent: GroupJournal) -> None:
-    """Mark a group as being rebuilt, or as cut, exactly if its parent is. The parent has not applied the entry before.
+    """Copy the parent's rebuild marks to the group. The parent must be applying the creating entry for the first time.
 
-    A rebuild of the parent ends only after it has applied all that the lost disk had. If it is not being rebuilt, the
-    entry is therefore new to the node, which cannot have voted in the new group.
+    A rebuild of the parent ends only after it has applied everything that the lost disk had. If the parent is not being
+    rebuilt, the entry is therefore new to this node, which cannot have voted in the new group.
     """
     clear_mark(store, group_id)
     if parent.rebuild_nonce is not None:

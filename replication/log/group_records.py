@@ -1,14 +1,13 @@
-"""What a node remembers of the groups that it holds, held, and holds no more.
+"""The stored records of which groups a node has a replica of, and the tombstones of deleted replicas.
 
-Used by replication.log.journal, and by node.hosting.host at its start and when a group leaves the node. Invariant: a
-replica that goes takes its log, and keeps its term, its vote and how far its log went: a node that comes back to the
-group must not vote twice in a term, nor for a log that lacks what it had acknowledged. A mark of a lost disk
-(replication.log.marks) stays, too.
+Invariant: deleting a replica removes its log, but keeps its term, its vote, its last log position and any rebuild mark.
+If the node rejoins the group, it must not vote twice in a term, or for a log that lacks entries it had acknowledged.
 
-Record: META `m group(4)` -> `version(1) crc(4) state(1) Membership`, the membership as of the log's base; state 1: the
-replica is gone, and what placement says of this node does not bring it back. META `f group(4)` -> `version(1) crc(4)
-term(8) index(8)`: the last entry of the log that a replica here once had. META `k group(4)` -> `version(1) crc(4)
-Membership`: the most recent one that the catalog has shown this node.
+Records in META:
+- `m group(4)` -> `version(1) crc(4) state(1) Membership`: the membership at the base of the log. State 1 is a
+  tombstone, which keeps the catalog's placement from recreating the replica.
+- `f group(4)` -> `version(1) crc(4) term(8) index(8)`: the floor, which is the last log position of a deleted replica.
+- `k group(4)` -> `version(1) crc(4) Membership`: the newest membership that this node has seen in the catalog.
 """
 
 from __future__ import annotations
@@ -38,10 +37,7 @@ _HERE, _GONE = b"\x00", b"\x01"
 
 
 def read_membership(store: StoreReader, group_id: int) -> Membership | None:
-    """The membership as of the base of a group's log; None for a group that is not, or no more, here.
-
-    Raises JournalCorrupt.
-    """
+    """The membership at the base of a group's log, or None if this node has no replica. Raises JournalCorrupt."""
     record = store.get(Family.META, membership_key(group_id))
     if record is None:
         return None
@@ -55,13 +51,13 @@ def read_membership(store: StoreReader, group_id: int) -> Membership | None:
 
 
 def put_membership(store: Store, group_id: int, membership: Membership) -> None:
-    """Collect the membership as of the base of a group's log."""
+    """Add the membership at the base of a group's log to the write batch."""
     content = _HERE + to_wire(membership).SerializeToString(deterministic=True)
     store.put(Family.META, membership_key(group_id), seal(membership_key(group_id), content))
 
 
 def read_known_membership(store: StoreReader, group_id: int) -> Membership:
-    """The most recent membership that the catalog has shown this node; an empty one if none is stored."""
+    """The newest membership that this node has seen in the catalog, or an empty one if none is stored."""
     key = known_membership_key(group_id)
     record = store.get(Family.META, key)
     return Membership() if record is None else from_wire(replication_pb2.Membership.FromString(unseal(key, record)))
@@ -73,12 +69,12 @@ def put_known_membership(store: Store, group_id: int, membership: Membership) ->
 
 
 def stored_groups(store: StoreReader) -> set[int]:
-    """The groups that this node holds a replica of, as its own disk says."""
+    """The groups that have a replica in this store."""
     return {group_id for group_id, is_here in _records(store) if is_here}
 
 
 def retired_groups(store: StoreReader) -> set[int]:
-    """The groups whose replica left this node."""
+    """The groups whose replica has been deleted from this store."""
     return {group_id for group_id, is_here in _records(store) if not is_here}
 
 
@@ -89,10 +85,7 @@ def _records(store: StoreReader) -> list[tuple[int, bool]]:
 
 
 def read_floor(store: StoreReader, group_id: int) -> tuple[int, int]:
-    """Term and index of the last entry that a replica here had when it left; (0, 0) when none ever did.
-
-    Raises JournalCorrupt.
-    """
+    """The last term and index of a replica that was deleted here, or (0, 0) if none was. Raises JournalCorrupt."""
     record = store.get(Family.META, floor_key(group_id))
     if record is None:
         return 0, 0
@@ -101,9 +94,9 @@ def read_floor(store: StoreReader, group_id: int) -> tuple[int, int]:
 
 
 def retire(store: Store, group_id: int, floor: tuple[int, int]) -> None:
-    """Collect the end of a replica: its log goes; its term, its vote and the `floor` of later votes stay.
+    """Add the deletion of a replica's log to the write batch, and keep its term and vote.
 
-    `floor`: term and index of the last entry that it ever had. Its state is the caller's.
+    `floor` is the term and index of the newest entry that it ever had. The caller deletes the state machine's data.
     """
     store.put(Family.META, floor_key(group_id), seal(floor_key(group_id), _POSITION.pack(*floor)))
     store.delete_range(Family.LOG, *log_range(group_id))

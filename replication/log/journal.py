@@ -1,14 +1,15 @@
-"""The log of one group: the engine's journal over the node's shared write batch.
+"""The log of one group, kept in memory and written through the node's shared write batch.
 
-Used by replication.raft.engine only; beside it the engine's own MemoryJournal is what it replaces. Nothing here does
-I/O while running: entries and the hard state (term, vote) are collected in the batch that the node writes once a loop
-turn and syncs in a thread. Invariant: `durable_index` never claims an entry that a finished sync does not cover.
+It implements pysyncobj's journal interface. It does no I/O after it is loaded: entries, term and vote are added to the
+batch, which the node writes once per turn and syncs in a thread.
 
-Records: LOG  `group(4) index(8)` -> `version(1) crc(4) term(8) payload`
-         META `h group(4)` -> `version(1) crc(4) term(8) vote`
-         META `b group(4)` -> `version(1) crc(4) index(8) term(8)`: the entry before the first one kept
-         META `l group(4)` -> `version(1) crc(4) ms(8)`: since when writes may be missing
-         META `m group(4)`: the membership as of that entry (replication.log.group_records)
+Invariant: `durable_index` never includes an entry that no completed sync covers.
+
+Records:
+- LOG `group(4) index(8)` -> `version(1) crc(4) term(8) payload`
+- META `h group(4)` -> `version(1) crc(4) term(8) vote`: the hard state
+- META `b group(4)` -> `version(1) crc(4) index(8) term(8)`: the base, which is the entry before the first one kept
+- META `l group(4)` -> `version(1) crc(4) ms(8)`: the time since which writes may be missing
 """
 
 from __future__ import annotations
@@ -51,10 +52,10 @@ _TERM: Final = struct.Struct("<Q")
 _BASE: Final = struct.Struct("<QQ")
 _LOG: Final = Family.LOG
 _crc32: Final = zlib.crc32
-# The first byte of an entry's payload is the engine's command type; this one says who the members are.
+# The first byte of a payload is pysyncobj's command type. This type marks a membership entry.
 MEMBERSHIP: Final = 2
 MEMBERSHIP_TYPE: Final = bytes((MEMBERSHIP,))
-# Larger than any index: "nothing was cut since the sync began".
+# Larger than any index. It means that no entry has been removed since the sync started.
 _NO_CUT: Final = 1 << 62
 
 
@@ -69,16 +70,15 @@ def put_hard_state(store: Store, group_id: int, term: int, vote: str | None) -> 
 
 
 class GroupJournal(Journal):
-    """Entries of one group in memory and, through the shared batch, in the store."""
+    """The log of one group. `entries[0]` is a placeholder for the base."""
 
     def __init__(
         self, store: Store, host: Host, group_id: int, first_voters: Iterable[str], release: Callable[[int], None]
     ) -> None:
-        """Open or begin the log of a group.
+        """Open the log of a group, or create it. Raises JournalCorrupt.
 
-        `first_voters`: who the members are when nothing stored says so; none for a replica that a leader will tell.
-        `release` is StateMachine.release_entries. The journal calls it whenever it drops applied entries.
-        Raises JournalCorrupt.
+        `first_voters` is used only if no membership is stored. It is empty for a replica that will get its members from
+        a leader. `release` is StateMachine.release_entries, and is called whenever applied entries are dropped.
         """
         self._store = store
         self._host = host
@@ -89,21 +89,21 @@ class GroupJournal(Journal):
         self._cut_from = _NO_CUT
         self.entries: list[LogEntry] = []
         self.payload_bytes = 0
-        # Of the entry before the first one that can still be sent, and of the newest. Kept beside the list: each turn
-        # asks several times, and with many groups every step into the list is a miss of the processor's cache.
+        # The index of the base, and the position of the last entry. They are cached because each turn reads them
+        # several times, and with many groups each access to the list misses the CPU cache.
         self.first_index = self.last_index = self.last_term = 0
-        # Set while this replica is being rebuilt after a lost disk (replication.log.marks).
+        # Not None while this replica is being rebuilt (replication.log.marks).
         self.rebuild_nonce = read_mark(store, group_id)
         self.is_rebuilding = self.rebuild_nonce is not None
         self.has_lost_tail = has_lost_tail_mark(store, group_id)
         self._floor = read_floor(store, group_id)
         stored = read_membership(store, group_id)
-        # As of the base, then those of entries in the log: the last one counts, and goes with its entry.
+        # The membership at the base, followed by those of the entries in the log. The last one is in effect.
         self._memberships = [first_membership(first_voters) if stored is None else stored]
         if stored is None:
             put_membership(store, group_id, self._memberships[0])
             host.journal_changed(group_id)
-        # Since when writes may be missing, for good (replication.raft.recovery); 0: none ever were.
+        # The time since which writes may be permanently missing after a recovery, or 0.
         self.missing_since_ms = decode_loss(store.get(Family.META, loss_key(group_id)), group_id)
         self._load()
         self._note_ends()
@@ -117,7 +117,7 @@ class GroupJournal(Journal):
             command, index, term = decode_log_entry(key, record)
             last = self.entries[-1][1]
             if index <= last:
-                continue  # below the base: a truncation whose range deletion was not written yet
+                continue  # left over from a truncation whose range deletion was not written
             if index != last + 1:
                 raise JournalCorrupt(f"group {group_id}: gap in the log: entry {index} follows {last}")
             self.entries.append((command, index, term))
@@ -131,38 +131,37 @@ class GroupJournal(Journal):
 
     @property
     def highest_position(self) -> tuple[int, int]:
-        """Term and index of the newest entry that a replica of this group ever had on this node."""
+        """The term and index of the newest entry that any replica of this group has had on this node."""
         return max(self._floor, (self.last_term, self.last_index))
 
     @property
     def covers_previous_replica(self) -> bool:
-        """Whether the log is as new as that of a replica that left this node before this one came."""
+        """Whether the log is at least as new as that of any previous replica of the group on this node."""
         return (self.last_term, self.last_index) >= self._floor
 
     def previous_replica_reached(self, index: int) -> bool:
-        """Whether a replica that left this node before this one came had a log that reached `index`."""
+        """Whether the log of a previous replica of the group on this node had reached `index`."""
         return self._floor[1] >= index
 
     def ends_with(self, index: int, term: int) -> bool:
-        """Whether this is the newest entry."""
         return index == self.last_index and term == self.last_term
 
     def term_at(self, index: int) -> int:
-        """Term of the entry at `index`, which must be kept here."""
+        """The term of the entry at `index`, which must be between the base and the last entry."""
         return self.last_term if index == self.last_index else self.entries[index - self.first_index][2]
 
     # ------------------------------------------------------------------ members
     @property
     def membership(self) -> Membership:
-        """The newest membership in the log, committed or not: the one that counts."""
+        """The newest membership in the log, which is in effect whether or not it is committed."""
         return self._memberships[-1]
 
     def membership_at(self, index: int) -> Membership:
-        """The one that counts where the log ends with `index`, which is not below the base."""
+        """The membership in effect at `index`, which must not be below the base."""
         return next(membership for membership in reversed(self._memberships) if membership.index <= index)
 
     def memberships_since(self, index: int) -> list[Membership]:
-        """That one and those after it."""
+        """The membership in effect at `index`, and all later ones."""
         return [self.membership_at(index), *[one for one in self._memberships if one.index > index]]
 
     def _take_membership(self, command: bytes, index: int) -> None:
@@ -172,30 +171,30 @@ class GroupJournal(Journal):
             raise JournalCorrupt(f"group {self._group_id}: entry {index} has an invalid membership") from error
 
     def _fold_memberships(self, membership: Membership) -> None:
-        """The base moves to where `membership` counts."""
+        """Make `membership` the one at the base, and drop the earlier ones."""
         if membership != self._memberships[0]:
             put_membership(self._store, self._group_id, membership)
         self._memberships = [membership, *[one for one in self._memberships[1:] if one.index > membership.index]]
 
     # ------------------------------------------------------------------ durability
     def sync_starts(self) -> int:
-        """The index that the sync starting now will cover."""
+        """Note that a sync is starting, and return the last index that it will cover."""
         self._cut_from = _NO_CUT
         return self.last_index
 
     def sync_ended(self, covered_index: int) -> None:
-        """A sync ended that covers `covered_index` and what was before, but for what was cut meanwhile."""
+        """Mark the entries up to `covered_index` as durable, except those that were replaced during the sync."""
         self.durable_index = max(self.durable_index, min(covered_index, self._cut_from - 1, self.last_index))
 
     def clear_rebuild_mark(self) -> None:
-        """The rebuild is over: with the batch being collected this replica is one like any other."""
+        """End the rebuild, as part of the current write batch."""
         self.rebuild_nonce = None
         self.is_rebuilding = self.has_lost_tail = False
         clear_mark(self._store, self._group_id)
         self._host.journal_changed(self._group_id)
 
     def record_loss(self, since_ms: int) -> None:
-        """Writes since then (wall clock) may be missing in this group, on all nodes."""
+        """Record that writes since this wall-clock time may be missing on all replicas."""
         key = loss_key(self._group_id)
         self.missing_since_ms = since_ms
         self._store.put(Family.META, key, seal(key, _TERM.pack(since_ms)))
@@ -203,7 +202,6 @@ class GroupJournal(Journal):
 
     # ------------------------------------------------------------------ the engine's interface
     def add(self, command: bytes, idx: int, term: int) -> None:
-        """Append one entry."""
         self.entries.append((command, idx, term))
         self.last_index, self.last_term = idx, term
         self.payload_bytes += len(command)
@@ -215,11 +213,10 @@ class GroupJournal(Journal):
         self._host.journal_changed(self._group_id)
 
     def clear(self) -> None:
-        """Never called by the guarded engine."""
         raise AssertionError("the log is never cleared")
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
-        """Cut the tail from position `entryFrom` (a position in the list, as the engine counts)."""
+        """Remove the tail of the log. `entryFrom` is a position in `entries`, not a log index."""
         if entryFrom >= len(self.entries):
             return
         index = self.entries[entryFrom][1]
@@ -230,7 +227,7 @@ class GroupJournal(Journal):
         self._note_ends()
         while self._memberships[-1].index >= index:
             self._memberships.pop()
-        # A sync under way covers the cut entries, not what takes their place.
+        # A sync in progress covers the removed entries, but not their replacements.
         self.durable_index = min(self.durable_index, self.last_index)
         self._cut_from = min(self._cut_from, index)
         self._host.journal_changed(self._group_id)
@@ -250,7 +247,7 @@ class GroupJournal(Journal):
         self._note_ends()
 
     def reset(self, index: int, term: int, membership: Membership) -> None:
-        """Start after a snapshot of the state at (index, term), where `membership` counts; a matching tail is kept."""
+        """Restart the log after a snapshot at (`index`, `term`) with `membership`. A tail that matches it is kept."""
         position = index - self.first_index
         if 0 <= position < len(self.entries) and self.entries[position][2] == term:
             self.deleteEntriesTo(position)
@@ -279,25 +276,23 @@ class GroupJournal(Journal):
         pass
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
-        """Not kept: a commit index stored apart from the log can outlive the entries it counts."""
+        """Do nothing, because a separately stored commit index could outlive the entries that it covers."""
 
     def getRaftCommitIndex(self) -> int:
-        """Where commit starts after a restart; the applied index raises it."""
+        """Return the lowest index. After a restart, the engine raises the commit index to the applied index."""
         return 1
 
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
-        """Collect the hard state; messages that show it are held until it is synced."""
+        """Add the term and vote to the write batch. Messages that depend on them are held until the sync."""
         self._term, self._vote = term, votedForNodeId
         put_hard_state(self._store, self._group_id, term, votedForNodeId)
         self._host.journal_changed(self._group_id)
 
     def getCurrentTerm(self) -> int:
-        """The term as of start."""
         return self._term
 
     def getVotedForNodeId(self) -> str | None:
-        """The vote as of start."""
         return self._vote
 
     def onOneSecondTimer(self) -> None:
-        """The engine's hook for its own file journal."""
+        """Do nothing. Only pysyncobj's own file journal needs this hook."""

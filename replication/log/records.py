@@ -1,8 +1,7 @@
-"""The records in which replication keeps its facts: their keys, their version and their checksum.
+"""The keys, versions and checksums of the records that replication stores.
 
-Used by replication.log.journal, replication.log.group_records and replication.log.marks. Invariant: a sealed record's
-checksum covers its key and what follows; one that was flipped in memory or by the disk, or that lies under another key,
-is never taken for one of ours.
+Invariant: the checksum of a sealed record covers both its key and its content. A record that was corrupted, or stored
+under the wrong key, is therefore rejected.
 """
 
 from __future__ import annotations
@@ -24,78 +23,77 @@ _SEAL: Final = struct.Struct("<BI")
 # Written until storage format 3, without a checksum.
 UNSEALED_VERSION: Final = 1
 RECORD_VERSION: Final = 2
-# Every log begins behind an entry that nobody wrote: index 1, term 0.
+# The base of a new log: index 1, term 0.
 FIRST_POSITION: Final = (1, 0)
-# The engine's type byte of an entry with a payload of ours.
+# pysyncobj's command type for an entry with a state machine payload.
 REGULAR: Final = b"\x00"
 
 
 class JournalCorrupt(Exception):
-    """A record that cannot be one of ours, or a hole in the log."""
+    """A stored record is invalid, or the log has a gap."""
 
 
 def hard_state_key(group_id: int) -> bytes:
-    """META: term and vote."""
+    """The META key of the term and vote."""
     return b"h" + _GROUP.pack(group_id)
 
 
 def base_key(group_id: int) -> bytes:
-    """META: index and term of the entry before the first one that is kept."""
+    """The META key of the log's base, which is the entry before the first one kept."""
     return b"b" + _GROUP.pack(group_id)
 
 
 def membership_key(group_id: int) -> bytes:
-    """META: who the members are as of the base."""
+    """The META key of the membership at the log's base."""
     return b"m" + _GROUP.pack(group_id)
 
 
 def membership_keys() -> tuple[bytes, bytes]:
-    """META: where those of all groups lie, the end exclusive."""
+    """The half-open range of the membership keys of all groups."""
     return b"m", b"n"
 
 
 def group_of(membership_key: bytes) -> int:
-    """The group of such a key."""
     return int(_GROUP.unpack(membership_key[1:])[0])
 
 
 def floor_key(group_id: int) -> bytes:
-    """META: term and index of the last entry that a replica had when it left."""
+    """The META key of the last log position of a deleted replica."""
     return b"f" + _GROUP.pack(group_id)
 
 
 def known_membership_key(group_id: int) -> bytes:
-    """META: the most recent membership that any catalog has shown this node, whether it has a replica or not."""
+    """The META key of the newest membership seen in the catalog. It may exist without a replica."""
     return b"k" + _GROUP.pack(group_id)
 
 
 def rebuild_key(group_id: int) -> bytes:
-    """META: the mark of a replica that lost its disk."""
+    """The META key of the mark of a replica that lost its disk."""
     return b"r" + _GROUP.pack(group_id)
 
 
 def lost_tail_key(group_id: int) -> bytes:
-    """META: beside that mark, where the replica forgot only the end of what it had."""
+    """The META key of the additional mark of a replica that lost only the tail of its log."""
     return b"c" + _GROUP.pack(group_id)
 
 
 def loss_key(group_id: int) -> bytes:
-    """META: since when writes of the group may be missing."""
+    """The META key of the time since which the group's writes may be missing."""
     return b"l" + _GROUP.pack(group_id)
 
 
 def log_range(group_id: int) -> tuple[bytes, bytes]:
-    """LOG: where the entries of a group lie, the end exclusive."""
+    """The half-open range of a group's keys in LOG."""
     return LOG_KEY.pack(group_id, 0), LOG_KEY.pack(group_id + 1, 0)
 
 
 def seal(key: bytes, content: bytes) -> bytes:
-    """`content` as a record under `key`, with its checksum."""
+    """Prefix `content` with the record version and a checksum that also covers `key`."""
     return _SEAL.pack(RECORD_VERSION, zlib.crc32(content, zlib.crc32(key))) + content
 
 
 def unseal(key: bytes, record: bytes) -> bytes:
-    """The content of a record of either version. Raises JournalCorrupt."""
+    """Return the content of a record, and verify its checksum if its version has one. Raises JournalCorrupt."""
     version = record[0] if record else 0
     if version == UNSEALED_VERSION:
         return record[1:]
@@ -108,7 +106,7 @@ def unseal(key: bytes, record: bytes) -> bytes:
 
 
 def decode_log_entry(key: bytes, record: bytes) -> tuple[bytes, int, int]:
-    """The entry under a key of LOG: type byte and payload, index, term. Raises JournalCorrupt."""
+    """Return the command (type byte and payload), index and term of a LOG record. Raises JournalCorrupt."""
     content = unseal(key, record)
     return content[_TERM.size :], LOG_KEY.unpack(key)[1], _TERM.unpack_from(content)[0]
 
@@ -120,7 +118,7 @@ def payload_start(record: bytes) -> bytes:
 
 
 def stored_payloads(store: Store, group_id: int, first: int, last: int) -> Iterator[tuple[int, bytes]]:
-    """Index and payload of the regular entries from `first` to `last` that are not cut. Raises JournalCorrupt."""
+    """Yield the index and payload of each stored regular entry from `first` to `last`. Raises JournalCorrupt."""
     if first > last:
         return
     first = max(first, decode_base(store.get(Family.META, base_key(group_id)), group_id)[0] + 1)
@@ -131,7 +129,7 @@ def stored_payloads(store: Store, group_id: int, first: int, last: int) -> Itera
 
 
 def decode_hard_state(record: bytes | None, group_id: int) -> tuple[int, str | None]:
-    """Term and vote. Raises JournalCorrupt."""
+    """Return the term and the vote. Raises JournalCorrupt."""
     if record is None:
         return 0, None
     content = unseal(hard_state_key(group_id), record)
@@ -139,7 +137,7 @@ def decode_hard_state(record: bytes | None, group_id: int) -> tuple[int, str | N
 
 
 def decode_base(record: bytes | None, group_id: int) -> tuple[int, int]:
-    """Index and term of the entry before the first one that is kept. Raises JournalCorrupt."""
+    """Return the index and term of the log's base. Raises JournalCorrupt."""
     if record is None:
         return FIRST_POSITION
     index, term = _POSITION.unpack(unseal(base_key(group_id), record))
@@ -147,5 +145,5 @@ def decode_base(record: bytes | None, group_id: int) -> tuple[int, int]:
 
 
 def decode_loss(record: bytes | None, group_id: int) -> int:
-    """Since when writes may be missing, in milliseconds since the Unix epoch; 0: none are. Raises JournalCorrupt."""
+    """Return the Unix time in milliseconds since which writes may be missing, or 0. Raises JournalCorrupt."""
     return 0 if record is None else int(_TERM.unpack(unseal(loss_key(group_id), record))[0])

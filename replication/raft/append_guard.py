@@ -1,9 +1,9 @@
-"""What a follower does with an append: a pure judgement made before the engine sees the message.
+"""Decides how a follower handles an append that does not simply continue its log.
 
-Called by replication.raft.follower for every APPEND but those that go on where the log ends. The engine always cuts its
-log after `prevLogIdx`; so a duplicate or delayed append below the tail would throw away entries that were already
-acknowledged. Invariant: entries that match are never cut, and nothing at or below the commit index is ever replaced
-(Raft section 5.3).
+pysyncobj always truncates its log after the append's previous entry. A duplicate or delayed append would therefore
+discard entries that were already acknowledged.
+
+Invariant: matching entries are never removed, and nothing at or below the commit index is replaced (Raft section 5.3).
 """
 
 from __future__ import annotations
@@ -16,17 +16,13 @@ from replication.messages import LogEntry
 
 
 class AppendAction(enum.Enum):
-    """What to do with an append."""
-
-    REJECT = 1  # no such previous entry: `index` is the one refused, `retry_index` where to go on
-    MATCHED = 2  # nothing new: the log equals the leader's up to `index`
-    APPEND = 3  # give the engine `entries` after (`index`, `log_term`)
-    CONFLICT = 4  # the leader contradicts a committed entry: the process must stop
+    REJECT = 1  # the log has no matching entry at `at_index`; the leader should send from `retry_index`
+    MATCHED = 2  # the log already matches the leader's up to `at_index`, and nothing is new
+    APPEND = 3  # replace everything after (`at_index`, `log_term`) with `entries`
+    CONFLICT = 4  # the leader contradicts a committed entry, so the process must stop
 
 
 class AppendDecision(NamedTuple):
-    """An action with its arguments."""
-
     action: AppendAction
     at_index: int
     log_term: int = 0
@@ -37,11 +33,11 @@ class AppendDecision(NamedTuple):
 def check_append(
     log: Sequence[LogEntry], commit_index: int, index: int, log_term: int, entries: Sequence[LogEntry]
 ) -> AppendDecision:
-    """Judge an append of `entries` after (`index`, `log_term`) against `log` (first element: the base)."""
+    """Compare an append of `entries` after (`index`, `log_term`) with `log`, whose first element is the base."""
     base = log[0][1]
     last = log[-1][1]
     if index < base:
-        # What lies at or below the base is committed here, hence equal to the leader's.
+        # Everything up to the base is committed, so it matches the leader's log.
         covered = min(base - index, len(entries))
         entries = entries[covered:]
         if index + covered < base:
@@ -75,7 +71,7 @@ def check_append(
 
 
 def _start_of_term(log: Sequence[LogEntry], position: int, commit_index: int) -> int:
-    """The first uncommitted index of the term at `position`: a diverged tail is skipped a term a round trip."""
+    """The first uncommitted index of the term at `position`, so that each round trip skips a whole diverged term."""
     term = log[position][2]
     while position > 1 and log[position - 1][2] == term and log[position - 1][1] > commit_index:
         position -= 1

@@ -1,7 +1,7 @@
-"""Commits that a follower has heard of and does not show yet, so that its readers see what stale replicas show. Pure.
+"""Delays commits on a follower, so that its eventually consistent reads are really stale.
 
-Used by replication.raft.follower. Raft allows a follower to hear of a commit at any time, so that is all that is
-delayed: entries are stored and acknowledged as ever, and a follower that is to lead knows everything at once.
+Raft allows a follower to learn of a commit at any time, so this is safe. Entries are stored and acknowledged as usual,
+and a follower that becomes the leader releases all its commits at once.
 """
 
 from __future__ import annotations
@@ -10,14 +10,14 @@ import math
 from collections import deque
 from typing import Final
 
-# Commits heard within this part of the delay are shown together: so many are remembered at most.
+# Commits that arrive within 1/_STEPS of the delay are released together, which bounds the queue's length.
 _STEPS: Final = 64
 
 
 class DelayedCommits:
     def __init__(self) -> None:
         self.delay_s = 0.0
-        # (when the first of them was heard of, the last index), in order.
+        # The arrival time of the first commit and the last index of each step, oldest first.
         self._held: deque[tuple[float, int]] = deque()
 
     def set_delay(self, delay_s: float) -> None:
@@ -25,11 +25,11 @@ class DelayedCommits:
 
     @property
     def next_at(self) -> float:
-        """When the next ones are to be shown; infinite without any."""
+        """When the next commits are due, or infinity if none are held."""
         return self._held[0][0] + self.delay_s * (1 + 1 / _STEPS) if self._held else math.inf
 
     def hold(self, index: int, now: float) -> None:
-        """The log is committed up to `index`."""
+        """Hold the commits up to `index`, which have just arrived."""
         held = self._held
         if held and index <= held[-1][1]:
             return
@@ -39,7 +39,7 @@ class DelayedCommits:
             held.append((now, index))
 
     def take_due(self, now: float) -> int:
-        """The index up to which commits are to be shown by now; 0: nothing new."""
+        """Remove the commits that are due and return their last index, or 0 if none are due."""
         index = 0
         while self._held and self.next_at <= now:
             index = self._held.popleft()[1]

@@ -1,11 +1,10 @@
-"""Whether a group whose replicas forgot what they had synced may go on, and with whose log. Pure.
+"""Decides whether a group whose replicas have lost synced entries may recover, and from whose log.
 
-Used by replication.raft.recovery. Syncs that never reached the disks and one power cut leave no majority that
-remembers: by the rules of a lost disk (replication.log.marks) the group would stand still for ever, with nearly all of
-its data there.
+If disks ignore syncs, one power failure can leave no intact majority. Under the rules for a lost disk, the group would
+then stall forever, although nearly all of its data is still there.
 
-Invariant: only when every voter has said what it has, those that remember everything are no majority (or cannot know
-that they are one), and a majority has a log. Then the newest log is taken: it holds whatever survived anywhere.
+Invariant: a recovery starts only if every voter has reported, the intact voters are not a majority (or cannot know that
+they are one), and a majority still has a log. It uses the newest log, which contains everything that survived.
 """
 
 from __future__ import annotations
@@ -18,17 +17,17 @@ from dataclasses import dataclass
 class LogCondition(enum.IntEnum):
     """How much of its log a replica still has. The numbers are part of the wire format."""
 
-    INTACT = 0  # all that it ever acknowledged
-    TAIL_LOST = 1  # all up to some moment
-    DISK_LOST = 2  # it lost its disk
+    INTACT = 0  # it has every entry that it ever acknowledged
+    TAIL_LOST = 1  # it has its log as of some earlier time
+    DISK_LOST = 2
 
 
 @dataclass(frozen=True, slots=True)
 class VoterReport:
-    """One voter's response to a census."""
+    """One voter's response to a log survey."""
 
     term: int
-    # Term and index of the newest entry that it ever had, as far as it remembers.
+    # The term and index of the newest entry that the voter knows it had.
     position: tuple[int, int]
     condition: LogCondition
 
@@ -36,7 +35,7 @@ class VoterReport:
 def successor(
     reports: dict[str, VoterReport], voters: Collection[str], voters_since: tuple[int, int] = (0, 0)
 ) -> str | None:
-    """Who shall ask all voters to elect it; None: nobody, for somebody is missing, or a majority can do without.
+    """Return the voter that should lead a recovery, or None if a recovery is impossible or unnecessary.
 
     `voters_since` is the term and the index of the entry that lists `voters`.
     """
@@ -45,7 +44,7 @@ def successor(
     majority = len(voters) // 2 + 1
     with_log = [voter for voter in voters if reports[voter].condition is not LogCondition.DISK_LOST]
     intact = [voter for voter in with_log if reports[voter].condition is LogCondition.INTACT]
-    # Intact voters that all lack that entry count by the previous membership, in which they may be no majority.
+    # If all intact voters lack that entry, they use the previous membership, in which they may not be a majority.
     can_elect = len(intact) >= majority and any(reports[voter].position >= voters_since for voter in intact)
     if can_elect or len(with_log) < majority:
         return None

@@ -1,7 +1,6 @@
-"""Read index: one quorum round confirms all strong reads that wait for it. Pure.
+"""Read index and leases (Raft dissertation, Ongaro 2014, section 6.4). One round confirms all waiting strong reads.
 
-Used by replication.raft.leader. Source: Raft dissertation (Ongaro 2014) section 6.4. Invariant: a read is confirmed
-only by a round that started after the read arrived.
+Invariant: a read is confirmed only by a round that started after the read arrived.
 """
 
 from __future__ import annotations
@@ -12,23 +11,24 @@ from typing import Final
 
 from replication.group import ReadCallback
 
-# How long a follower that grants a short lease elects nobody. No longer than it waits anyway when its leader's stream
-# ends (replication.raft.election), so that the promise costs a failover nothing.
+# A follower that grants a short lease does not vote for this long. It waits at least as long after its leader's stream
+# closes, so the lease does not delay a failover.
 SHORT_LEASE_S: Final = 0.02
 
 
 def lease_end(echoed_sent_at: Sequence[float], followers_needed: int, promised_s: float) -> float:
-    """Until when nobody else can be elected, by this leader's clock (dissertation 6.4.1).
+    """The time, on the leader's clock, until which no other leader can be elected (dissertation section 6.4.1).
 
-    `echoed_sent_at`: for each follower the newest send time it echoed; it stays loyal for `promised_s` from then.
+    `echoed_sent_at` has the latest send time that each follower has echoed. A follower does not vote for `promised_s`
+    after receiving that message.
     """
     newest_first = sorted(echoed_sent_at, reverse=True)
-    # A fifth of the time is kept back for clocks that run at different rates.
+    # A fifth of the time is a margin for clock drift.
     return newest_first[followers_needed - 1] + promised_s * 0.8
 
 
 class ReadBarriers:
-    """Waiting reads in arrival order, each with the round that may confirm it."""
+    """The waiting reads in order of arrival, each with the first round that can confirm it."""
 
     def __init__(self, last_round: int = 0) -> None:
         self.last_round = last_round
@@ -40,13 +40,14 @@ class ReadBarriers:
         return len(self._waiting)
 
     def add(self, commit_index: int, callback: ReadCallback) -> None:
-        """Let a read wait for the next round."""
+        """Queue a read for the next round."""
         self._waiting.append((self.last_round + 1, commit_index, callback))
 
     def start_round(self) -> int | None:
-        """The number of a new round to send to every follower, or None.
+        """Start a round and return its number.
 
-        None when no read waits for one, or while a round is under way: the reads that come meanwhile share the next.
+        Returns None if no read needs one, or while a round is in flight. Reads that arrive meanwhile share the next
+        round.
         """
         if not self._waiting or self._waiting[-1][0] <= self.last_round or self.last_round > self._confirmed_round:
             return None
@@ -54,10 +55,10 @@ class ReadBarriers:
         return self.last_round
 
     def acknowledged(self, follower: str, round_number: int, followers_needed: int) -> list[tuple[int, ReadCallback]]:
-        """Note a confirmation; returns the reads (commit index, callback) that are confirmed by it."""
+        """Record a confirmation. Returns the commit index and callback of each read that now has a majority."""
         if round_number < self._acknowledged.get(follower, 0):
             return []
-        # Said again, it may decide now: with one voter less, fewer followers are needed.
+        # Even a repeated confirmation can complete a round, because a voter may have been removed since.
         self._acknowledged[follower] = round_number
         rounds = sorted(self._acknowledged.values(), reverse=True)
         if len(rounds) < followers_needed:
@@ -71,11 +72,11 @@ class ReadBarriers:
         return confirmed
 
     def count_only(self, followers: Container[str]) -> None:
-        """Others vote no more: what they confirmed must not count in another majority."""
+        """Discard the confirmations of former voters, which must not count in the new majority."""
         self._acknowledged = {one: number for one, number in self._acknowledged.items() if one in followers}
 
     def fail_all(self) -> list[ReadCallback]:
-        """Give up: leadership is lost. Rounds of this leadership are never reused."""
+        """Remove all waiting reads and return their callbacks."""
         callbacks = [callback for _, _, callback in self._waiting]
         self._waiting.clear()
         return callbacks

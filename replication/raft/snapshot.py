@@ -1,9 +1,10 @@
-"""Snapshots: one consistent scan of a group's state, sent in checksummed chunks, put in place at once.
+"""Sends and receives snapshots, for followers whose next entry has been truncated.
 
-Used by replication.raft.leader and replication.raft.follower when a follower's next entry was truncated. The sender
-keeps a window of chunks under way; the receiver stages pairs beside the old state and switches in the batch that also
-resets the journal. Invariant: a crash at any point leaves either the old state or the new one, and chunks are taken
-only in order from one leader's term.
+A snapshot is one consistent scan of the state, sent in checksummed chunks within a flow-control window. The receiver
+stages it alongside the old state, and switches in the write batch that also resets the journal.
+
+Invariants: a crash at any point leaves either the old state or the new one. Chunks are accepted only in order, and only
+from one leader and term.
 """
 
 from __future__ import annotations
@@ -19,14 +20,14 @@ from replication.messages import Kind, Message
 from replication.ports import StateInstaller, StateMachine
 
 _PAIR: Final = struct.Struct("<II")
-# A sender that hears nothing for this long starts again when the follower next answers.
+# A snapshot that makes no progress for this long is started again.
 SNAPSHOT_STALL_S: Final = 5.0
 # A sender with a speed limit makes up for this much delay, because timers fire late.
 _CATCH_UP_S: Final = 0.02
 
 
 def encode_pairs(pairs: Iterator[tuple[bytes, bytes]], chunk_bytes: int) -> Iterator[bytes]:
-    """Cut pairs into chunks of about `chunk_bytes`; always at least one chunk, the last may be empty."""
+    """Encode pairs into chunks of about `chunk_bytes`. There is always a last chunk, which may be empty."""
     parts: list[bytes] = []
     size = 0
     for key, value in pairs:
@@ -50,7 +51,7 @@ def decode_pairs(chunk: bytes) -> Iterator[tuple[bytes, bytes]]:
 
 
 class _PairCounter:
-    """A generator of the sender itself would form a reference cycle, which keeps an abandoned scan open."""
+    """Counts pairs. As a method of the sender, it would form a reference cycle that keeps an abandoned scan open."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -62,7 +63,7 @@ class _PairCounter:
 
 
 class SnapshotSender:
-    """One snapshot on its way to one follower."""
+    """One snapshot being sent to one follower."""
 
     def __init__(
         self,
@@ -95,7 +96,7 @@ class SnapshotSender:
         return self._next_chunk is not None and self._sent - self._acknowledged < self._window_chunks
 
     def next_messages(self, term: int, now: float = 0.0, bytes_per_s: int = 0) -> list[Message]:
-        """Chunks that the window and the speed limit, if there is one, allow now."""
+        """Return the chunks that the window and the speed limit allow now. A limit of 0 means none."""
         messages: list[Message] = []
         while self._next_chunk is not None and self.can_send and (not bytes_per_s or now >= self.due_at):
             chunk, self._next_chunk = self._next_chunk, next(self._chunks, None)
@@ -120,14 +121,14 @@ class SnapshotSender:
         return messages
 
     def acknowledged(self, chunks: int, now: float) -> None:
-        """The follower has `chunks` chunks in order."""
+        """Record that the follower has received the first `chunks` chunks."""
         if chunks > self._acknowledged:
             self._acknowledged = chunks
             self.progress_at = max(self.progress_at, now)
 
 
 class SnapshotSenders:
-    """A leader's snapshots under way, at most one for each follower."""
+    """A leader's snapshots in progress, at most one for each follower."""
 
     def __init__(self, machine: StateMachine, settings: ReplicationSettings) -> None:
         self.requested: set[str] = set()
@@ -138,7 +139,7 @@ class SnapshotSenders:
         self._senders: dict[str, SnapshotSender] = {}
 
     def request(self, peer: str, now: float) -> bool:
-        """A follower's next entry is truncated; true when a snapshot is to be started with the next written batch."""
+        """Request a snapshot for `peer`, unless one is making progress. Returns whether it was requested."""
         sender = self._senders.get(peer)
         if sender is not None and now - sender.progress_at <= SNAPSHOT_STALL_S:
             return False
@@ -147,7 +148,7 @@ class SnapshotSenders:
         return True
 
     def start_requested(self, index: int, log_term: int, membership: Membership, now: float) -> list[str]:
-        """Start what is wanted from the state at `index`, which must be what the store shows."""
+        """Start the requested snapshots and return their followers. The store must reflect exactly `index`."""
         peers = sorted(self.requested)
         self.requested.clear()
         for peer in peers:
@@ -157,12 +158,12 @@ class SnapshotSenders:
         return peers
 
     def index_of(self, peer: str) -> int | None:
-        """The index of the snapshot on its way to `peer`."""
+        """The index of the snapshot being sent to `peer`, if there is one."""
         sender = self._senders.get(peer)
         return sender.index if sender is not None else None
 
     def next_messages(self, peer: str, term: int, now: float = 0.0, bytes_per_s: int = 0) -> list[Message]:
-        """Chunks for `peer` that its window and the speed limit, if there is one, allow now."""
+        """Return the chunks for `peer` that its window and the speed limit allow now."""
         sender = self._senders.get(peer)
         if sender is None:
             return []
@@ -183,29 +184,29 @@ class SnapshotSenders:
         return {peer: (sender.sent_bytes, sender.read_pairs.count) for peer, sender in self._senders.items()}
 
     def acknowledged(self, peer: str, message: Message, now: float) -> bool:
-        """Take a SNAPSHOT_ACK; true when more chunks may go."""
+        """Handle a SNAPSHOT_ACK. Returns whether more chunks may be sent."""
         sender = self._senders.get(peer)
         if sender is None or sender.index != message.index:
             return False
         if not message.is_accepted:
-            # The follower lost what it had staged: the next heartbeat starts a new snapshot.
+            # The follower has lost the staged chunks. The next heartbeat starts a new snapshot.
             del self._senders[peer]
             return False
         sender.acknowledged(message.chunk_number, now)
         return True
 
     def drop(self, peer: str) -> None:
-        """The follower has caught up or its link broke."""
+        """Abandon the snapshot in progress, because the follower has caught up or its link has changed."""
         self._senders.pop(peer, None)
 
     def forget(self, peer: str) -> None:
-        """The follower is no member any more."""
+        """Abandon both the snapshot and the request of a removed member."""
         self.drop(peer)
         self.requested.discard(peer)
 
 
 class SnapshotReceiver:
-    """A snapshot being staged on a follower."""
+    """Stages an incoming snapshot on a follower."""
 
     def __init__(self, machine: StateMachine) -> None:
         self._machine = machine
@@ -214,7 +215,7 @@ class SnapshotReceiver:
         self._received = 0
 
     def stage(self, sender: str, message: Message) -> tuple[Message, StateInstaller | None]:
-        """Stage one chunk: the acknowledgement to send and, after the last chunk, the installer to commit."""
+        """Stage one chunk. Returns the acknowledgement to send and, after the last chunk, the installer to commit."""
         source = (sender, message.term, message.index)
         if message.chunk_number == 0:
             self.abort()
@@ -236,11 +237,10 @@ class SnapshotReceiver:
 
     @property
     def is_active(self) -> bool:
-        """Whether a snapshot is being staged."""
         return self._installer is not None
 
     def abort(self) -> None:
-        """Drop what was staged."""
+        """Discard the staged chunks, if any."""
         if self._installer is not None:
             self._installer.abort()
         self._installer, self._source, self._received = None, None, 0

@@ -1,1 +1,1 @@
-"""Carriers of Raft messages between nodes."""
+"""The streams that carry Raft messages between nodes."""

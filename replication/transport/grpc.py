@@ -1,9 +1,10 @@
-"""Raft messages over gRPC: one stream for each ordered pair of nodes, all groups multiplexed.
+"""Raft messages over gRPC. Each ordered pair of nodes has one stream, which carries all groups.
 
-Started by node.process.wiring. The dialling side only sends, the accepting side only answers the hello. Invariant 3: a
-stream is first-in-first-out and fenced: every connection has a larger epoch than the one before, the acceptor drops
-what still arrives on an older stream, and both ends are told when the stream goes down. A message is never carried over
-to the next connection: the groups start again by probing.
+The dialing side only sends, and the accepting side only responds to the hello.
+
+Invariants: a stream is first-in-first-out and fenced. Each connection has a higher epoch than the previous one, the
+acceptor drops anything that arrives on an older one, and both ends are notified when it breaks. Messages are never
+carried over to the next connection. The groups resume by probing.
 """
 
 from __future__ import annotations
@@ -29,13 +30,13 @@ from wire.tls import Certificates
 
 log = get_logger()
 
-# Frames wait here while one is being written. A peer that stops reading is cut off rather than buffered for.
+# The limit on frames waiting to be written. A peer that stops reading is disconnected when it is reached.
 QUEUED_BYTES_MAX = 48 * 1024 * 1024
-# One frame is closed when it has as much: both ends hold a frame several times while it is on its way.
+# A frame is closed at this size, because both ends hold several copies of it in transit.
 FRAME_BYTES_MAX = 1024 * 1024
 _HELLO_TIMEOUT_S = 2.0
-# All the ways in which a stream ends that are the network's or the other process's doing. A writer that wakes between
-# the end of the call and the end of its reader gets InvalidStateError: it must not end the process.
+# The errors with which the network or the peer can end a stream. A writer that wakes up after the call has ended, but
+# before its reader has, gets InvalidStateError, which must not stop the process.
 _BROKEN = (
     grpc.aio.AioRpcError,
     grpc.aio.UsageError,
@@ -50,10 +51,10 @@ _TLS_ERROR_DELAY_S = 0.5
 
 
 class PeerEvents(Protocol):
-    """What the node's host hears from its links."""
+    """The events that the links report to the node."""
 
     def message_arrived(self, sender: str, group_id: int, message: PeerMessage) -> None:
-        """One message of a live stream."""
+        """Handle one message from the sender's current stream."""
         ...
 
     def peer_connected(self, peer: str) -> None:
@@ -70,7 +71,7 @@ class PeerEvents(Protocol):
 
 
 class PeerLink:
-    """The stream from this node to one other."""
+    """The stream from this node to one peer."""
 
     def __init__(
         self,
@@ -89,7 +90,7 @@ class PeerLink:
         certificates: Certificates | None = None,
         first_directories: Mapping[str, int] | None = None,
     ) -> None:
-        """`open_call` opens the stream on a channel; with fault injection it is a shaped one."""
+        """`open_call` opens the stream on a channel. With fault injection, it returns a shaped stream."""
         self._cluster_level = cluster_level
         self.peer = peer
         self.is_up = False
@@ -106,18 +107,18 @@ class PeerLink:
         self._open_call = open_call
         self._frame = replication_pb2.PeerFrame()
         self._frame_bytes = 0
-        # Closed, with their bytes.
+        # The frames that have reached their size limit, each with its size.
         self._full_frames: deque[tuple[replication_pb2.PeerFrame, int]] = deque()
         self._queued_bytes = 0
         self._overflowed = False
         self._wake = asyncio.Event()
-        # While frames may pass the writer by (wire.http2.direct).
+        # Set while frames can be sent directly, bypassing the writer task (wire.http2.direct).
         self._direct: Stream | None = None
         self._is_flush_due = False
         self._call_soon = asyncio.get_running_loop().call_soon
 
     def send(self, group_id: int, message: PeerMessage) -> None:
-        """Queue one message; dropped while the link is down."""
+        """Queue one message. It is dropped if the link is down."""
         if not self.is_up or self._overflowed:
             return
         size = encode_into(self._frame, group_id, message)
@@ -127,14 +128,14 @@ class PeerLink:
             self._full_frames.append((self._frame, self._frame_bytes))
             self._frame, self._frame_bytes = replication_pb2.PeerFrame(), 0
         if self._queued_bytes > QUEUED_BYTES_MAX:
-            # Dropping one message of a stream would reorder it: the whole connection has to go.
+            # Dropping a single message would leave a gap in the stream, so the whole connection is closed.
             self._overflowed = True
         if not self._is_flush_due:
             self._is_flush_due = True
             self._call_soon(self.flush)
 
     def flush(self) -> None:
-        """Send what is queued now, or let the writer do it when it can."""
+        """Send the queued messages directly if possible, and otherwise wake the writer task."""
         if not self._is_flush_due:
             return
         self._is_flush_due = False
@@ -188,7 +189,7 @@ class PeerLink:
                 self._direct = None if self._pacer.is_on else direct.stream_of(call)
                 log.info("peer_link_up", peer=self.peer, epoch=self._epoch)
                 self._events.peer_connected(self.peer)
-                # The acceptor never speaks again: this read ends with the stream, noticed without sending.
+                # The acceptor sends nothing more, so this read detects the end of the stream even when it is idle.
                 ended = asyncio.ensure_future(call.read())
                 ended.add_done_callback(self._stream_ended)
                 try:
@@ -200,7 +201,7 @@ class PeerLink:
 
     def _stream_ended(self, ended: asyncio.Future[Any]) -> None:
         if not ended.cancelled():
-            # Looked at, or it is reported as an error that nobody wanted to know.
+            # Retrieve the exception, or asyncio logs it as never retrieved.
             ended.exception()
         self._wake.set()
 
@@ -216,7 +217,7 @@ class PeerLink:
             answer = await call.read()
         if not isinstance(answer, replication_pb2.PeerAck):
             raise ConnectionError("the peer closed the stream")
-        # Epochs start at the wall clock; if that was set back, go on above what the peer has seen.
+        # Epochs start from the wall clock. If the clock was set back, continue above the peer's last epoch.
         self._epoch = max(self._epoch, answer.epoch)
         reason = join_refusal(answer.level, self._cluster_level()) if answer.accepted else answer.reason
         if reason:
@@ -224,7 +225,7 @@ class PeerLink:
             raise ConnectionError(reason)
 
     def _take_frame(self) -> replication_pb2.PeerFrame:
-        """The oldest messages; the writer is woken again while there are more."""
+        """Remove and return the oldest frame. The writer is woken again if more may be waiting."""
         if self._full_frames:
             full_frame, size = self._full_frames.popleft()
             self._queued_bytes -= size
@@ -249,7 +250,7 @@ class PeerLink:
                 continue
             await call.write(frame)
             self._count_frame()
-            # Frames of a busy stream keep a distance, so that each carries more; a lone message never waits.
+            # Pause on a busy stream, so that each frame carries more messages. A single message is never delayed.
             if count > 1:
                 await self._pacer.pause()
 
@@ -261,27 +262,26 @@ class PeerLinks:
         self.links: dict[str, PeerLink] = {}
 
     def add(self, link: PeerLink) -> None:
-        """Send to `link.peer` through `link`."""
         self.links[link.peer] = link
 
     def send(self, target: str, group_id: int, message: PeerMessage) -> None:
-        """Queue for the stream to `target`. Dropped if that node is not known yet or was removed."""
+        """Queue a message for `target`. It is dropped if that node is not known yet or has been removed."""
         link = self.links.get(target)
         if link is not None:
             link.send(group_id, message)
 
     def flush(self) -> None:
-        """Let what is queued leave before the turn goes on."""
+        """Send the queued messages now, instead of after the current turn."""
         for link in self.links.values():
             link.flush()
 
 
 class _Superseded(Exception):
-    """A newer connection of the same peer took over."""
+    """A newer connection from the same peer has replaced this one."""
 
 
 class PeerService:
-    """The accepting side."""
+    """Accepts the streams from other nodes."""
 
     def __init__(
         self,
@@ -341,7 +341,7 @@ class PeerService:
         if reason:
             yield replication_pb2.PeerAck(accepted=False, reason=reason, epoch=self._epochs.get(sender, 0))
             return
-        # Before anything is awaited: of two connections that arrive together, the newer one must win.
+        # Set this before any await, so that the newer of two simultaneous connections wins.
         self._epochs[sender] = epoch
         yield replication_pb2.PeerAck(accepted=True, epoch=epoch, level=LEVEL)
         try:
@@ -370,6 +370,6 @@ class PeerService:
         except CorruptMessage:
             raise
         except Exception as error:
-            # A group that breaks an invariant while taking a message must stop the process, not just this stream.
+            # A broken invariant in a group must stop the process, not only this stream.
             self._broken(error)
             raise

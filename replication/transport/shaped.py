@@ -1,8 +1,9 @@
-"""Streams whose frames pass through fault rules: the shell around replication.transport.shaping.
+"""Streams whose frames pass through fault rules: the asyncio shell around replication.transport.shaping.
 
-Built by node.faults.links, and only where fault injection is switched on; without it no stream knows of this module.
-Invariants: a pipe holds a bounded number of bytes and then stops taking, as a full socket does; whoever waits on a pipe
-is woken by a change of the rules.
+It is used only when fault injection is enabled.
+
+Invariants: a pipe holds a bounded number of bytes and then blocks its writer, like a full socket. A change of the rules
+wakes a waiting reader.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from typing import Any, Generic
 
 from replication.transport.shaping import Frame, LinkEffects, Shaper
 
-# Frames under way in one direction of one stream; then the sender waits.
+# The writer waits once this many bytes are in flight in one direction of a stream.
 PIPE_BYTES_MAX = 16 * 1024 * 1024
 
 
@@ -37,7 +38,7 @@ class ShapedPipe(Generic[Frame]):
         self._closed = False
 
     def change(self, effects: LinkEffects) -> None:
-        """Other rules hold from now on."""
+        """Apply `effects` from now on."""
         self._shaper.change(self._monotonic(), effects)
         self._changed.set()
 
@@ -47,7 +48,7 @@ class ShapedPipe(Generic[Frame]):
         self._changed.set()
 
     async def put(self, frame: Frame, size: int) -> None:
-        """Add a frame; waits while the pipe is full. Raises LinkBroken when nobody reads it any more."""
+        """Add a frame, waiting while the pipe is full. Raises LinkBroken if the reader has closed it."""
         await self._has_room.wait()
         if self._closed:
             raise LinkBroken("the stream has ended")
@@ -57,17 +58,17 @@ class ShapedPipe(Generic[Frame]):
         self._changed.set()
 
     def end(self) -> None:
-        """No more frames come. The reader hears of it behind the last one, and not while the link is cut."""
+        """End the stream. The reader sees the end after the last frame, and not while the link is cut."""
         self._ended = True
         self._changed.set()
 
     def close(self) -> None:
-        """Nobody reads any more: writers that wait for room must not wait for ever."""
+        """Note that the reader has stopped, and release any writer that is waiting for capacity."""
         self._closed = True
         self._has_room.set()
 
     async def get(self) -> Frame | None:
-        """The next frame as soon as it may pass; None behind the last one. Raises LinkBroken."""
+        """Return the next frame as soon as it may pass, or None at the end of the stream. Raises LinkBroken."""
         shaper = self._shaper
         while True:
             now = self._monotonic()
@@ -94,7 +95,7 @@ class ShapedPipe(Generic[Frame]):
 
 
 async def feed(frames: AsyncIterator[Any], pipe: ShapedPipe[Any]) -> None:
-    """Put every frame into the pipe, then its end, also when the frames end with an error."""
+    """Copy all frames into the pipe, and then end it, even if reading them fails."""
     try:
         async for frame in frames:
             await pipe.put(frame, frame.ByteSize())
@@ -103,7 +104,7 @@ async def feed(frames: AsyncIterator[Any], pipe: ShapedPipe[Any]) -> None:
 
 
 class ShapedCall:
-    """The dialling side of a stream (write, read, cancel of a gRPC call) whose written frames pass a pipe."""
+    """Wraps the dialing side of a gRPC call, so that the frames it writes pass through a shaped pipe."""
 
     def __init__(self, call: Any, pipe: ShapedPipe[Any], closed: Callable[[], None]) -> None:
         self._call = call
@@ -120,28 +121,26 @@ class ShapedCall:
             self._broken = error
             self._call.cancel()
         except Exception:
-            # The reader hears of the same end, with its reason.
+            # The reader gets the same failure, with its reason.
             self._call.cancel()
         finally:
             self._pipe.close()
 
     async def write(self, frame: Any) -> None:
-        """Queue one frame."""
         await self._pipe.put(frame, frame.ByteSize())
 
     async def read(self) -> Any:
-        """The other side's next message. Raises LinkBroken when a rule broke the stream."""
+        """Return the peer's next message. Raises LinkBroken if a fault rule broke the stream."""
         try:
             return await self._call.read()
         except asyncio.CancelledError:
             current = asyncio.current_task()
-            # Cancelling a call beneath its reader looks like the reader's own cancellation, which would end the link.
+            # Cancelling the call looks to its reader like its own cancellation, which would end the link's task.
             if self._broken is not None and current is not None and not current.cancelling():
                 raise self._broken from None
             raise
 
     def cancel(self) -> None:
-        """Give the stream up."""
         self._pump.cancel()
         self._call.cancel()
         self._closed()

@@ -1,8 +1,7 @@
-"""When a frame may pass that a fault rule delays, loses or silences. Pure: time and randomness are arguments.
+"""Decides when a frame may pass under fault rules that delay, drop or block frames.
 
-Used by replication.transport.shaped for one direction of one stream. Invariant 3 holds under every rule: frames pass in
-the order in which they came, and none is ever missing from the middle of a stream. What a network drops, TCP sends
-again: it shows as delay, and in the end as a broken stream.
+Invariant: under every rule, frames stay in order and none is missing from the middle of a stream. TCP retransmits lost
+packets, so loss appears as delay, and eventually as a broken stream.
 """
 
 from __future__ import annotations
@@ -16,14 +15,14 @@ from typing import Generic, TypeVar
 
 Frame = TypeVar("Frame")
 
-# A silent stream is broken after keepalive_time_ms + keepalive_timeout_ms (wire.services): so long nobody notices.
+# A silent stream is detected after keepalive_time_ms + keepalive_timeout_ms (wire.services).
 KEEPALIVE_S = 4.0
-# How TCP sends again: Linux begins with 200 ms and doubles.
+# TCP's first retransmission timeout on Linux. It doubles with each attempt.
 RETRANSMISSION_S = 0.2
 
 
 class Direction(enum.IntEnum):
-    """Seen from this node."""
+    """The direction of a link, as seen from this node."""
 
     IN = 1
     OUT = 2
@@ -31,16 +30,16 @@ class Direction(enum.IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class LinkEffects:
-    """What all rules in force do to one direction of one link."""
+    """The combined effect of all active rules on one direction of one link."""
 
     cut: bool = False
     latency_s: float = 0.0
     jitter_s: float = 0.0
-    loss: float = 0.0  # the chance that a frame is lost, 0 to 1
-    bytes_per_s: int = 0  # 0: no limit
+    loss: float = 0.0  # the probability that a frame is lost
+    bytes_per_s: int = 0  # 0 means no limit
 
     def with_more(self, other: LinkEffects) -> LinkEffects:
-        """Both on one link."""
+        """Combine these effects with `other`, as if both applied to one link."""
         limits = [limit for limit in (self.bytes_per_s, other.bytes_per_s) if limit]
         return LinkEffects(
             cut=self.cut or other.cut,
@@ -55,7 +54,7 @@ NO_EFFECTS = LinkEffects()
 
 
 class Shaper(Generic[Frame]):
-    """One direction of one stream: frames that wait, and since when nothing gets through."""
+    """The queue of delayed frames for one direction of one stream."""
 
     def __init__(self, now: float, effects: LinkEffects) -> None:
         self.queued_bytes = 0
@@ -63,7 +62,7 @@ class Shaper(Generic[Frame]):
         self._effects = NO_EFFECTS
         self._last_due = 0.0
         self._line_free_at = 0.0
-        # When the stream breaks unless the rules change before.
+        # When the stream will break, unless the rules change first.
         self._cut_breaks_at = math.inf
         self._loss_breaks_at = math.inf
         self.change(now, effects)
@@ -73,11 +72,11 @@ class Shaper(Generic[Frame]):
 
     @property
     def is_cut(self) -> bool:
-        """Nothing passes now, not even the news that the stream ended."""
+        """Whether the link blocks everything, including the end of the stream."""
         return self._effects.cut
 
     def change(self, now: float, effects: LinkEffects) -> None:
-        """From `now` on these effects hold. A healed link lets everything through at once."""
+        """Apply `effects` from `now` on. A healed link releases all queued frames at once."""
         if not effects.cut:
             self._cut_breaks_at = math.inf
         elif not self._effects.cut:
@@ -87,14 +86,14 @@ class Shaper(Generic[Frame]):
         self._effects = effects
 
     def push(self, frame: Frame, size: int, now: float, draw: Callable[[], float]) -> None:
-        """A frame of `size` bytes came; `draw` gives numbers in [0, 1)."""
+        """Queue a frame of `size` bytes. `draw` returns random numbers in [0, 1)."""
         effects = self._effects
         due = now
         if effects.latency_s or effects.jitter_s:
             due += effects.latency_s + effects.jitter_s * draw()
         if effects.loss:
             due += self._retransmissions_s(now, draw)
-        # First-in-first-out: none overtakes a frame that jitter or loss holds up.
+        # No frame overtakes one that jitter or loss has delayed.
         self._last_due = max(self._last_due, due)
         self._queue.append((self._last_due, size, frame))
         self.queued_bytes += size
@@ -129,10 +128,10 @@ class Shaper(Generic[Frame]):
         return max(self._queue[0][0], self._line_free_at if self._effects.bytes_per_s else 0.0)
 
     def next_at(self) -> float:
-        """When to look again: a frame may pass or the stream breaks; infinity: not before something changes."""
+        """When the next frame may pass or the stream breaks. Infinity if neither can happen without a change."""
         return min(self.breaks_at, self._passes_at() if self._queue else math.inf)
 
     @property
     def breaks_at(self) -> float:
-        """When the stream is to be broken unless the rules change; infinity: it stays."""
+        """When the stream will break unless the rules change, or infinity if it will not."""
         return min(self._cut_breaks_at, self._loss_breaks_at)
