@@ -1,1 +1,1 @@
-"""Keys: the built-in KMS, the client for an external one, and the keys of tables."""
+"""Key management: the built-in KMS, the client for an external KMS, and the data keys of tables."""

@@ -1,4 +1,4 @@
-"""The operations of the built-in KMS on aliases."""
+"""The built-in KMS's alias operations."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ALIASES_PER_KEY_MAX: Final = 50
 
 
 async def _target(store: KeyStore, region: str, request: Json) -> tuple[str, Key]:
-    """The name of the alias, and a key that can take it."""
+    """Validate a request to create or update an alias, and return the alias name and its target key."""
     name = checked_alias_name(request["AliasName"])
     if names.is_alias(names.local_name(region, request["TargetKeyId"])):
         raise errors.invalid("Aliases must refer to keys. Not aliases")

@@ -21,14 +21,14 @@ def current_material(key: Key) -> ciphertexts.Material:
 
 
 async def encrypt(cluster: Cluster, key: Key, plaintext: bytes, context: Mapping[str, str]) -> bytes:
-    """Raises KmsRefused and KmsUnavailable."""
+    """Encrypt with the key's current material. Raises KmsRefused or KmsUnavailable."""
     key.check_enabled()
     secret = await key_secrets.unwrap(cluster, key.arn, key.wrapped_secret)
     return ciphertexts.encrypt(secret, current_material(key), plaintext, context, cluster.root_key.random_bytes)
 
 
 async def decrypt(cluster: Cluster, key: Key, ciphertext: bytes, context: Mapping[str, str]) -> bytes:
-    """Raises KmsRefused and KmsUnavailable."""
+    """Decrypt a ciphertext of any generation of the key. Raises KmsRefused or KmsUnavailable."""
     key.check_enabled()
     if ciphertexts.material_of(ciphertext).secret_id != key.secret_id:
         raise errors.incorrect_key()
@@ -46,7 +46,7 @@ class BuiltInKms:
         with _as_unavailable():
             key = await self._store.resolve(region, key_id)
         if not key.wrapped_secret:
-            # The first use of the AWS managed key. Of concurrent requests, one stores its secret.
+            # This is the first use of the AWS managed key. If requests race, only one secret is stored.
             key = await key_secrets.with_new_secret(self._cluster, key)
             with _as_unavailable():
                 await self._store.add(key)
@@ -55,7 +55,7 @@ class BuiltInKms:
         return DataKey(key.arn, plaintext, await encrypt(self._cluster, key, plaintext, context))
 
     async def decrypt(self, arn: str, wrapped: bytes, context: Mapping[str, str]) -> bytes:
-        """For a key of another cluster, this uses the copy in the archive."""
+        """Decrypt a data key. If the KMS key belongs to another cluster, use its escrowed copy in the archive."""
         with _as_unavailable():
             return await self._decrypt(arn, wrapped, context)
 

@@ -24,7 +24,7 @@ _HEADER: Final = struct.Struct(">B16sQ")
 
 
 class Material(NamedTuple):
-    """Names the key material of one generation of a key."""
+    """Identifies the key material of one generation of a key."""
 
     secret_id: str
     generation: int
@@ -35,12 +35,12 @@ class Material(NamedTuple):
 
     @property
     def id(self) -> str:
-        """The KeyMaterialId."""
+        """The KeyMaterialId shown in responses."""
         return sha256(self.header).hexdigest()
 
 
 def material_of(ciphertext: bytes) -> Material:
-    """The key material that a ciphertext claims to be encrypted with. Raises KmsRefused."""
+    """Parse a ciphertext's header, without authenticating it. Raises KmsRefused."""
     if len(ciphertext) < _HEADER.size or ciphertext[0] != _FORMAT:
         raise errors.invalid_ciphertext()
     _, secret_id, generation = _HEADER.unpack_from(ciphertext)
@@ -55,7 +55,7 @@ def encrypt(
 
 
 def decrypt(secret: bytes, ciphertext: bytes, context: Mapping[str, str]) -> bytes:
-    """Raises KmsRefused."""
+    """Decrypt a ciphertext. Raises KmsRefused if it is malformed or fails authentication."""
     key = ciphers.derive_key(secret, material_of(ciphertext).header)
     try:
         return ciphers.decrypt(key, ciphertext[_HEADER.size :], _encoded(context))

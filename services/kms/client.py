@@ -1,4 +1,4 @@
-"""Selects the KMS that the settings name."""
+"""Selects the built-in or the external KMS, according to the settings."""
 
 from __future__ import annotations
 
@@ -9,5 +9,5 @@ from services.kms.port import Kms
 
 
 def kms_of(cluster: Cluster) -> Kms:
-    """The KMS at `kms.endpoint`, or else the built-in one. Cheap to call; it does no I/O."""
+    """Return the KMS at `kms.endpoint` if that is set, or else the built-in KMS. Does no I/O."""
     return external_kms(cluster.settings.kms) if cluster.settings.kms.endpoint else BuiltInKms(cluster)

@@ -24,7 +24,7 @@ async def _key(cluster: Cluster, region: str, reference: str) -> Key:
 
 
 async def _decrypted(cluster: Cluster, region: str, request: Json, prefix: str = "") -> tuple[bytes, Json]:
-    """The plaintext, and the members that describe its key. ReEncrypt puts `prefix` before the names of members."""
+    """Return the plaintext and the response fields that describe its key. ReEncrypt's field names have a `prefix`."""
     if "CiphertextBlob" not in request:
         raise errors.invalid("CiphertextBlob is required")
     material = material_of(request["CiphertextBlob"])

@@ -1,7 +1,7 @@
 """The job that deletes the built-in KMS's keys after their waiting period. It runs only while a deletion is pending.
 
 Invariant: a key's secret is erased by a conditional write, so a cancellation either succeeds or finds no key. The
-record stays until the copy in the archive is gone too.
+record is kept until the copy in the archive has been deleted too.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from services.kms.store import KeyStore
 from services.kms.table_keys import check_tables
 from topology.base.job_kinds import KMS_DELETION
 
-# The wall clock may jump, and a deletion may have been cancelled.
+# Poll at least this often, because the wall clock may jump and a deletion may be cancelled.
 _POLL_MS_MAX: Final = 60_000
 _POLL_MS_MIN: Final = 100
-# In multiples of `timeouts.operation_ms`: longer than a router takes from waking the job to having changed the key.
+# The job's minimum run time, in units of `timeouts.operation_ms`. A router changes the key sooner after waking it.
 _LINGER_OPERATIONS: Final = 4
 
 
 @asynccontextmanager
 async def waking_deletion(cluster: Cluster) -> AsyncIterator[None]:
-    """Schedule a deletion within this block. The job is also woken before it, in case the process dies afterwards."""
+    """Wake the deletion job after the block, and also before it in case the process dies in between."""
     await cluster.jobs.wake(KMS_DELETION)
     yield
     with suppress(DynamoError):
@@ -53,21 +53,21 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 async def delete_due_keys(cluster: Cluster) -> list[int]:
-    """Return the times of the deletions that are still pending. Raises DynamoError and StoreUnavailable."""
+    """Delete the keys that are due, and return the due times of the rest. Raises DynamoError or StoreUnavailable."""
     store, pending, deleted = KeyStore(cluster), [], []
     for stored in await store.stored_keys():
         key = stored
         if key.is_due_for_deletion(cluster.steady_clock.wall_ms()):
-            # It is refused if a former holder of the lease has just erased the key.
+            # KmsRefused means that a previous holder of the lease has just erased the key.
             with suppress(KmsRefused):
                 key = await store.change(key, partial(Key.erased_if_due, now_ms=await agreed_time_ms(cluster)))
         if key.state == PENDING_DELETION:
             pending.append(key.deletion_ms)
-            # In case the request that scheduled the deletion could not.
+            # The request that scheduled the deletion may have failed to update the tables.
             await check_tables(cluster, key.arn)
         elif key.state == DELETED:
             deleted.append(key)
-    # The archive comes last, so that its outage delays nothing else.
+    # Access the archive last, so that an outage there delays nothing else.
     for key in deleted:
         await store.delete_aliases_of(key)
         await check_tables(cluster, key.arn)

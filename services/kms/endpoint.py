@@ -42,7 +42,7 @@ async def _run_with_kms_errors(cluster: Cluster, caller: Caller, region: str, op
 
 
 async def run_operation(cluster: Cluster, caller: Caller, region: str, operation: str, body: bytes) -> Json:
-    """The response. Raises KmsRefused, KmsUnavailable and DynamoError."""
+    """Authorize and run one KMS operation. Raises KmsRefused, KmsUnavailable or DynamoError."""
     external = cluster.settings.kms.endpoint
     if external and operation != "DescribeKey":
         raise _use_external(external)
@@ -56,14 +56,14 @@ async def run_operation(cluster: Cluster, caller: Caller, region: str, operation
 
 
 async def _describe_external(cluster: Cluster, region: str, request: Json) -> Json:
-    """Terraform compares the ARN of the AWS managed key with that of a table's key whenever it reads a replica."""
+    """Describe the external KMS's AWS managed key. Terraform looks it up on every read of a replica to compare ARNs."""
     settings = cluster.settings.kms
     if request["KeyId"] != AWS_MANAGED_ALIAS:
         raise _use_external(settings.endpoint)
     try:
         return {"KeyMetadata": await external_kms(settings).describe_key(region, AWS_MANAGED_ALIAS)}
     except KmsRefused:
-        # That KMS has no such key, so no table uses it, and any ARN that no table has will do.
+        # The external KMS has no such key, so no table uses it and any unused ARN will do.
         placeholder = await key_api.describe_key(cluster, region, request)
         return {"KeyMetadata": placeholder["KeyMetadata"] | {"Enabled": False, "KeyState": "Unavailable"}}
 

@@ -1,7 +1,7 @@
-"""Copies of the built-in KMS's secrets in the archive, so that a new cluster can restore backups with the root key.
+"""Keeps copies of the built-in KMS's secrets in the archive, so that a new cluster can restore backups.
 
 A copy is a JSON object with the key's ARN and its secret, wrapped by the root key. Rotating a KMS key does not change
-it. Every function raises StoreUnavailable, and DynamoError when the cluster does not respond.
+it. Functions that do I/O may raise StoreUnavailable, or DynamoError if the cluster does not respond.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _PREFIX = "keys/"
 
 
 def name_of_copy(ciphertext: bytes) -> str | None:
-    """The object that another cluster needs to decrypt this; None if the built-in KMS did not encrypt it."""
+    """Return the archive object needed to decrypt `ciphertext`, or None if the built-in KMS did not encrypt it."""
     try:
         return _PREFIX + ciphertexts.material_of(ciphertext).secret_id
     except KmsRefused:
@@ -42,7 +42,7 @@ async def store_in_archive(cluster: Cluster, arn: str) -> None:
 
 
 async def _write(cluster: Cluster, key: Key) -> None:
-    """Write until the copy matches the stored key, which may be rewrapped or deleted meanwhile."""
+    """Write a key's copy until it matches the stored key, which may be rewrapped or deleted concurrently."""
     written = ""
     while key.state != DELETED and key.wrapped_secret != written:
         written = key.wrapped_secret
@@ -59,7 +59,7 @@ async def delete_from_archive(cluster: Cluster, key: Key) -> None:
 
 
 async def secret_from_archive(cluster: Cluster, arn: str, secret_id: str) -> bytes:
-    """The secret of another cluster's key. Also raises KmsRefused, KmsUnavailable and TimeoutError."""
+    """Read the secret of another cluster's key from the archive. May raise KmsRefused, KmsUnavailable, TimeoutError."""
     name = _PREFIX + secret_id
     try:
         copy = orjson.loads(await run_within(cluster.offload, key_secrets.READ_S_MAX, cluster.stores.archive.get, name))
@@ -73,15 +73,15 @@ async def secret_from_archive(cluster: Cluster, arn: str, secret_id: str) -> byt
 
 
 async def rewrap_keys(cluster: Cluster) -> None:
-    """Wrap all stored secrets and their copies with the version of the root key in use. Idempotent.
+    """Rewrap all stored secrets and their archived copies with the current root key version. Idempotent.
 
-    Copies of other clusters' keys are left alone. Also raises KmsUnavailable.
+    Copies of other clusters' keys are left alone. Raises KmsUnavailable if the root key cannot be used.
     """
     await cluster.confirm()
     store, version = KeyStore(cluster), cluster.copy.tables.encryption.root_key_id
     keys = []
     for key in await store.stored_keys():
-        # A key that is deleted, even just now, has no secret left.
+        # Skip keys that are deleted concurrently, since they have no secret left.
         with suppress(KmsRefused):
             if key.state != DELETED:
                 wrapped = await key_secrets.rewrap(cluster, version, key)

@@ -1,7 +1,7 @@
-"""The client of the KMS at `kms.endpoint`. It imports botocore at the first request.
+"""The client of the external KMS at `kms.endpoint`. It imports botocore on the first request.
 
-Invariant: only a definite response about a key becomes KmsRefused. A KMS that hangs occupies only this client's own
-threads. The timeout of a call starts when it has one of them, and the wait for that is limited too.
+Invariant: only a definite response about a key becomes KmsRefused. A hung KMS blocks only this client's own threads. A
+call's timeout starts when it gets a thread, and the wait for a thread is bounded too.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _CODES_ABOUT_THE_KEY: Final = frozenset(
 
 
 def is_about_the_key(status: int, code: str, message: str) -> bool:
-    """Access that the key's own policy denies is a fact about the key. Any other denial may be due to credentials."""
+    """Whether an error response concerns the key itself. Access denials count only if the key's policy caused them."""
     is_revoked = code == "AccessDeniedException" and "resource-based policy" in message
     return status == 400 and (is_revoked or code in _CODES_ABOUT_THE_KEY)
 
@@ -73,7 +73,7 @@ class ExternalKms:
         try:
             return self._plaintext_in(await self._call(region_of(arn), "decrypt", request))
         except KmsRefused as error:
-            # That code leads to archival, but a KMS also uses it for keys that are not pending deletion.
+            # This code gets tables archived, but a KMS also uses it for keys that are not pending deletion.
             if error.code != "KMSInvalidStateException":
                 raise
             if state in _STATES_WITHOUT_MATERIAL:
@@ -81,14 +81,16 @@ class ExternalKms:
             raise self._rejected(str(error)) from error
 
     async def describe_key(self, region: str, key_id: str) -> Json:
-        """The KeyMetadata. Raises KmsRefused and KmsUnavailable."""
+        """Return the key's KeyMetadata. Raises KmsRefused or KmsUnavailable."""
         metadata: Json = (await self._call(region, "describe_key", {"KeyId": key_id})).get("KeyMetadata") or {}
         if "Arn" not in metadata:
             raise self._not_kms()
         return metadata
 
     async def _check_state(self, arn: str) -> str:
-        """Return the key's state. Some implementations, such as moto, keep using a key that is pending deletion."""
+        """Return the key's state. Raises KmsRefused if it is disabled or pending deletion, which moto does not
+        enforce.
+        """
         state = str((await self.describe_key(region_of(arn), arn)).get("KeyState"))
         if state == "Disabled":
             raise KmsRefused("DisabledException", f"{arn} is disabled.")
@@ -120,7 +122,7 @@ class ExternalKms:
             raise KmsUnavailable(f"the KMS at {self._settings.endpoint} {error}") from None
 
     async def _load(self, region: str) -> None:
-        """Loading botocore can take seconds on a busy machine, which must not count against the KMS's response time."""
+        """Load botocore under its own timeout. That can take seconds on a busy machine, and is not the KMS's fault."""
         try:
             async with asyncio.timeout(_LOAD_TIMEOUT_S):
                 await self._offload(self._client, region)
@@ -158,7 +160,7 @@ class ExternalKms:
 
 
 def external_kms(settings: KmsSettings) -> ExternalKms:
-    """The client that all callers on the running loop share, together with its connections and threads."""
+    """Return the shared client of the running event loop, so that callers reuse its connections and threads."""
     return _shared(settings, asyncio.get_running_loop())
 
 

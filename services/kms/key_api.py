@@ -72,7 +72,7 @@ async def _update_tables(cluster: Cluster, key: Key) -> None:
     try:
         await check_tables(cluster, key.arn)
     except DynamoError as error:
-        # The key has changed, so the request has succeeded. A job checks these tables again.
+        # The key has already changed, so the request has succeeded. A job checks these tables again.
         log.warning("tables_not_checked", key=key.arn, reason=error.message)
 
 

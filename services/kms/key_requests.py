@@ -1,4 +1,4 @@
-"""The rules for KMS requests that the service model does not express. Pure. Every check raises KmsRefused."""
+"""Validates the rules for KMS requests that the service model does not express. Pure. Violations raise KmsRefused."""
 
 from __future__ import annotations
 
@@ -29,7 +29,6 @@ _SUPPORTED: Final = {
 
 
 def default_policy() -> str:
-    """The policy of a key that was created without one."""
     statement = {
         "Sid": "Enable IAM User Permissions",
         "Effect": "Allow",
@@ -41,7 +40,7 @@ def default_policy() -> str:
 
 
 def check_key_type(request: Json) -> None:
-    """Check a CreateKey request."""
+    """Reject a CreateKey request for any type of key other than a single-region symmetric one."""
     for member, supported in _SUPPORTED.items():
         if request.get(member, supported) != supported:
             raise errors.unsupported(
@@ -51,7 +50,7 @@ def check_key_type(request: Json) -> None:
 
 
 def checked_policy(policy: str) -> str:
-    """Only the outline of the document is checked, because key policies are not enforced."""
+    """Validate and return a key policy. Only its basic structure is checked, because key policies are not enforced."""
     if len(policy.encode()) > POLICY_BYTES_MAX:
         raise errors.limit_exceeded(f"A key policy can have at most {POLICY_BYTES_MAX} bytes")
     try:
@@ -83,7 +82,7 @@ def merged_tags(present: Mapping[str, str], tags: Sequence[Json]) -> dict[str, s
 
 
 def checked_alias_name(name: str) -> str:
-    """The name of an alias that a customer may create, change or delete."""
+    """Return `name` if it is a valid alias name that is not reserved for AWS."""
     if not name.startswith(names.ALIAS_PREFIX):
         raise errors.invalid(
             'Alias must start with the prefix "alias/". '
@@ -99,7 +98,7 @@ def checked_alias_name(name: str) -> str:
 
 
 def data_key_bytes(request: Json) -> int:
-    """The size of the data key that a request asks for."""
+    """Return the size of the requested data key."""
     if ("KeySpec" in request) == ("NumberOfBytes" in request):
         raise errors.invalid("Please specify either number of bytes or key spec.")
     return int(request.get("NumberOfBytes") or {"AES_128": 16, "AES_256": 32}[request["KeySpec"]])

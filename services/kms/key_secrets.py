@@ -20,12 +20,14 @@ from services.kms.names import new_key_id
 from services.kms.port import KmsUnavailable
 from services.kms.root import start_encryption
 
-# For reading the root key, or a copy in the archive.
+# The timeout for reading the root key or a copy in the archive.
 READ_S_MAX: Final = 10.0
 
 
 async def with_new_secret(cluster: Cluster, key: Key) -> Key:
-    """The key as it is first stored. This starts encryption in the cluster, and also raises DynamoError."""
+    """Return `key` with a new wrapped secret, ready to store. Starts cluster encryption, which may raise
+    DynamoError.
+    """
     version = await start_encryption(cluster)
     random_bytes, now_ms = cluster.root_key.random_bytes, cluster.clock.wall_ms()
     return replace(
@@ -44,7 +46,7 @@ async def unwrap(cluster: Cluster, arn: str, wrapped_secret: str) -> bytes:
 
 
 async def rewrap(cluster: Cluster, version: str, key: Key) -> str:
-    """The key's secret, wrapped by this version of the root key."""
+    """Return the key's secret, wrapped by the given version of the root key."""
     if version_of(b64decode(key.wrapped_secret)) == version:
         return key.wrapped_secret
     return await _wrap(cluster, version, key.arn, await unwrap(cluster, key.arn, key.wrapped_secret))

@@ -1,6 +1,6 @@
-"""A key of the built-in KMS, and the changes of its state. Pure.
+"""A key of the built-in KMS and its state transitions. Pure.
 
-Automatic rotation needs no background work: `Key.at` derives the rotations that are due from the time.
+Automatic rotation needs no background work, because `Key.at` derives the due rotations from the current time.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from services.kms.port import KmsRefused
 ENABLED: Final = "Enabled"
 DISABLED: Final = "Disabled"
 PENDING_DELETION: Final = "PendingDeletion"
-# Never shown. The secret is gone, but aliases and the copy in the archive may still have to be deleted.
+# An internal state. The secret is erased, but aliases and the copy in the archive may still have to be deleted.
 DELETED: Final = "Deleted"
 
 DEFAULT_ROTATION_DAYS: Final = 365
@@ -26,7 +26,7 @@ ROTATIONS_LISTED_MAX: Final = 100
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Key:
-    """The fields are stored under their names, which must not change."""
+    """A KMS key. The field names are part of the stored format and must not change."""
 
     region: str
     id: str
@@ -38,10 +38,10 @@ class Key:
     # Empty for the default policy.
     policy: str = ""
     tags: dict[str, str] = field(default_factory=dict)
-    # All key material is derived from the secret, which is wrapped by the root key and in base64.
+    # The secret from which all key material is derived, wrapped by the root key and base64-encoded.
     wrapped_secret: str = field(default="", repr=False)
-    # Names the secret in ciphertexts and in the archive. It is the key id, except for AWS managed keys: two clusters
-    # with the same cluster id give those the same key id.
+    # Identifies the secret in ciphertexts and in the archive. It equals the key id, except for AWS managed keys, whose
+    # key ids collide between two clusters with the same cluster id.
     secret_id: str = ""
     # The number of rotations so far, which selects the current key material.
     generation: int = 0
@@ -57,7 +57,7 @@ class Key:
         return key_arn(self.region, self.id)
 
     def at(self, now_ms: int, day_ms: int) -> Key:
-        """The key after the automatic rotations that are due."""
+        """Return the key with all automatic rotations that are due by `now_ms` applied."""
         if self.state != ENABLED or not self.rotation_days or now_ms < self.next_rotation_ms:
             return self
         period_ms = self.rotation_days * day_ms
@@ -83,7 +83,7 @@ class Key:
             raise errors.reserved_for_dynamodb(self.arn)
 
     def enabled(self, now_ms: int) -> Key:
-        """A rotation that became due while the key was disabled happens now."""
+        """Return the enabled key. A rotation that became due while the key was disabled is scheduled for now."""
         self.check_not_pending_deletion()
         return replace(self, state=ENABLED, next_rotation_ms=max(self.next_rotation_ms, now_ms))
 
@@ -115,7 +115,9 @@ class Key:
         return replace(self, state=DISABLED, deletion_ms=0)
 
     def with_rotation_every(self, days: int, now_ms: int, day_ms: int) -> Key:
-        """Zero days turn automatic rotation off. An unchanged period keeps its schedule."""
+        """Return the key with a new rotation period, where 0 turns rotation off. An unchanged period keeps its
+        schedule.
+        """
         self.check_enabled()
         if days == self.rotation_days:
             return self

@@ -1,6 +1,6 @@
-"""Keeps a router's copy of the aliases and tags of KMS keys current, so that policies can decide on them.
+"""Refreshes a router's copy of the aliases and tags (labels) of KMS keys, which policy conditions can use.
 
-Invariant: nothing is read until a policy that covers the use of a table's key mentions them.
+Invariant: nothing is read until a policy that covers the use of a table's key mentions aliases or tags.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from services.kms.permissions import labels_of
 from services.kms.store import KeyStore
 
 REFRESH_INTERVAL_S: Final = 5.0
-# An older copy is dropped, so that requests fail instead of being decided on it. AWS allows itself as long.
+# An older copy is dropped, so that requests fail rather than use stale labels. AWS allows the same delay.
 AGE_S_MAX: Final = 300.0
 
 
 class LabelFollower:
-    """One for each router and cache node that has an access file."""
+    """Keeps the authorizer's key labels current. Runs in each router and cache node that has an access file."""
 
     def __init__(self, cluster: Cluster, access: AccessFiles) -> None:
         self._cluster = cluster
@@ -68,7 +68,7 @@ class LabelFollower:
             self._cluster.authorizer.warnings.report("external KMS", warning if self._is_needed() else "")
             return
         async with self._lock:
-            # A copy that is not refreshed must not be kept.
+            # If no policy needs the copy, clear it so that it cannot go stale.
             found: dict[str, Context] = {}
             try:
                 if self._is_needed():
@@ -81,7 +81,7 @@ class LabelFollower:
                 found = {}
             previous, labels.by_arn = labels.by_arn, found
             if any(found.get(arn) != known for arn, known in previous.items()):
-                # Callers cache their decisions.
+                # Invalidate the callers' cached authorization decisions.
                 self._access.changed()
 
     async def _read(self) -> dict[str, Context]:

@@ -33,7 +33,7 @@ def new_key_id(random_bytes: bytes) -> str:
 
 
 def managed_key_id(cluster_id: str, region: str) -> str:
-    """The id of a region's AWS managed key. It is derived, so that the key can be described before it is stored."""
+    """Return the id of a region's AWS managed key. It is derived, so the key can be described before it is stored."""
     return new_key_id(sha256(f"{cluster_id} {region}".encode()).digest())
 
 
@@ -44,12 +44,12 @@ def is_managed_key(cluster_id: str, arn: str) -> bool:
 
 
 def region_of(arn: str) -> str:
-    """Raises KmsRefused unless `arn` is an ARN of KMS."""
+    """Return the region of a KMS ARN. Raises KmsRefused if the ARN is invalid."""
     return _parse(arn)["region"]
 
 
 def is_in_own_account(arn: str) -> bool:
-    """Raises KmsRefused unless `arn` is an ARN of KMS."""
+    """Whether a KMS ARN belongs to this cluster's account. Raises KmsRefused if the ARN is invalid."""
     return _parse(arn)["account"] == own_account()
 
 
@@ -61,7 +61,9 @@ def _parse(arn: str) -> re.Match[str]:
 
 
 def local_name(region: str, reference: str) -> str:
-    """The key id or alias name in a request's KeyId. Raises KmsRefused if the region cannot have such a key."""
+    """Return the key id or alias name in a KeyId. Raises KmsRefused if it is malformed or in another region or
+    account.
+    """
     name = reference
     if reference.startswith("arn:"):
         found = _parse(reference)

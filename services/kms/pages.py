@@ -1,4 +1,4 @@
-"""Pages of the built-in KMS's lists. Pure."""
+"""Pagination for the built-in KMS's list operations. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _DEFAULT_LIMIT: Final = 100
 
 
 def page_of(request: Json, member: str, entries: Mapping[str, object]) -> Json:
-    """The response with the requested page of `entries`, in the order of their names. Raises KmsRefused."""
+    """Return a response with the requested page of `entries`, sorted by name. Raises KmsRefused."""
     # A Marker must be Latin-1 text.
     by_name = {name.encode().decode("latin-1"): entry for name, entry in entries.items()}
     invalid = KmsRefused("InvalidMarkerException", "Invalid marker: it must be the NextMarker of a previous response")

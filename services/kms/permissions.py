@@ -25,7 +25,7 @@ _ON_ALIAS: Final = ("CreateAlias", "UpdateAlias", "DeleteAlias")
 _CRYPTOGRAPHIC: Final = ("Encrypt", "Decrypt", "GenerateDataKey", "GenerateDataKeyWithoutPlaintext")
 _CHANGING_LABELS: Final = ("CreateKey", "TagResource", "UntagResource", *_ON_ALIAS)
 _BUILT_IN_KEY: Final[Context] = {**SYMMETRIC_KEY, "kms:keyorigin": ("AWS_KMS",), "kms:multiregion": ("false",)}
-# By operation: a member that is also a condition key, and its default.
+# Maps an operation to its request field that is also a condition key, and that field's default.
 _MEMBER_KEYS: Final = {
     "CreateKey": ("BypassPolicyLockoutSafetyCheck", False),
     "PutKeyPolicy": ("BypassPolicyLockoutSafetyCheck", False),
@@ -35,15 +35,15 @@ _MEMBER_KEYS: Final = {
 
 
 async def authorize(cluster: Cluster, caller: Caller, region: str, operation: str, request: Json) -> Json:
-    """Raises AccessDeniedException, as a DynamoError, unless the caller may send this request.
+    """Raise AccessDeniedException (a DynamoError) unless the caller may send this request.
 
-    Returns the request with the ARNs of its keys in place of aliases, which may be changed at any moment.
+    Returns the request with aliases replaced by key ARNs, because an alias could be repointed after the check.
     """
     if caller is UNRESTRICTED:
         return request
     principal = caller.principal
     policies = filter(None, (*principal.policies, principal.session_policy, caller.endpoint_policy))
-    # Listing the aliases takes a query.
+    # List the aliases only if needed, because that costs a query.
     uses_aliases = caller.recording is not None or any("kms:resourcealiases" in policy.keys for policy in policies)
     needs = _Needs(KeyStore(cluster), region, dict(request), uses_aliases=uses_aliases)
     await needs.collect(operation)
@@ -54,7 +54,7 @@ async def authorize(cluster: Cluster, caller: Caller, region: str, operation: st
 
 
 async def apply_change(cluster: Cluster, caller: Caller, operation: str, request: Json, response: Json) -> None:
-    """Tell the authorizer what a request has changed."""
+    """After a request, refresh the authorizer's key labels, and warn about a key policy that will not be enforced."""
     if operation in _CHANGING_LABELS:
         await cluster.authorizer.key_labels.refresh()
     if caller.is_checked and operation in ("CreateKey", "PutKeyPolicy") and "Policy" in request:
@@ -64,7 +64,7 @@ async def apply_change(cluster: Cluster, caller: Caller, operation: str, request
 
 
 def key_policy_warning(subject: str, text: str) -> str:
-    """Empty if the policy leaves every decision to the identity policies. `text` has a Statement."""
+    """Return a warning that a key policy is ignored, or "" if it equals the default. `text` must have a Statement."""
     listed = orjson.loads(text)["Statement"]
     statements = [one for one in (listed if isinstance(listed, list) else [listed]) if isinstance(one, dict)]
     if statements and all(map(_is_default, statements)):
@@ -74,7 +74,7 @@ def key_policy_warning(subject: str, text: str) -> str:
 
 
 def _is_default(statement: Json) -> bool:
-    """Whether it has the effect of the default policy's only statement."""
+    """Whether a statement is equivalent to the default policy's only statement."""
     account = ({"AWS": own_account()}, {"AWS": root_arn()}, {"AWS": [root_arn()]})
     is_everything = statement.get("Action") in ("kms:*", ["kms:*"]) and not statement.get("Condition")
     return is_everything and statement.get("Effect") == "Allow" and statement.get("Principal") in account
@@ -87,7 +87,7 @@ def _condition_keys(statement: Json) -> Iterator[str]:
 
 
 def labels_of(key: Key, aliases: Iterable[str]) -> Context:
-    """The condition keys that describe a key."""
+    """Return the condition keys that describe a KMS key: its type, tags and aliases."""
     listed = tuple(aliases)
     return {
         **_BUILT_IN_KEY,
@@ -100,7 +100,7 @@ class _Needs:
     def __init__(self, store: KeyStore, region: str, request: Json, *, uses_aliases: bool) -> None:
         self.request = request
         self.found: list[Need] = []
-        # Why a key was not found. Only a caller who could have used it learns that.
+        # The error from a failed key lookup. It is shown only to a caller that would have been allowed to use the key.
         self.unresolved: KmsRefused | None = None
         self._store = store
         self._region = region
@@ -131,7 +131,7 @@ class _Needs:
             await self._add_cryptographic(operation, "")
         else:
             arn = await self._add_on_key(operation, request["KeyId"], {**keys, **_alias_keys(request["KeyId"])})
-            # The others refuse aliases, and the alias of the AWS managed key never changes.
+            # Other operations reject aliases, and the alias of the AWS managed key never changes.
             if arn and operation == "DescribeKey" and request["KeyId"] != AWS_MANAGED_ALIAS:
                 request["KeyId"] = arn
 
@@ -145,7 +145,7 @@ class _Needs:
             request[member] = arn
 
     async def _add_on_key(self, action: str, reference: str, keys: Context) -> str:
-        """Returns the ARN of the key, or nothing if there is no such key."""
+        """Require `action` on a key. Returns the key's ARN, or "" if there is no such key."""
         try:
             key = await self._store.resolve(self._region, reference)
         except KmsRefused as error:

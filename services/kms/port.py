@@ -1,4 +1,4 @@
-"""What tables and the archive need from a KMS, whether it is the built-in one or an external one."""
+"""The KMS interface that tables and the archive use, implemented by both the built-in and the external KMS."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class KmsRefused(Exception):
 
 
 class KmsUnavailable(Exception):
-    """The KMS did not respond, or its response says nothing about the key. No state may change because of it."""
+    """The KMS failed to give a definite response about the key. This error must never change any state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,15 +31,15 @@ class DataKey:
 
 
 class Kms(Protocol):
-    """Both methods raise KmsRefused and KmsUnavailable, within a few seconds."""
+    """A key management service. Both methods return or raise KmsRefused or KmsUnavailable within a few seconds."""
 
     async def generate_data_key(self, region: str, key_id: str, context: Mapping[str, str]) -> DataKey:
-        """A new 32-byte key under the KMS key with this id, ARN, alias or alias ARN.
+        """Generate a 32-byte data key under the KMS key with this id, ARN, alias or alias ARN.
 
         The first use of the built-in AWS managed key starts encryption in the cluster, which may raise DynamoError.
         """
         ...
 
     async def decrypt(self, arn: str, wrapped: bytes, context: Mapping[str, str]) -> bytes:
-        """The plaintext of a data key."""
+        """Return the plaintext of a wrapped data key."""
         ...

@@ -1,4 +1,4 @@
-"""Puts a version of the root key in use. This has to happen before the cluster encrypts anything."""
+"""Activates a version of the root key. This must happen before the cluster encrypts anything."""
 
 from __future__ import annotations
 
@@ -16,10 +16,9 @@ _WAIT_MS: Final = 8_000
 
 
 async def start_encryption(cluster: Cluster) -> str:
-    """Return the version of the root key in use, once logs, the catalog and the table of jobs are being encrypted.
+    """Start encrypting the logs, the catalog and the jobs table, and return the active root key version.
 
-    The first call creates the root key if there is none. This also applies `security.encryption: all`. Raises
-    DynamoError.
+    The first call creates the root key if there is none. Also applies `security.encryption: all`. Raises DynamoError.
     """
     encrypts_all = cluster.settings.security.encryption == "all"
     await cluster.confirm()
@@ -44,7 +43,7 @@ async def start_encryption(cluster: Cluster) -> str:
 
 
 async def use_root_key(cluster: Cluster, version: str) -> None:
-    """Make `version` the cluster's, once every running node has confirmed that it has it. Raises DynamoError."""
+    """Activate a root key version, once every running node has confirmed that it has it. Raises DynamoError."""
     request = pb.RequestEncryption(root_key_id=version, encrypts_all=cluster.settings.security.encryption == "all")
     result = await cluster.command(pb.CatalogCommand(request_encryption=request))
 

@@ -1,7 +1,7 @@
-"""The keys and aliases of the built-in KMS, as inactive records in the table of jobs.
+"""Stores the keys and aliases of the built-in KMS as inactive records in the jobs table.
 
-Invariants: every change is conditional on the revision that was read. Reading creates nothing, neither that table nor
-a root key. Every method raises DynamoError when the cluster does not respond.
+Invariants: every change is conditional on the revision that was read. Reading creates neither that table nor a root
+key. Methods raise DynamoError if the cluster does not respond.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _CHANGE_ATTEMPTS_MAX: Final = 20
 
 @dataclass(frozen=True, slots=True)
 class Alias:
-    """The fields are stored under their names, which must not change."""
+    """A KMS alias. The field names are part of the stored format and must not change."""
 
     region: str
     name: str
@@ -38,7 +38,7 @@ def _record(kind: str, region: str, name: str, spec: Json) -> Job:
 
 
 def key_of(record: Job) -> Key:
-    """The key as it was stored."""
+    """Decode a stored key, without applying the rotations that have become due."""
     known = {name: value for name, value in record.spec.items() if name in Key.__dataclass_fields__}
     return Key(**known | {"rotations": tuple(map(tuple, known["rotations"]))})
 
@@ -56,7 +56,9 @@ class KeyStore:
         return key_of(record).at(self._cluster.clock.wall_ms(), self._cluster.settings.kms.day_ms)
 
     def managed_key(self, region: str) -> Key:
-        """A region's AWS managed key as it is until a table uses it: without a secret, and not stored."""
+        """Return a region's AWS managed key in its initial form, which has no secret and is not stored until first
+        use.
+        """
         return Key(
             region=region,
             id=names.managed_key_id(self._cluster.cluster_id, region),
@@ -67,7 +69,7 @@ class KeyStore:
         )
 
     async def get(self, region: str, key_id: str) -> Key | None:
-        """The key with this id. It may be in the state DELETED."""
+        """Return the key with this id, which may be in the DELETED state, or None."""
         if (record := await self._jobs.get(KMS_KEY, f"{region}/{key_id}")) is not None:
             return self._current(record)
         if key_id == (managed := self.managed_key(region)).id:
@@ -77,7 +79,7 @@ class KeyStore:
         return None
 
     async def resolve(self, region: str, reference: str, *, accepts_alias: bool = True) -> Key:
-        """The key with this id, ARN, alias or alias ARN. Raises KmsRefused."""
+        """Look up a key by id, ARN, alias or alias ARN. Raises KmsRefused if it is missing or deleted."""
         name = names.local_name(region, reference)
         if names.is_alias(name):
             if not accepts_alias:
@@ -89,11 +91,11 @@ class KeyStore:
         return key
 
     async def stored_keys(self) -> list[Key]:
-        """The stored keys of all regions."""
+        """Return the stored keys of all regions."""
         return [self._current(record) for record in await self._jobs.all_of(KMS_KEY)]
 
     async def add(self, key: Key) -> bool:
-        """Return False if the key is stored already."""
+        """Store a new key. Returns False if it already exists."""
         return await self._jobs.put(_record(KMS_KEY, key.region, key.id, asdict(key)))
 
     async def change(self, key: Key, change: Callable[[Key], Key]) -> Key:
@@ -112,7 +114,7 @@ class KeyStore:
         return await self._jobs.update(record, update, same=("revision",)) is not None
 
     async def forget(self, key: Key) -> None:
-        """Delete the record of a deleted key. Its id is remembered, so that no copy in the archive can revive it."""
+        """Replace a deleted key's record with a tombstone, so that a copy in the archive cannot bring the key back."""
         await self._jobs.put(_record(KMS_DELETED_KEY, key.region, key.id, {}))
         await self._jobs.discard(_record(KMS_KEY, key.region, key.id, {}))
 
@@ -120,7 +122,7 @@ class KeyStore:
         return Alias(region, AWS_MANAGED_ALIAS, self.managed_key(region).id)
 
     async def alias(self, region: str, name: str) -> Alias:
-        """Raises KmsRefused."""
+        """Look up an alias. Raises KmsRefused if it does not exist."""
         if name == AWS_MANAGED_ALIAS:
             return self.managed_alias(region)
         return _alias_of(await self._alias_record(region, name))
@@ -132,11 +134,11 @@ class KeyStore:
         return record
 
     async def stored_aliases(self) -> list[Alias]:
-        """The customers' aliases in all regions."""
+        """Return the customer-created aliases of all regions."""
         return [_alias_of(record) for record in await self._jobs.all_of(KMS_ALIAS)]
 
     async def add_alias(self, alias: Alias) -> bool:
-        """Return False if the name is taken."""
+        """Store a new alias. Returns False if the name is taken."""
         return await self._jobs.put(_record(KMS_ALIAS, alias.region, alias.name, asdict(alias)))
 
     async def point_alias(self, name: str, key: Key) -> None:

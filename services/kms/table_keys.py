@@ -33,7 +33,7 @@ MESSAGE_CHARACTERS_MAX: Final = 512
 
 
 def encryption_context(table_name: str) -> dict[str, str]:
-    """The context of a table's data key."""
+    """Return the KMS encryption context of a table's data key."""
     return {"aws:dynamodb:tableName": table_name, "aws:dynamodb:subscriberId": own_account()}
 
 
@@ -50,12 +50,14 @@ def _as_dynamo_errors(replica_region: str = "") -> Iterator[None]:
 async def new_table_key(
     cluster: Cluster, region: str, table_name: str, specification: Mapping[str, Any], *, is_replica: bool = False
 ) -> pb.TableKey | None:
-    """A data key under the KMS key that an SSESpecification names; None for the AWS owned key. Raises DynamoError."""
+    """Generate a data key under an SSESpecification's KMS key. Returns None for the AWS owned key. Raises
+    DynamoError.
+    """
     if not (key_id := requested_key(specification)):
         return None
     with _as_dynamo_errors(region if is_replica else ""):
         key = await kms_of(cluster).generate_data_key(region, key_id, encryption_context(table_name))
-    # This cannot be undone, so it waits until the KMS has accepted the key.
+    # Starting encryption cannot be undone, so do it only after the KMS has accepted the key.
     await start_encryption(cluster)
     is_external = bool(cluster.settings.kms.endpoint)
     return pb.TableKey(arn=key.arn, data_key=key.plaintext, wrapped_data_key=key.wrapped, is_external=is_external)
@@ -64,7 +66,7 @@ async def new_table_key(
 async def encryption_of_new_table(
     cluster: Cluster, region: str, table_name: str, key_id: str, *, is_encrypted: bool = False
 ) -> pb.CreateTable:
-    """The part of the command that encrypts a new table. Every path that creates a table calls this first.
+    """Return the encryption fields of a CreateTable command. Every code path that creates a table calls this first.
 
     `is_encrypted` encrypts the table even without a `key_id`. Raises DynamoError.
     """
@@ -81,7 +83,7 @@ def authorize_new_key(cluster: Cluster, caller: Caller, key_id: str, arn: str, t
 
 
 async def find_key(cluster: Cluster, region: str, table_name: str, key_id: str) -> str:
-    """The ARN of a usable KMS key; empty if the region has no such key. Raises DynamoError."""
+    """Return the ARN of a usable KMS key, or "" if the region has no such key. Raises DynamoError."""
     with _as_dynamo_errors():
         try:
             return (await kms_of(cluster).generate_data_key(region, key_id, encryption_context(table_name))).arn
@@ -103,7 +105,7 @@ async def is_aws_managed(cluster: Cluster, region: str, table_name: str, arn: st
 
 
 async def require_usable(cluster: Cluster, key: WrappedKey) -> bytes:
-    """Return the data key as the KMS decrypts it. Raises the service's error if the KMS refuses or does not respond."""
+    """Decrypt a data key through the KMS. Raises DynamoError if the KMS refuses or does not respond."""
     with _as_dynamo_errors():
         return await kms_of(cluster).decrypt(key.arn, key.blob, key.context)
 
@@ -121,7 +123,7 @@ async def check_tables(cluster: Cluster, arn: str = "") -> None:
 
 
 async def check_again(cluster: Cluster, table_id: int) -> None:
-    """Check a key that a table has just been given: it may have been disabled before the catalog had it."""
+    """Check a table's newly assigned KMS key, which may have been disabled before the catalog recorded it."""
     if (table := cluster.copy.tables.by_id.get(table_id)) is not None:
         # The caller's change has succeeded, so it must not report an error.
         with suppress(DynamoError):
@@ -129,7 +131,7 @@ async def check_again(cluster: Cluster, table_id: int) -> None:
 
 
 async def check_each(cluster: Cluster, tables: Sequence[TableInfo]) -> dict[int, DynamoError]:
-    """Check the keys of these tables. Returns, by table id, why a check had no result."""
+    """Check the KMS keys of these tables. Returns the errors of inconclusive checks, by table id."""
     errors: dict[int, DynamoError] = {}
     waiting = iter(tables)
 
@@ -149,7 +151,7 @@ def _is_in_configured_kms(cluster: Cluster, key: pb.TableKey) -> bool:
 
 
 async def _check(cluster: Cluster, table: TableInfo) -> None:
-    # Repeated after every write, because the key may have changed again while a concurrent check saw nothing to do.
+    # Recheck after every write: the key may have changed again while a concurrent check saw nothing to update.
     for _ in range(limits.TABLE_CHANGE_ATTEMPTS_MAX):
         if table.key is None or table.archival != pb.NOT_ARCHIVED:
             return
@@ -171,7 +173,7 @@ async def _ask_kms(cluster: Cluster, table: TableInfo, key: pb.TableKey) -> pb.K
         if table.has_unknown_key:
             # Removing kms.endpoint is how an operator recovers the tables whose external KMS has lost their keys.
             return None
-        # The other KMS would report the key as missing, and the table would be archived.
+        # The configured KMS would report the key as missing, and the table would be archived.
         raise service_unavailable(f"{key.arn} belongs to another KMS than the one that kms.endpoint selects")
     with _as_dynamo_errors():
         try:
