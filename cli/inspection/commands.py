@@ -146,7 +146,7 @@ def log(
         was_applied = True
         for one in entries if last is None else deque(entries, maxlen=last):
             if isinstance(one, Missing):
-                view.found(str(one))
+                view.report_damage(str(one))
                 continue
             if was_applied and one.index > applied and not as_json:
                 note(f"entries after index {applied} have not been applied and may be uncommitted")
@@ -205,7 +205,7 @@ def items(
                 note(title)
             for row in islice(read_rows(view, partition, table_id), limit):
                 if not isinstance(row, Row):
-                    view.found(row)
+                    view.report_damage(row)
                 elif as_json:
                     _print({"table": names.of(table_id), "size_bytes": row.size_bytes, "item": row.item})
                 else:
@@ -230,7 +230,7 @@ def transactions(
         rows = list(read_transactions(view, partition))
         for row in rows:
             if isinstance(row, str):
-                view.found(row)
+                view.report_damage(row)
             elif as_json:
                 _print(transaction_document(row, names))
             else:

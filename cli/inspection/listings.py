@@ -54,7 +54,7 @@ def node_document(name: str, folder: Path) -> dict[str, Any]:
         found |= identity_in(store) or {}
         found["partitions"] = partitions_in(store)
     except ValueError as error:
-        store.found(f"cannot read the node identity: {error}")
+        store.report_damage(f"cannot read the node identity: {error}")
     finally:
         store.close()
     return found

@@ -38,9 +38,9 @@ class SalvageReader:
         self._on_damage = on_damage
         self.findings: list[str] = []
         for finding in findings:
-            self.found(finding)
+            self.report_damage(finding)
 
-    def found(self, finding: str) -> None:
+    def report_damage(self, finding: str) -> None:
         """Something is wrong."""
         if finding not in self.findings:
             self.findings.append(finding)
@@ -51,14 +51,14 @@ class SalvageReader:
         try:
             return self._store.get(family, key)
         except StoreError as error:
-            self.found(str(error))
+            self.report_damage(str(error))
             return None
 
     def scan(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
         """What can be read of the keys in [start, end), in byte order."""
         for one in self.scan_with_gaps(family, start, end):
             if isinstance(one, Gap):
-                self.found(one.reason)
+                self.report_damage(one.reason)
             else:
                 yield one
 

@@ -112,7 +112,7 @@ def partitions_in(store: SalvageReader) -> list[int]:
     try:
         known |= stored_groups(store)
     except JournalCorrupt as error:
-        store.found(str(error))
+        store.report_damage(str(error))
     for family in (Family.LOG, Family.DATA):
         group = 0
         while (first := next(store.scan(family, group.to_bytes(4, "big"), _LAST), None)) is not None:
@@ -128,7 +128,7 @@ def retired_in(store: SalvageReader) -> set[int]:
     try:
         return retired_groups(store)
     except JournalCorrupt as error:
-        store.found(str(error))
+        store.report_damage(str(error))
         return set()
 
 
@@ -178,7 +178,7 @@ def read_applied(store: SalvageReader, partition: int) -> keyspace.Applied:
         if record is not None:
             return keyspace.decode_applied(record)
     except (ValueError, struct.error) as error:
-        store.found(f"partition {partition}: {error}")
+        store.report_damage(f"partition {partition}: {error}")
     # A partition that has left the node may have left the rows of its children under its prefix.
     shared = stored_prefixes(store)
     start, end = keyspace.group_range(partition)
@@ -187,7 +187,7 @@ def read_applied(store: SalvageReader, partition: int) -> keyspace.Applied:
     if row is None:
         unused = next(one for one in count(keyspace.FIRST_GENERATION) if keyspace.prefix(partition, one) not in foreign)
         return keyspace.decode_applied(None)._replace(generation=unused)
-    store.found(f"partition {partition}: the applied index record is missing")
+    store.report_damage(f"partition {partition}: the applied index record is missing")
     return keyspace.Applied(0, 0, int.from_bytes(row[0][4 : keyspace.PREFIX_BYTES], "big"))
 
 
@@ -200,7 +200,9 @@ def read_location(store: SalvageReader, partition: int) -> Location:
     with suppress(DecodeError):
         lineage = log_pb2.LineageRecord.FromString(store.get(Family.DATA, prefix + keyspace.LINEAGE) or b"")
     if not lineage.first_hash:
-        store.found(f"partition {partition}: its range cannot be read, so rows of other partitions may be included")
+        store.report_damage(
+            f"partition {partition}: its range cannot be read, so rows of other partitions may be included"
+        )
     return Location(prefix, shared, lineage.first_hash, lineage.end)
 
 
@@ -241,5 +243,5 @@ def read_catalog(store: SalvageReader) -> catalog_pb2.Catalog | None:
     try:
         return None if record is None else catalog_pb2.Catalog.FromString(record)
     except DecodeError as error:
-        store.found(f"the catalog cannot be read: {error}")
+        store.report_damage(f"the catalog cannot be read: {error}")
         return None
