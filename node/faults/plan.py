@@ -111,7 +111,7 @@ class FaultPlan:
         effects = NO_EFFECTS
         for fault in self._links():
             if matches(fault, end):
-                effects = effects.with_more(
+                effects = effects.combined_with(
                     LinkEffects(
                         cut=fault.cut,
                         latency_s=fault.latency_ms / 1000,

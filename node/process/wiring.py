@@ -185,7 +185,7 @@ class NodeProcess:
             broken=self.stop,
             count_unknown=self.metrics.unknown_messages.inc,
             cluster_level=lambda: self.host.manager.level,
-            heard_address=self.host.directory.note_address,
+            on_peer_address=self.host.directory.note_address,
             compare_directories=self._directories.compare,
         )
 

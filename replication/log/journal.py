@@ -56,7 +56,7 @@ _crc32: Final = zlib.crc32
 MEMBERSHIP: Final = 2
 MEMBERSHIP_TYPE: Final = bytes((MEMBERSHIP,))
 # Larger than any index. It means that no entry has been removed since the sync started.
-_NO_CUT: Final = 1 << 62
+_NONE_REPLACED: Final = 1 << 62
 
 
 def put_base(store: Store, group_id: int, index: int, term: int) -> None:
@@ -86,7 +86,7 @@ class GroupJournal(Journal):
         self._release = release
         self._term = 0
         self._vote: str | None = None
-        self._cut_from = _NO_CUT
+        self._replaced_from = _NONE_REPLACED
         self.entries: list[LogEntry] = []
         self.payload_bytes = 0
         # The index of the base, and the position of the last entry. They are cached because each turn reads them
@@ -106,7 +106,7 @@ class GroupJournal(Journal):
         # The time since which writes may be permanently missing after a recovery, or 0.
         self.missing_since_ms = decode_loss(store.get(Family.META, loss_key(group_id)), group_id)
         self._load()
-        self._note_ends()
+        self._cache_ends()
         self.durable_index = self.last_index
 
     def _load(self) -> None:
@@ -123,9 +123,9 @@ class GroupJournal(Journal):
             self.entries.append((command, index, term))
             self.payload_bytes += len(command)
             if command[0] == MEMBERSHIP:
-                self._take_membership(command, index)
+                self._add_membership(command, index)
 
-    def _note_ends(self) -> None:
+    def _cache_ends(self) -> None:
         self.first_index = self.entries[0][1]
         _, self.last_index, self.last_term = self.entries[-1]
 
@@ -164,7 +164,7 @@ class GroupJournal(Journal):
         """The membership in effect at `index`, and all later ones."""
         return [self.membership_at(index), *[one for one in self._memberships if one.index > index]]
 
-    def _take_membership(self, command: bytes, index: int) -> None:
+    def _add_membership(self, command: bytes, index: int) -> None:
         try:
             self._memberships.append(from_entry(command[1:], index))
         except DecodeError as error:
@@ -179,12 +179,12 @@ class GroupJournal(Journal):
     # ------------------------------------------------------------------ durability
     def sync_starts(self) -> int:
         """Note that a sync is starting, and return the last index that it will cover."""
-        self._cut_from = _NO_CUT
+        self._replaced_from = _NONE_REPLACED
         return self.last_index
 
     def sync_ended(self, covered_index: int) -> None:
         """Mark the entries up to `covered_index` as durable, except those that were replaced during the sync."""
-        self.durable_index = max(self.durable_index, min(covered_index, self._cut_from - 1, self.last_index))
+        self.durable_index = max(self.durable_index, min(covered_index, self._replaced_from - 1, self.last_index))
 
     def clear_rebuild_mark(self) -> None:
         """End the rebuild, as part of the current write batch."""
@@ -206,7 +206,7 @@ class GroupJournal(Journal):
         self.last_index, self.last_term = idx, term
         self.payload_bytes += len(command)
         if command[0] == MEMBERSHIP:
-            self._take_membership(command, idx)
+            self._add_membership(command, idx)
         key = LOG_KEY.pack(self._group_id, idx)
         checksum = _crc32(command, _crc32(key + _TERM.pack(term)))
         self._store.put(_LOG, key, SEALED_TERM.pack(RECORD_VERSION, checksum, term) + command)
@@ -224,12 +224,12 @@ class GroupJournal(Journal):
         start, end = LOG_KEY.pack(self._group_id, index), LOG_KEY.pack(self._group_id, self.last_index + 1)
         self._store.delete_range(Family.LOG, start, end)
         del self.entries[entryFrom:]
-        self._note_ends()
+        self._cache_ends()
         while self._memberships[-1].index >= index:
             self._memberships.pop()
         # A sync in progress covers the removed entries, but not their replacements.
         self.durable_index = min(self.durable_index, self.last_index)
-        self._cut_from = min(self._cut_from, index)
+        self._replaced_from = min(self._replaced_from, index)
         self._host.journal_changed(self._group_id)
 
     def deleteEntriesTo(self, entryTo: int) -> None:
@@ -244,7 +244,7 @@ class GroupJournal(Journal):
         self._fold_memberships(self.membership_at(index))
         self.payload_bytes -= sum(len(entry[0]) for entry in self.entries[1 : entryTo + 1])
         self.entries[: entryTo + 1] = [(b"\x01", index, term)]
-        self._note_ends()
+        self._cache_ends()
 
     def reset(self, index: int, term: int, membership: Membership) -> None:
         """Restart the log after a snapshot at (`index`, `term`) with `membership`. A tail that matches it is kept."""
@@ -255,7 +255,7 @@ class GroupJournal(Journal):
             self._release(index)
             self.deleteEntriesFrom(1)
             self.entries[0] = (b"\x01", index, term)
-            self._note_ends()
+            self._cache_ends()
             self.payload_bytes = 0
             put_base(self._store, self._group_id, index, term)
             self._fold_memberships(membership)

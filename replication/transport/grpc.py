@@ -214,12 +214,12 @@ class PeerLink:
         hello.first_directories.update(self._first_directories or {})
         async with asyncio.timeout(_HELLO_TIMEOUT_S):
             await call.write(replication_pb2.PeerFrame(hello=hello))
-            answer = await call.read()
-        if not isinstance(answer, replication_pb2.PeerAck):
+            response = await call.read()
+        if not isinstance(response, replication_pb2.PeerAck):
             raise ConnectionError("the peer closed the stream")
         # Epochs start from the wall clock. If the clock was set back, continue above the peer's last epoch.
-        self._epoch = max(self._epoch, answer.epoch)
-        reason = join_refusal(answer.level, self._cluster_level()) if answer.accepted else answer.reason
+        self._epoch = max(self._epoch, response.epoch)
+        reason = join_refusal(response.level, self._cluster_level()) if response.accepted else response.reason
         if reason:
             log.error("peer_refused", peer=self.peer, address=self.address, reason=reason)
             raise ConnectionError(reason)
@@ -294,16 +294,16 @@ class PeerService:
         broken: Callable[[BaseException], None],
         count_unknown: Callable[[], None] = lambda: None,
         cluster_level: Callable[[], int] = lambda: 0,
-        heard_address: Callable[[str, str], None] = lambda _peer, _address: None,
+        on_peer_address: Callable[[str, str], None] = lambda _peer, _address: None,
         compare_directories: Callable[[str, Mapping[str, int]], str] = lambda _peer, _ids: "",
     ) -> None:
         """`peers` may change. `count_unknown` is called for each message of a kind that only a newer program knows.
 
-        `heard_address` gets the id and address of every node of this cluster that connects, even an unknown one.
+        `on_peer_address` gets the id and address of every node of this cluster that connects, even an unknown one.
         `compare_directories` gets a peer and its `first_directories`, and returns why it is refused, if it is.
         """
         self._compare_directories = compare_directories
-        self._heard_address = heard_address
+        self._on_peer_address = on_peer_address
         self._count_unknown = count_unknown
         self._cluster_level = cluster_level
         self._node_id = node_id
@@ -335,7 +335,7 @@ class PeerService:
             return
         hello = first.hello
         if hello.cluster_id == self._cluster_id and hello.address:
-            self._heard_address(hello.node_id, hello.address)
+            self._on_peer_address(hello.node_id, hello.address)
         reason = self._refusal(hello)
         sender, epoch = hello.node_id, hello.epoch
         if reason:

@@ -26,13 +26,13 @@ class LinkBroken(ConnectionError):
 class ShapedPipe(Generic[Frame]):
     """One direction of one stream."""
 
-    def __init__(self, effects: LinkEffects, monotonic: Callable[[], float], draw: Callable[[], float]) -> None:
+    def __init__(self, effects: LinkEffects, monotonic: Callable[[], float], sample: Callable[[], float]) -> None:
         self._monotonic = monotonic
-        self._draw = draw
+        self._sample = sample
         self._shaper: Shaper[Frame] = Shaper(monotonic(), effects)
         self._changed = asyncio.Event()
-        self._has_room = asyncio.Event()
-        self._has_room.set()
+        self._has_capacity = asyncio.Event()
+        self._has_capacity.set()
         self._ended = False
         self._reset = False
         self._closed = False
@@ -49,12 +49,12 @@ class ShapedPipe(Generic[Frame]):
 
     async def put(self, frame: Frame, size: int) -> None:
         """Add a frame, waiting while the pipe is full. Raises LinkBroken if the reader has closed it."""
-        await self._has_room.wait()
+        await self._has_capacity.wait()
         if self._closed:
             raise LinkBroken("the stream has ended")
-        self._shaper.push(frame, size, self._monotonic(), self._draw)
+        self._shaper.push(frame, size, self._monotonic(), self._sample)
         if self._shaper.queued_bytes > PIPE_BYTES_MAX:
-            self._has_room.clear()
+            self._has_capacity.clear()
         self._changed.set()
 
     def end(self) -> None:
@@ -65,7 +65,7 @@ class ShapedPipe(Generic[Frame]):
     def close(self) -> None:
         """Note that the reader has stopped, and release any writer that is waiting for capacity."""
         self._closed = True
-        self._has_room.set()
+        self._has_capacity.set()
 
     async def get(self) -> Frame | None:
         """Return the next frame as soon as it may pass, or None at the end of the stream. Raises LinkBroken."""
@@ -79,7 +79,7 @@ class ShapedPipe(Generic[Frame]):
             frame = shaper.pop(now)
             if frame is not None:
                 if shaper.queued_bytes <= PIPE_BYTES_MAX:
-                    self._has_room.set()
+                    self._has_capacity.set()
                 return frame
             if self._ended and not len(shaper) and not shaper.is_cut:
                 return None

@@ -38,7 +38,7 @@ class LinkEffects:
     loss: float = 0.0  # the probability that a frame is lost
     bytes_per_s: int = 0  # 0 means no limit
 
-    def with_more(self, other: LinkEffects) -> LinkEffects:
+    def combined_with(self, other: LinkEffects) -> LinkEffects:
         """Combine these effects with `other`, as if both applied to one link."""
         limits = [limit for limit in (self.bytes_per_s, other.bytes_per_s) if limit]
         return LinkEffects(
@@ -85,22 +85,22 @@ class Shaper(Generic[Frame]):
             self._loss_breaks_at = math.inf
         self._effects = effects
 
-    def push(self, frame: Frame, size: int, now: float, draw: Callable[[], float]) -> None:
-        """Queue a frame of `size` bytes. `draw` returns random numbers in [0, 1)."""
+    def push(self, frame: Frame, size: int, now: float, sample: Callable[[], float]) -> None:
+        """Queue a frame of `size` bytes. `sample` returns random numbers in [0, 1)."""
         effects = self._effects
         due = now
         if effects.latency_s or effects.jitter_s:
-            due += effects.latency_s + effects.jitter_s * draw()
+            due += effects.latency_s + effects.jitter_s * sample()
         if effects.loss:
-            due += self._retransmissions_s(now, draw)
+            due += self._retransmissions_s(now, sample)
         # No frame overtakes one that jitter or loss has delayed.
         self._last_due = max(self._last_due, due)
         self._queue.append((self._last_due, size, frame))
         self.queued_bytes += size
 
-    def _retransmissions_s(self, now: float, draw: Callable[[], float]) -> float:
+    def _retransmissions_s(self, now: float, sample: Callable[[], float]) -> float:
         waited_s, step_s = 0.0, RETRANSMISSION_S
-        while draw() < self._effects.loss:
+        while sample() < self._effects.loss:
             waited_s += step_s
             step_s *= 2
             if waited_s > KEEPALIVE_S:

@@ -109,7 +109,7 @@ def test_a_cut_breaks_the_stream_by_its_first_moment_whatever_rules_follow() -> 
 
 
 def test_effects_of_several_rules_add_up() -> None:
-    both = LinkEffects(latency_s=0.1, loss=0.5, bytes_per_s=10).with_more(
+    both = LinkEffects(latency_s=0.1, loss=0.5, bytes_per_s=10).combined_with(
         LinkEffects(latency_s=0.2, jitter_s=0.3, loss=0.5, bytes_per_s=5, cut=True)
     )
     assert both == LinkEffects(cut=True, latency_s=pytest.approx(0.3), jitter_s=0.3, loss=0.75, bytes_per_s=5)
