@@ -11,7 +11,7 @@ from router.operations.create_table import create_command, created_table
 from runtime.json_type import Json
 from services.jobs.cluster import Cluster
 from services.jobs.table import Job
-from services.kms.table_keys import authorize_new_key, check_again, encryption_of_new_table
+from services.kms.table_keys import authorize_new_key, check_new_key, encryption_of_new_table
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2
 
@@ -48,5 +48,5 @@ async def create_loading_table(
     # If this fails, a worker adds the job from the catalog.
     with suppress(DynamoError):
         await cluster.jobs.put(job)
-    await check_again(cluster, table.table_id)
+    await check_new_key(cluster, table.table_id)
     return table

@@ -22,7 +22,7 @@ from services.global_tables.encryption import adopt_key, key_for_each_replica, k
 from services.global_tables.groups import change_same_table
 from services.global_tables.membership import group_of
 from services.jobs.cluster import Cluster, Handler, confirmed_call
-from services.kms.table_keys import authorize_new_key, check_again, encryption_of_new_table, new_table_key
+from services.kms.table_keys import authorize_new_key, check_new_key, encryption_of_new_table, new_table_key
 from topology.catalog.global_tables import replicas_of
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
@@ -38,7 +38,7 @@ async def create_table(cluster: Cluster, call: Call, request: Json) -> Json:
     submit_creation(cluster.services, creation, command)
     response: Json = orjson.loads(await creation.response)
     if (table := cluster.copy.tables.find(call.region, wanted.name)) is not None:
-        await check_again(cluster, table.table_id)
+        await check_new_key(cluster, table.table_id)
     return response
 
 
@@ -60,7 +60,7 @@ async def update_encryption(cluster: Cluster, call: Call, request: Json) -> Json
             return TableChange(key=key)
 
         await change_same_table(cluster, table, plan)
-        await check_again(cluster, table.table_id)
+        await check_new_key(cluster, table.table_id)
     changed = cluster.copy.tables.by_id.get(table.table_id, table)
     # As in DynamoDB, the response shows the change as in progress, and still names a key that is being removed.
     shown = replace(changed, key=changed.key or table.key, encryption=pb.ENCRYPTION_STARTING)

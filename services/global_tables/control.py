@@ -31,7 +31,7 @@ from services.global_tables.groups import (
 )
 from services.global_tables.membership import group_of, has_hand_over, merge_group, merge_member
 from services.jobs.cluster import Cluster, RegionCall, RegionHandler, confirmed_call
-from services.kms.table_keys import check_again, encryption_of_new_table
+from services.kms.table_keys import check_new_key, encryption_of_new_table
 from topology.catalog.global_tables import find_departure, find_member, own_member
 from topology.catalog.tables import DELETING, TableInfo
 from wire import catalog_pb2 as pb
@@ -164,7 +164,7 @@ async def _create(cluster: Cluster, news: pb.MemberNews, group: pb.GlobalTable) 
         command = _create_command(cluster, news, group)
         command.MergeFrom(encryption)
         result = await cluster.command(pb.CatalogCommand(create_table=command))
-        await check_again(cluster, created_table(cluster.services, result, command.name, command.uuid).table_id)
+        await check_new_key(cluster, created_table(cluster.services, result, command.name, command.uuid).table_id)
     except DynamoError as error:
         # A quota was reached, or the KMS key has become unusable since the request.
         if error.code not in ("LimitExceededException", "ValidationException", "AccessDeniedException"):

@@ -26,7 +26,7 @@ from services.global_tables.membership import group_of
 from services.jobs.cluster import Cluster, RegionCall, RegionHandler
 from services.jobs.context import Context
 from services.kms.root import start_encryption
-from services.kms.table_keys import check_again, is_aws_managed, new_table_key
+from services.kms.table_keys import check_new_key, is_aws_managed, new_table_key
 from topology.catalog.global_tables import others_of, replicas_of
 from topology.catalog.tables import TableInfo
 from wire import catalog_pb2 as pb
@@ -180,7 +180,7 @@ async def _follow_once(cluster: Cluster, table: TableInfo) -> None:
 
     await change_same_table(cluster, table, plan)
     if arn:
-        await check_again(cluster, table.table_id)
+        await check_new_key(cluster, table.table_id)
 
 
 METHODS: Final[dict[str, RegionHandler]] = {_PREPARE: _handle_prepare}

@@ -73,5 +73,5 @@ async def delete_due_keys(cluster: Cluster) -> list[int]:
         await check_tables(cluster, key.arn)
     for key in deleted:
         await delete_from_archive(cluster, key)
-        await store.forget(key)
+        await store.purge(key)
     return pending

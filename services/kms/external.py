@@ -26,7 +26,7 @@ _REGIONS_KEPT_MAX: Final = 32
 _MESSAGE_CHARACTERS_MAX: Final = 1000
 # The key's custom key store is disconnected, or its imported key material is gone.
 _STATES_WITHOUT_MATERIAL: Final = ("Unavailable", "PendingImport")
-_CODES_ABOUT_THE_KEY: Final = frozenset(
+_KEY_ERROR_CODES: Final = frozenset(
     {
         "DisabledException",
         "IncorrectKeyException",
@@ -39,10 +39,10 @@ _CODES_ABOUT_THE_KEY: Final = frozenset(
 )
 
 
-def is_about_the_key(status: int, code: str, message: str) -> bool:
+def is_key_error(status: int, code: str, message: str) -> bool:
     """Whether an error response concerns the key itself. Access denials count only if the key's policy caused them."""
     is_revoked = code == "AccessDeniedException" and "resource-based policy" in message
-    return status == 400 and (is_revoked or code in _CODES_ABOUT_THE_KEY)
+    return status == 400 and (is_revoked or code in _KEY_ERROR_CODES)
 
 
 class ExternalKms:
@@ -62,7 +62,7 @@ class ExternalKms:
         response = await self._call(region, "generate_data_key", request)
         arn, wrapped = response.get("KeyId"), response.get("CiphertextBlob")
         if not isinstance(arn, str) or ":key/" not in arn or not wrapped:
-            raise self._not_kms()
+            raise self._invalid_response()
         key = DataKey(arn, self._plaintext_in(response), wrapped)
         await self._check_state(arn)
         return key
@@ -84,7 +84,7 @@ class ExternalKms:
         """Return the key's KeyMetadata. Raises KmsRefused or KmsUnavailable."""
         metadata: Json = (await self._call(region, "describe_key", {"KeyId": key_id})).get("KeyMetadata") or {}
         if "Arn" not in metadata:
-            raise self._not_kms()
+            raise self._invalid_response()
         return metadata
 
     async def _check_state(self, arn: str) -> str:
@@ -101,10 +101,10 @@ class ExternalKms:
     def _plaintext_in(self, response: Json) -> bytes:
         plaintext = response.get("Plaintext")
         if not isinstance(plaintext, bytes) or len(plaintext) != KEY_BYTES:
-            raise self._not_kms()
+            raise self._invalid_response()
         return plaintext
 
-    def _not_kms(self) -> KmsUnavailable:
+    def _invalid_response(self) -> KmsUnavailable:
         return KmsUnavailable(f"{self._settings.endpoint} did not send a valid KMS response; check kms.endpoint")
 
     def _rejected(self, reason: str) -> KmsUnavailable:
@@ -143,14 +143,14 @@ class ExternalKms:
         except exceptions.ClientError as error:
             details = error.response.get("Error", {})
             code, message = (str(details.get(name) or "")[:_MESSAGE_CHARACTERS_MAX] for name in ("Code", "Message"))
-            if is_about_the_key(error.response["ResponseMetadata"]["HTTPStatusCode"], code, message):
+            if is_key_error(error.response["ResponseMetadata"]["HTTPStatusCode"], code, message):
                 raise KmsRefused(code, message) from error
             raise self._rejected(f"{code}: {message}") from error
         except (exceptions.BotoCoreError, NoCredentials, OSError) as error:
             raise self._unreachable(str(error)) from error
         except Exception:
             # botocore's parser raises all kinds of errors on a malformed response. They may quote a data key.
-            raise self._not_kms() from None
+            raise self._invalid_response() from None
         return response
 
     def _new_client(self, region: str) -> Any:

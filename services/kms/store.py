@@ -113,7 +113,7 @@ class KeyStore:
         update = {"spec": record.spec | changes, "revision": record.revision + 1}
         return await self._jobs.update(record, update, same=("revision",)) is not None
 
-    async def forget(self, key: Key) -> None:
+    async def purge(self, key: Key) -> None:
         """Replace a deleted key's record with a tombstone, so that a copy in the archive cannot bring the key back."""
         await self._jobs.put(_record(KMS_DELETED_KEY, key.region, key.id, {}))
         await self._jobs.discard(_record(KMS_KEY, key.region, key.id, {}))

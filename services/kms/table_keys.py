@@ -122,7 +122,7 @@ async def check_tables(cluster: Cluster, arn: str = "") -> None:
         raise next(iter(errors.values()))
 
 
-async def check_again(cluster: Cluster, table_id: int) -> None:
+async def check_new_key(cluster: Cluster, table_id: int) -> None:
     """Check a table's newly assigned KMS key, which may have been disabled before the catalog recorded it."""
     if (table := cluster.copy.tables.by_id.get(table_id)) is not None:
         # The caller's change has succeeded, so it must not report an error.
@@ -155,7 +155,7 @@ async def _check(cluster: Cluster, table: TableInfo) -> None:
     for _ in range(limits.TABLE_CHANGE_ATTEMPTS_MAX):
         if table.key is None or table.archival != pb.NOT_ARCHIVED:
             return
-        problem = await _ask_kms(cluster, table, table.key)
+        problem = await _key_problem(cluster, table, table.key)
         if problem == table.key_problem:
             return
         result = await set_key_problem(cluster, table, problem)
@@ -168,7 +168,7 @@ async def _check(cluster: Cluster, table: TableInfo) -> None:
     raise service_unavailable(f"The state of the KMS key of table {table.name} keeps changing")
 
 
-async def _ask_kms(cluster: Cluster, table: TableInfo, key: pb.TableKey) -> pb.KeyProblem | None:
+async def _key_problem(cluster: Cluster, table: TableInfo, key: pb.TableKey) -> pb.KeyProblem | None:
     if not _is_in_configured_kms(cluster, key):
         if table.has_unknown_key:
             # Removing kms.endpoint is how an operator recovers the tables whose external KMS has lost their keys.

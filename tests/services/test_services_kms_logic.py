@@ -11,7 +11,7 @@ import pytest
 from dynamo.errors import DynamoError
 from services.jobs.json_endpoint import parse_body
 from services.kms import ciphertexts, key_requests, names
-from services.kms.external import is_about_the_key
+from services.kms.external import is_key_error
 from services.kms.keys import DELETED, ON_DEMAND_ROTATIONS_MAX, ROTATIONS_LISTED_MAX, Key
 from services.kms.pages import page_of
 from services.kms.port import DataKey, KmsRefused
@@ -143,8 +143,8 @@ def test_a_page_continues_after_an_entry_that_was_deleted() -> None:
 
 
 def test_only_a_denial_by_the_key_policy_is_about_the_key() -> None:
-    assert is_about_the_key(400, "AccessDeniedException", "because no resource-based policy allows kms:Decrypt")
-    assert not is_about_the_key(400, "AccessDeniedException", "because no identity-based policy allows kms:Decrypt")
+    assert is_key_error(400, "AccessDeniedException", "because no resource-based policy allows kms:Decrypt")
+    assert not is_key_error(400, "AccessDeniedException", "because no identity-based policy allows kms:Decrypt")
 
 
 def test_a_key_that_is_pending_deletion_cannot_be_changed() -> None:
