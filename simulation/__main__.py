@@ -24,7 +24,7 @@ from simulation.progress import Bar, Lines, Shown
 from simulation.report import Report
 from simulation.run import run_seed
 from simulation.situations import NAMES, describe_counts
-from simulation.story import Story
+from simulation.trace import Story
 
 EXIT_FAILURE = 1
 EXIT_INTERRUPTED = 130

@@ -10,7 +10,7 @@ from simulation.dax.plan import Plan
 from simulation.faults import Faults
 from simulation.jobs import Workers
 from simulation.knobs import Knobs
-from simulation.story import Story
+from simulation.trace import Story
 from simulation.world import World
 
 

@@ -34,7 +34,7 @@ from simulation.liveness.majority import progress_bound_s
 from simulation.log_events import captured_logs
 from simulation.regions.run import RegionsRun
 from simulation.report import Report, new_report
-from simulation.story import Story
+from simulation.trace import Story
 from simulation.workloads.probe import Probe
 from simulation.workloads.running import Workloads
 from simulation.world import Violation, World

@@ -14,7 +14,7 @@ from array import array
 from collections.abc import Callable
 
 from simulation.loop import kept_between_events
-from simulation.story import Story
+from simulation.trace import Story
 
 Action = Callable[[], None]
 # A run that handles more than this has a loop without time in it.

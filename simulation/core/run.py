@@ -18,7 +18,7 @@ from simulation.knobs import Encryption
 from simulation.liveness.majority import progress_bound_s
 from simulation.report import Report, new_report
 from simulation.situations import GROUP_STOPPED
-from simulation.story import Story
+from simulation.trace import Story
 from simulation.transactions import leaders_of
 from simulation.world import World
 from testbed.histories.records import Action

@@ -17,7 +17,7 @@ from simulation.dax.plan import Plan, draw_plan
 from simulation.dax.scenarios import Scenarios
 from simulation.dax.stored import StoredDatabase, draw_storage, storage_knobs
 from simulation.report import Report, new_report
-from simulation.story import Story
+from simulation.trace import Story
 from simulation.world import World
 
 _WATCH_S = 0.1

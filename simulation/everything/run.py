@@ -26,8 +26,8 @@ from simulation.regions.region import TABLE, Region
 from simulation.regions.versions import name_of
 from simulation.regions.writers import Writers
 from simulation.report import Report, new_report
-from simulation.story import Story
 from simulation.table import from_item, key_item
+from simulation.trace import Story
 from simulation.workloads.base import WORKERS, Workload, is_active
 from simulation.workloads.function import RecordingFunction
 from simulation.workloads.streams import reply_of

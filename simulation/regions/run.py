@@ -17,8 +17,8 @@ from simulation.regions.plan import FAULTS_S, REGIONS, draw_plan, with_loads_at_
 from simulation.regions.region import Region
 from simulation.regions.versions import Versions, name_of
 from simulation.report import Report, new_report
-from simulation.story import Story
 from simulation.table import from_item
+from simulation.trace import Story
 from simulation.world import World
 from testbed.histories.regions import check_regions
 from wire import catalog_pb2

@@ -16,7 +16,7 @@ from simulation.limited import limited
 from simulation.log_events import captured_logs
 from simulation.report import Report
 from simulation.run import Run, run_seed
-from simulation.story import Story
+from simulation.trace import Story
 from simulation.workloads.registers import Registers
 from simulation.world import World
 
