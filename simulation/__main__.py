@@ -24,7 +24,7 @@ from simulation.progress import Bar, Lines, Shown
 from simulation.report import Report
 from simulation.run import run_seed
 from simulation.situations import NAMES, describe_counts
-from simulation.trace import Story
+from simulation.trace import Trace
 
 EXIT_FAILURE = 1
 EXIT_INTERRUPTED = 130
@@ -39,9 +39,9 @@ def explain(
     report: Report, *, group: int | None = None, key: str | None = None, only: str = "", splits: str = ""
 ) -> str:
     """A run with what led to its end: its story, narrowed to a group or a key, and how to repeat it."""
-    lines = report.story.of(group=group, key=key) if report.story is not None else []
-    story = "\n".join(map(str, lines))
-    return f"{story}\n{report.knobs}\n{report.violation or 'no violation'}\n{_repeat_with(report.seed, only, splits)}"
+    lines = report.trace.of(group=group, key=key) if report.trace is not None else []
+    trace = "\n".join(map(str, lines))
+    return f"{trace}\n{report.knobs}\n{report.violation or 'no violation'}\n{_repeat_with(report.seed, only, splits)}"
 
 
 def write(text: str) -> None:
@@ -54,7 +54,7 @@ def replay(seed: int, group: int | None, key: str | None, only: str, splits: str
     """Run one seed here and tell its story; returns the exit status."""
     # What the nodes log of elections is in the story.
     logs.configure(component="simulation", level="critical")
-    report = run_seed(seed, Story(), only=only, splits=bool(int(splits)) if splits else None)
+    report = run_seed(seed, Trace(), only=only, splits=bool(int(splits)) if splits else None)
     write(explain(report, group=group, key=key, only=only, splits=splits))
     outcome = outcome_of(report)
     write(describe(outcome))

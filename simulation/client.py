@@ -157,9 +157,11 @@ class Clients(Life):
         if answer.outcome is Outcome.UNKNOWN or text == "ServiceUnavailable" or answer.body.get("UnprocessedItems"):
             self.last_failure = f"{action} at {self.now:.6f} s: {text} {answer.body}"
         self._world.witness(text.encode() + orjson.dumps(answer.body))
-        if self._world.story is not None:
+        if self._world.trace is not None:
             key, group = _place_of(request, self._ring)
-            self._world.tell("{} {} {}: {} {}", router_id, action, request, text, answer.body, key=key, group=group)
+            self._world.trace_event(
+                "{} {} {}: {} {}", router_id, action, request, text, answer.body, key=key, group=group
+            )
         return answer
 
     async def _ask(self, router_id: str, action: str, request: dict[str, Any], timeout_s: float) -> Answer:

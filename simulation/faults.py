@@ -136,7 +136,7 @@ class Faults:
         self._act_soon()
 
     def _inject(self, fault: Fault) -> None:
-        self._world.tell(f"fault {fault.value}")
+        self._world.trace_event(f"fault {fault.value}")
         self.counts[fault.value] = self.counts.get(fault.value, 0) + 1
         self._cluster.progress.note_fault()
         self._actions[fault]()
@@ -144,7 +144,7 @@ class Faults:
     def _strike(self, victim: Machine) -> None:
         faults = [fault for fault in self._knobs.faults if fault in _AIMABLE]
         if faults and not self._is_stopped and victim.node_id in self._machines:
-            self._world.tell(f"aimed at {self._knobs.aimed_at}")
+            self._world.trace_event(f"aimed at {self._knobs.aimed_at}")
             self.counts["aimed"] = self.counts.get("aimed", 0) + 1
             self._target = victim
             self._inject(self._randomness.choice(faults))
@@ -161,7 +161,7 @@ class Faults:
         outcasts = choose_outcasts(self._cluster, self._randomness)
         if outcasts is None:
             return False
-        self._world.tell(f"faults end, except on {[machine.node_id for machine in outcasts]}")
+        self._world.trace_event(f"faults end, except on {[machine.node_id for machine in outcasts]}")
         self._heal(outcasts)
         for machine in outcasts:
             cast_out(self._cluster, machine, self._randomness)
@@ -170,7 +170,7 @@ class Faults:
 
     def stop(self) -> None:
         """Inject no more faults, and heal everything."""
-        self._world.tell("faults end")
+        self._world.trace_event("faults end")
         self._heal([])
 
     def _heal(self, outcasts: list[Machine]) -> None:

@@ -76,7 +76,7 @@ class Operator:
             reply = await self.call(node_id, path, request, reply_type)
             if reply is not None and (reply.accepted or reply.reason):
                 self.accepted += reply.accepted and path == services.ADMIN_MOVE
-                self._cluster.world.tell(f"{what}: {'accepted' if reply.accepted else reply.reason}")
+                self._cluster.world.trace_event(f"{what}: {'accepted' if reply.accepted else reply.reason}")
                 return
             node_id = (reply.leader if reply is not None else "") or self._randomness.choice([*self._cluster.machines])
             await asyncio.sleep(self._randomness.uniform(0.05, 0.3) * pace)

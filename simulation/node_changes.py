@@ -77,7 +77,7 @@ class NodeChanges:
             await asyncio.sleep(self._draw.uniform(0.0, self._knobs.faults_end_s / (len(changes) + 2)))
             if number and self._is_stopped:
                 break
-            self._cluster.world.tell(f"node change {change.value}")
+            self._cluster.world.trace_event(f"node change {change.value}")
             await self._make(change)
             await self._fill_zones()
         await self._until(lambda: "" if self._is_stopped else "faults go on")
@@ -127,7 +127,7 @@ class NodeChanges:
                 async with asyncio.timeout(draw.choice((0.02, 3.0)) * self._knobs.pace):
                     layout = await join(wanted, CLUSTER_ID, seeds, cluster.pipes.open_channel(cluster.clients))
         (node,) = (one for one in layout.nodes if one.disk_id == wanted.disk_id)
-        cluster.world.tell(f"{node.id} joins in {az} at {address}")
+        cluster.world.trace_event(f"{node.id} joins in {az} at {address}")
         machine = cluster.add_machine(node, draw.choice(_OTHER_SPEEDS) if is_elsewhere else 1.0)
         machine.clock.jump(cluster.clock_offset_ms)
         machine.has_power = cluster.routers[ROUTERS[0]].has_power
@@ -164,7 +164,7 @@ class NodeChanges:
             while not await self._drain(node_id, pb.REMOVE_NODE):
                 await self._pause()
         await self._until(lambda: self._unrest() or "unknown" if cluster.machines.keys() & founders else "")
-        cluster.world.tell("all founders are gone, and everything restarts")
+        cluster.world.trace_event("all founders are gone, and everything restarts")
         for machine in cluster.machines.values():
             machine.crash(power_loss=True)
         for router in cluster.routers.values():
@@ -202,7 +202,7 @@ class NodeChanges:
             for asked in list(self._cluster.machines):
                 reply = await self._operator.call(asked, services.ADMIN_SET_NODE, request, data_pb2.NodeReply)
                 if reply is not None and (reply.accepted or reply.reason):
-                    self._cluster.world.tell(f"{name} {node_id}: {reply.reason or 'accepted'}")
+                    self._cluster.world.trace_event(f"{name} {node_id}: {reply.reason or 'accepted'}")
                     return reply.accepted
             await self._wait(f"there is no response to {name} {node_id}")
 

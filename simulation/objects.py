@@ -46,7 +46,7 @@ class Objects:
 
     def put(self, name: str, data: bytes) -> None:
         with self._request():
-            self._world.tell(f"the archive stores {name}")
+            self._world.trace_event(f"the archive stores {name}")
             self._world.witness(data)
             self.on_put(name, data)
             self.stored[name] = data
@@ -67,7 +67,7 @@ class Objects:
 
     def delete(self, name: str) -> None:
         with self._request():
-            self._world.tell(f"the archive deletes {name}")
+            self._world.trace_event(f"the archive deletes {name}")
             self.stored.pop(name, None)
 
     @contextmanager

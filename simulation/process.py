@@ -135,7 +135,7 @@ class Process(Life):
 
     def logged(self, event: str, fields: Mapping[str, Any]) -> None:
         if self.is_alive:
-            self._world.tell("{} logs {} {}", self.node_id, event, fields, group=fields.get("partition"))
+            self._world.trace_event("{} logs {} {}", self.node_id, event, fields, group=fields.get("partition"))
             self.machine.checks.event(self, event, fields)
 
     def follow_directory(self) -> None:
@@ -288,7 +288,7 @@ class Machine:
         """Start the process unless it runs."""
         if self.process is not None or not self.has_power or self.is_kept_down or self.stand_in is not None:
             return
-        self.world.tell(f"{self.node_id} starts")
+        self.world.trace_event(f"{self.node_id} starts")
         is_new = identity_in(self.store) is None
         try:
             self._claim(self.store)
@@ -324,7 +324,7 @@ class Machine:
             # The journal is torn at some byte, often where the last sync ended.
             torn_at = self._randomness.choice((0, self._randomness.randint(0, self.store.unsynced_bytes)))
             kept = self.store.batches_within(torn_at)
-        self.world.tell(f"{self.node_id} crashes, keeps {kept} of {written} unsynced batches")
+        self.world.trace_event(f"{self.node_id} crashes, keeps {kept} of {written} unsynced batches")
         process.die()
         self.process = None
         self.crashes += 1
@@ -344,13 +344,13 @@ class Machine:
     def retire(self) -> None:
         """Switch the machine off for good."""
         self.crash(power_loss=True)
-        self.world.tell(f"{self.node_id} is gone for good")
+        self.world.trace_event(f"{self.node_id} is gone for good")
         self.has_power = False
         self.on_retired()
 
     def lose_disk(self, restart_after_s: float | None = None) -> None:
         """End the process, and start it again on an empty disk with --rebuild."""
-        self.world.tell(f"{self.node_id} loses its disk")
+        self.world.trace_event(f"{self.node_id} loses its disk")
         self.continue_with(self.replaced_store(), restart_after_s, is_replaced=True)
 
     def replaced_store(self) -> SimulatedStore:

@@ -10,7 +10,7 @@ from simulation.dax.plan import Plan
 from simulation.faults import Faults
 from simulation.jobs import Workers
 from simulation.knobs import Knobs
-from simulation.trace import Story
+from simulation.trace import Trace
 from simulation.world import World
 
 
@@ -51,7 +51,7 @@ class Report:
     faults: dict[str, int] = field(default_factory=dict)
     situations: set[str] = field(default_factory=set)
     # None unless it was asked for.
-    story: Story | None = None
+    trace: Trace | None = None
 
     def add_cluster(self, cluster: Cluster, faults: Faults, workers: Workers | None = None) -> None:
         """Count what happened in one."""
@@ -84,5 +84,5 @@ def new_report(world: World, knobs: Knobs | Plan, violation: str) -> Report:
         digest=world.digest,
         events=world.events,
         virtual_s=world.now,
-        story=world.story,
+        trace=world.trace,
     )

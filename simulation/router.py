@@ -247,7 +247,7 @@ class RouterMachine:
     def start(self) -> None:
         """Start the router unless it runs."""
         if self.process is None and self.has_power:
-            self.world.tell(f"{self.router_id} starts")
+            self.world.trace_event(f"{self.router_id} starts")
             self.process = RouterProcess(self, self.crashes)
 
     def crash(self) -> None:
@@ -255,7 +255,7 @@ class RouterMachine:
         process = self.process
         if process is None:
             return
-        self.world.tell(f"{self.router_id} crashes with {len(process.open)} requests")
+        self.world.trace_event(f"{self.router_id} crashes with {len(process.open)} requests")
         process.die()
         self.process = None
         self.crashes += 1

@@ -34,7 +34,7 @@ from simulation.liveness.majority import progress_bound_s
 from simulation.log_events import captured_logs
 from simulation.regions.run import RegionsRun
 from simulation.report import Report, new_report
-from simulation.trace import Story
+from simulation.trace import Trace
 from simulation.workloads.probe import Probe
 from simulation.workloads.running import Workloads
 from simulation.world import Violation, World
@@ -60,8 +60,8 @@ def knobs_of(world: World, only: str = "", splits: bool | None = None) -> Knobs:
 class Run:
     """The parts of one run."""
 
-    def __init__(self, seed: int, story: Story | None = None, *, only: str = "", splits: bool | None = None) -> None:
-        self.world = World(seed, story)
+    def __init__(self, seed: int, trace: Trace | None = None, *, only: str = "", splits: bool | None = None) -> None:
+        self.world = World(seed, trace)
         self.knobs = knobs_of(self.world, only, splits)
         self.cluster = cluster = Cluster(self.world, self.knobs)
         self.faults = Faults(cluster)
@@ -114,26 +114,26 @@ class Run:
 
 
 def _new_run(
-    seed: int, story: Story | None, only: str, splits: bool | None
+    seed: int, trace: Trace | None, only: str, splits: bool | None
 ) -> Run | CoreRun | RegionsRun | EverythingRun | DaxRun:
     match only:
         case "core":
-            return CoreRun(seed, story, splits=splits)
+            return CoreRun(seed, trace, splits=splits)
         case "regions":
-            return RegionsRun(seed, story, splits=splits)
+            return RegionsRun(seed, trace, splits=splits)
         case "everything":
-            return EverythingRun(seed, story, splits=splits)
+            return EverythingRun(seed, trace, splits=splits)
         case "dax":
-            return DaxRun(seed, story, splits=splits)
-    return Run(seed, story, only=only, splits=splits)
+            return DaxRun(seed, trace, splits=splits)
+    return Run(seed, trace, only=only, splits=splits)
 
 
-def run_seed(seed: int, story: Story | None = None, *, only: str = "", splits: bool | None = None) -> Report:
+def run_seed(seed: int, trace: Trace | None = None, *, only: str = "", splits: bool | None = None) -> Report:
     """Run one seed to its end or to its first violation, and fill its story if one is given.
 
     `splits` forces or forbids splits. By default the seed decides.
     """
-    run = _new_run(seed, story, only, splits)
+    run = _new_run(seed, trace, only, splits)
     nonces = nullcontext() if run.knobs.encryption is Encryption.NONE else unique_nonces(run.world)
     try:
         with limited(run.knobs), captured_logs(), nonces:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class TraceLine:
     at_s: float
     text: str
     # None: not about one group, not about one key.
@@ -23,16 +23,16 @@ class Line:
 
 
 @dataclass(slots=True)
-class Story:
+class Trace:
     """Every line of a run, from its beginning."""
 
-    lines: list[Line] = field(default_factory=list)
+    lines: list[TraceLine] = field(default_factory=list)
 
     def add(self, at_s: float, text: str, *, group: int | None, key: str | None) -> None:
         """Append a line; times never fall."""
-        self.lines.append(Line(at_s, text, group, key))
+        self.lines.append(TraceLine(at_s, text, group, key))
 
-    def of(self, *, group: int | None = None, key: str | None = None) -> list[Line]:
+    def of(self, *, group: int | None = None, key: str | None = None) -> list[TraceLine]:
         """The lines about one key, or about one group and all keys of it; faults and the like are always among them."""
         if key is not None:
             return [line for line in self.lines if line.key == key or (line.key is None and line.group is None)]

@@ -14,7 +14,7 @@ from array import array
 from collections.abc import Callable
 
 from simulation.loop import kept_between_events
-from simulation.trace import Story
+from simulation.trace import Trace
 
 Action = Callable[[], None]
 # A run that handles more than this has a loop without time in it.
@@ -28,13 +28,13 @@ class Violation(Exception):
 class World:
     """Time, randomness and the story of one run."""
 
-    def __init__(self, seed: int, story: Story | None = None) -> None:
+    def __init__(self, seed: int, trace: Trace | None = None) -> None:
         self.seed = seed
         self.now = 0.0
         self.randomness = self.random_stream("world")
         # The first one made, so that no coroutine can swallow it.
         self.first_violation: Violation | None = None
-        self.story = story
+        self.trace = trace
         self._queue: list[tuple[float, int, Action]] = []
         self._count = 0
         # When every event happened: whatever differs between two runs soon shifts one of them.
@@ -84,7 +84,7 @@ class World:
                 raise self.violation(f"after {bound_s:.0f} s: {reason}")
             self.run_until(self.now + poll_s)
 
-    def tell(self, text: str, *arguments: object, group: int | None = None, key: str | None = None) -> None:
+    def trace_event(self, text: str, *arguments: object, group: int | None = None, key: str | None = None) -> None:
         """Add a line to the story, of a group or of a key of it if it is about one.
 
         With arguments `text` is a str.format template that costs nothing while nobody keeps the story; what it tells
@@ -92,8 +92,8 @@ class World:
         """
         if not arguments:
             self._digest.update(text.encode())
-        if self.story is not None:
-            self.story.add(self.now, text.format(*arguments) if arguments else text, group=group, key=key)
+        if self.trace is not None:
+            self.trace.add(self.now, text.format(*arguments) if arguments else text, group=group, key=key)
 
     def violation(self, what: str) -> Violation:
         """The exception to raise when `what` went wrong now; it ends the run whoever catches it."""

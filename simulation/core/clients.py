@@ -121,7 +121,9 @@ class CoreClients:
         else:
             counts.unknown += 1
         status = data_pb2.ResultStatus.Name(result.status)
-        self._world.tell("{} {}: {} {}", call.action.value, call.key, status, call.value or call.observed, key=call.key)
+        self._world.trace_event(
+            "{} {}: {} {}", call.action.value, call.key, status, call.value or call.observed, key=call.key
+        )
 
     def judge(self) -> None:
         """Raises Violation."""

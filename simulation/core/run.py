@@ -18,7 +18,7 @@ from simulation.knobs import Encryption
 from simulation.liveness.majority import progress_bound_s
 from simulation.report import Report, new_report
 from simulation.situations import GROUP_STOPPED
-from simulation.trace import Story
+from simulation.trace import Trace
 from simulation.transactions import leaders_of
 from simulation.world import World
 from testbed.histories.records import Action
@@ -50,8 +50,8 @@ def _with_table(founding: pb.Catalog) -> pb.Catalog:
 
 
 class CoreRun:
-    def __init__(self, seed: int, story: Story | None = None, *, splits: bool | None = None) -> None:
-        self.world = world = World(seed, story)
+    def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
+        self.world = world = World(seed, trace)
         self.knobs = draw_core_knobs(world.random_stream("knobs"), splits)
         self.cluster = Cluster(world, self.knobs)
         self.cluster.founding = _with_table(self.cluster.founding)
@@ -81,7 +81,7 @@ class CoreRun:
         if self.knobs.may_lose:
             self._stopped = self._groups_that_may_stop()
         if self._stopped:
-            world.tell(f"groups that may stop: {sorted(self._stopped)}")
+            world.trace_event(f"groups that may stop: {sorted(self._stopped)}")
             cluster.checks.situations.add(GROUP_STOPPED)
         world.wait_until_no(self._unrest, _HEALING_BOUND_S, _LOOK_S)
         self._get_through(_HEALING_BOUND_S, Action.READ, "in the end")

@@ -95,7 +95,7 @@ class Clients:
         for read in reads:
             if read.key in values and asyncio.current_task() not in process.fallbacks:
                 self._history.served(read, values[read.key])
-                self._world.tell("{} reads {} = {!r}", process.node_id, read.key, values[read.key], key=read.key)
+                self._world.trace_event("{} reads {} = {!r}", process.node_id, read.key, values[read.key], key=read.key)
         return values
 
     async def write(self, process: CacheProcess, kind: str, keys: Sequence[str]) -> None:
@@ -103,19 +103,19 @@ class Clients:
         operation, request, values = self._write_request(kind, keys)
         writes = [self._history.begin_write(key, value) for key, value in values.items()]
         for key, value in values.items():
-            self._world.tell("{} begins {} {} = {!r}", process.node_id, kind, key, value, key=key)
+            self._world.trace_event("{} begins {} {} = {!r}", process.node_id, kind, key, value, key=key)
         try:
             response = await self._call(process, operation, request)
         except DynamoError as error:
             for write in writes:
-                self._world.tell("{} fails {}: {}", process.node_id, write, error.code, key=write.key)
+                self._world.trace_event("{} fails {}: {}", process.node_id, write, error.code, key=write.key)
                 if error.status != 500:
                     self._history.failed(write)
             raise
         unprocessed = [one for left in response.get("UnprocessedItems", {}).get(TABLE, ()) for one in left.values()]
         for write in writes:
             if all((one.get("Item") or one["Key"])["k"]["S"] != write.key for one in unprocessed):
-                self._world.tell("{} acknowledges {}", process.node_id, write, key=write.key)
+                self._world.trace_event("{} acknowledges {}", process.node_id, write, key=write.key)
                 self._history.acknowledged(write)
                 self._probe(write.key)
 

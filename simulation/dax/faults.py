@@ -56,7 +56,7 @@ class Faults:
         fault, seconds = draw.choice(self._plan.faults), draw.uniform(*draw.choice(_DURATIONS_S))
         is_leader = leader is not None and draw.random() < _LEADER_PROBABILITY
         node_id = leader.node_id if leader is not None and is_leader else draw.choice(self._plan.node_ids)
-        self._world.tell(f"fault {fault.value} at {node_id} for {seconds:.3f} s")
+        self._world.trace_event(f"fault {fault.value} at {node_id} for {seconds:.3f} s")
         self.counts[fault.value] += 1
         self._break_nodes(fault, node_id, seconds)
         self._break_links(fault, node_id, self._world.now + seconds)

@@ -87,7 +87,7 @@ class History:
 
         A write that is not acknowledged, and takes effect after all doubts have ended, is like one that bypasses DAX.
         """
-        self._world.tell("the table has {} = {!r}", key, value, key=key)
+        self._world.trace_event("the table has {} = {!r}", key, value, key=key)
         self._versions[key].append(value)
         if (write := self._by_value.get(value)) is None:
             return False

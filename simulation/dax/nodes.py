@@ -46,7 +46,7 @@ class _WatchedRecord:
         cluster.record_writes += 1
         is_written = await self._store.write(record)
         if is_written and record.epoch > previous.epoch:
-            cluster.world.tell(f"{record.leader} takes over from {previous}")
+            cluster.world.trace_event(f"{record.leader} takes over from {previous}")
             cluster.takeovers += 1
             # A member removes itself from the record.
             if record.members == previous.members and not previous.is_settled:
@@ -155,7 +155,7 @@ class CacheCluster:
         self._draw = world.random_stream("dax/nodes")
 
     def start(self, node_id: str) -> None:
-        self.world.tell(f"{node_id} starts")
+        self.world.trace_event(f"{node_id} starts")
         process = self.processes[node_id] = CacheProcess(self, node_id)
         self.network.listeners[node_id] = process.life, process.accept
         process.begin(process.run)
@@ -170,7 +170,7 @@ class CacheCluster:
     def kill(self, node_id: str, down_s: float, *, is_silent: bool = False) -> None:
         """End the node at once if it is running, and start it again after `down_s`."""
         if (process := self.processes.pop(node_id, None)) is not None:
-            self.world.tell(f"{node_id} ends")
+            self.world.trace_event(f"{node_id} ends")
             self.database.end_process(process.host)
             self.network.died(node_id, is_silent=is_silent)
             self.world.at(down_s, partial(self.start, node_id))

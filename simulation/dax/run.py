@@ -17,7 +17,7 @@ from simulation.dax.plan import Plan, draw_plan
 from simulation.dax.scenarios import Scenarios
 from simulation.dax.stored import StoredDatabase, draw_storage, storage_knobs
 from simulation.report import Report, new_report
-from simulation.trace import Story
+from simulation.trace import Trace
 from simulation.world import World
 
 _WATCH_S = 0.1
@@ -28,9 +28,9 @@ _RECOVERY_S_MAX = 30.0
 class DaxRun:
     """The parts of one run."""
 
-    def __init__(self, seed: int, story: Story | None = None, *, splits: bool | None = None) -> None:
+    def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
         """`splits` forces or forbids splits of the storage cluster, if the seed has one."""
-        self.world = world = World(seed, story)
+        self.world = world = World(seed, trace)
         self.plan = plan = draw_plan(seed, world.random_stream("dax/plan"))
         self._history = History(world, plan.doubt_s)
         self._conditions = Conditions()

@@ -25,7 +25,7 @@ def empty_founders(cluster: Cluster, draw: random.Random, seconds: float) -> Non
     checks = Checks(cluster.world)
     checks.on_event, checks.situations = [], cluster.checks.situations
     for victim in victims:
-        cluster.world.tell(f"{victim.node_id} starts on an empty directory")
+        cluster.world.trace_event(f"{victim.node_id} starts on an empty directory")
         victim.crash(power_loss=False)
         stand_in = Machine(
             victim.node_id, cluster.world, cluster.network, checks, cluster.knobs, cluster.placement, is_stand_in=True

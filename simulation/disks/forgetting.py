@@ -45,7 +45,7 @@ class ForgetfulDisks:
                 continue
             for victim, store in stores.items():
                 what = f"forgets the time since {moments[victim]:.6f}" if victim in moments else "loses its disk"
-                self._world.tell(f"{victim.node_id} {what}")
+                self._world.trace_event(f"{victim.node_id} {what}")
                 victim.continue_with(store, draw.uniform(*_RESTART_S), is_replaced=victim is lost)
             return
 

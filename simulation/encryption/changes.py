@@ -72,14 +72,14 @@ class KeyChanges:
     async def _run(self) -> None:
         if self._knobs.encryption in (Encryption.ALL_LATER, Encryption.KEY_LATER):
             await asyncio.sleep(self._draw.uniform(0.0, self._knobs.faults_end_s / 2))
-            self._cluster.world.tell("encryption is switched on")
+            self._cluster.world.trace_event("encryption is switched on")
             if self._knobs.encryption is Encryption.ALL_LATER:
                 await self._restart_routers_encrypting_all()
         while not self._is_stopped:
             await self._encrypt_existing_tables()
             await asyncio.sleep(self._draw.uniform(*_PAUSE_S) * self._knobs.pace)
             if self._draw.random() < 0.3:
-                self._cluster.world.tell("the root key is rotated")
+                self._cluster.world.trace_event("the root key is rotated")
                 self.rotations += bool(await self._call(lambda cluster: rotate_root_key(cluster, {"Generate": True})))
             elif tables := self._tables():
                 await self._change_key(self._draw.choice(tables))

@@ -27,7 +27,7 @@ from simulation.regions.versions import name_of
 from simulation.regions.writers import Writers
 from simulation.report import Report, new_report
 from simulation.table import from_item, key_item
-from simulation.trace import Story
+from simulation.trace import Trace
 from simulation.workloads.base import WORKERS, Workload, is_active
 from simulation.workloads.function import RecordingFunction
 from simulation.workloads.streams import reply_of
@@ -81,8 +81,8 @@ def draw_region(draw: random.Random, name: str) -> Knobs:
 class EverythingRun:
     """The parts of one run."""
 
-    def __init__(self, seed: int, story: Story | None = None, *, splits: bool | None = None) -> None:
-        self.world = world = World(seed, story)
+    def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
+        self.world = world = World(seed, trace)
         self._draw = draw = world.random_stream("everything")
         self.regions = {name: Region(world, draw_region(draw, name), 0, splits) for name in (HOME, REPLICA)}
         self.home = home = self.regions[HOME]

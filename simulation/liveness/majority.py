@@ -59,14 +59,14 @@ def cast_out(cluster: Cluster, machine: Machine, draw: random.Random) -> None:
     """Give a machine a fault that lasts until everything is healed."""
     process = machine.process
     if process is None:
-        cluster.world.tell(f"{machine.node_id} stays down")
+        cluster.world.trace_event(f"{machine.node_id} stays down")
         machine.is_kept_down = True
     elif process.is_paused:
-        cluster.world.tell(f"{machine.node_id} stays paused")
+        cluster.world.trace_event(f"{machine.node_id} stays paused")
         process.pause(math.inf)
     else:
         for peer in (one for one in cluster.machines if one != machine.node_id):
             outgoing, incoming = (machine.node_id, peer), (peer, machine.node_id)
             for pair in draw.choice(((outgoing,), (incoming,), (outgoing, incoming), ())):
-                cluster.world.tell(f"link {pair[0]}>{pair[1]} stays cut")
+                cluster.world.trace_event(f"link {pair[0]}>{pair[1]} stays cut")
                 cluster.network.cut(*pair, math.inf)

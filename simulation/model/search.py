@@ -42,7 +42,7 @@ def search(bounds: Bounds, rules: Rules, states_max: int = STATES_MAX) -> Result
     sources: list[list[int]] = [[]]
     for number, state in enumerate(states):
         if violation := violation_in(state, rules):
-            return Result(len(states), _story(violation, number, states, found_from, rules))
+            return Result(len(states), _trace(violation, number, states, found_from, rules))
         if len(states) > states_max:
             return Result(len(states), f"the search is incomplete: it stopped at the limit of {states_max:,} states")
         for _, after, is_fault in steps_from(state, rules):
@@ -61,7 +61,7 @@ def search(bounds: Bounds, rules: Rules, states_max: int = STATES_MAX) -> Result
         return Result(len(states))
     first = next(number for number in stuck if not recoverable.isdisjoint(_leading_to([number], sources)))
     violation = "decision 0012 promises a recovery, but no steps lead to a state in which all keys are served"
-    return Result(len(states), _story(violation, first, states, found_from, rules))
+    return Result(len(states), _trace(violation, first, states, found_from, rules))
 
 
 def _leading_to(targets: Iterable[int], sources: list[list[int]]) -> set[int]:
@@ -74,7 +74,7 @@ def _leading_to(targets: Iterable[int], sources: list[list[int]]) -> set[int]:
     return reached
 
 
-def _story(violation: str, number: int, states: list[State], found_from: list[int], rules: Rules) -> str:
+def _trace(violation: str, number: int, states: list[State], found_from: list[int], rules: Rules) -> str:
     path = [states[number]]
     while number:
         number = found_from[number]

@@ -146,5 +146,5 @@ class Links:
         else:
             where = f"{one} to {others[0]}"
             self._until_s[fault, one, others[0]] = self._world.now + seconds
-        self._world.tell(f"fault {fault}: {where} for {seconds:.1f} s")
+        self._world.trace_event(f"fault {fault}: {where} for {seconds:.1f} s")
         self.break_until(end_s)

@@ -187,7 +187,7 @@ class Owner:
 
     def _begin(self, what: str) -> None:
         self.doing = f"the owner {what}"
-        self._world.tell(self.doing)
+        self._world.trace_event(self.doing)
 
     async def _all_active(self) -> None:
         self._begin(f"waits until {list(self.replicas)} are ACTIVE")

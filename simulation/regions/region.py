@@ -28,7 +28,7 @@ class _View(World):
 
     def __init__(self, world: World, name: str) -> None:
         self._world, self._name = world, name
-        self.seed, self.story, self.witness = world.seed, world.story, world.witness
+        self.seed, self.trace, self.witness = world.seed, world.trace, world.witness
         self.randomness = self.random_stream("world")
 
     @property
@@ -45,8 +45,8 @@ class _View(World):
     def at(self, delay_s: float, action: Action) -> None:
         self._world.at(delay_s, action)
 
-    def tell(self, text: str, *arguments: object, group: int | None = None, key: str | None = None) -> None:
-        self._world.tell(f"{self._name}: {text}", *arguments, group=group, key=key)
+    def trace_event(self, text: str, *arguments: object, group: int | None = None, key: str | None = None) -> None:
+        self._world.trace_event(f"{self._name}: {text}", *arguments, group=group, key=key)
 
     def violation(self, what: str) -> Violation:
         return self._world.violation(f"{self._name}: {what}")
@@ -84,7 +84,7 @@ class Region:
 
     def power_off(self) -> None:
         """Every machine loses power, until `power_on` has been called as often."""
-        self.cluster.world.tell("the power is off")
+        self.cluster.world.trace_event("the power is off")
         self._outages += 1
         for machine in self.cluster.machines.values():
             machine.has_power = False

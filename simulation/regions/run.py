@@ -18,7 +18,7 @@ from simulation.regions.region import Region
 from simulation.regions.versions import Versions, name_of
 from simulation.report import Report, new_report
 from simulation.table import from_item
-from simulation.trace import Story
+from simulation.trace import Trace
 from simulation.world import World
 from testbed.histories.regions import check_regions
 from wire import catalog_pb2
@@ -31,8 +31,8 @@ _LOOK_S = 0.5
 class RegionsRun:
     """The parts of one run."""
 
-    def __init__(self, seed: int, story: Story | None = None, *, splits: bool | None = None) -> None:
-        self.world = world = World(seed, story)
+    def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
+        self.world = world = World(seed, trace)
         self._draw = world.random_stream("regions")
         self.plan = plan = with_loads_at_home(draw_plan(self._draw), seed)
         # Constants of modules (simulation.limited) cannot differ between regions.
@@ -48,7 +48,7 @@ class RegionsRun:
     def execute(self) -> None:
         """Run to the end. Raises Violation."""
         owner, home = self.owner, self.regions[REGIONS[0]]
-        self.world.tell("{}", self.plan)
+        self.world.trace_event("{}", self.plan)
         for region in self.regions.values():
             region.cluster.start()
             region.workers.begin()

@@ -70,7 +70,7 @@ class Versions:
             if outbox.stored.horizon > seen.horizon:
                 seen.horizon = outbox.stored.horizon
                 self.horizons += 1
-                world.tell("horizon {:x}", seen.horizon, group=replica.group.group_id)
+                world.trace_event("horizon {:x}", seen.horizon, group=replica.group.group_id)
             for position, _, row in outbox.rows_from(seen.position + 1):
                 seen.position = position
                 for place, (_, own_key, record, _) in enumerate(decode_changes(row)):
@@ -79,7 +79,7 @@ class Versions:
                     seen.writes.append(_Write(version, key, record))
                     self._homes[key, version] = seen
                     name = name_of(key)
-                    world.tell("{} = {} has version {}", name, from_item(record), version.hex(), key=name)
+                    world.trace_event("{} = {} has version {}", name, from_item(record), version.hex(), key=name)
 
     def sent(self, request: RegionRequest) -> None:
         """A call leaves a process."""
@@ -92,7 +92,9 @@ class Versions:
         is_active = any(one.id == shipment.receiver_id and one.state == catalog_pb2.MEMBER_ACTIVE for one in members)
         for key, version in zip(map(TABLE_KEY.rehashed, shipment.rows.keys), shipment.rows.versions, strict=True):
             name, home = name_of(key), self._homes.get((key, version))
-            self._world.tell("{} sends {} of {} to {}", request.source, name, version.hex(), request.target, key=name)
+            self._world.trace_event(
+                "{} sends {} of {} to {}", request.source, name, version.hex(), request.target, key=name
+            )
             if home is not None and (shipment.receiver_id, key, version) not in self._sent:
                 self._sent.add((shipment.receiver_id, key, version))
                 is_own = member_of(version) == shipment.sender_id

@@ -66,7 +66,7 @@ class RangeChecks:
         self.children[split.child] = parent
         self._fed[split.child], self._fed_at_birth[split.child] = dict(self._fed[parent]), dict(self._fed[parent])
         self._ranges[parent], self._ranges[split.child] = (first, split.first_hash), (split.first_hash, end)
-        self._world.tell(f"partition {parent} splits off {split.child}")
+        self._world.trace_event(f"partition {parent} splits off {split.child}")
 
     def leads(self, node_id: str, replica: Replica) -> None:
         """A child's leader serves no hash that its parent's newest leader serves, and continues its parent's feeds."""

@@ -92,7 +92,7 @@ class Splitter:
         first_hash = draw.choice(in_use) if in_use else splits.middle_of(catalog, parent)
         reply = await self._ask(data_pb2.SplitRequest(partition=parent, first_hash=first_hash))
         result = f"child {reply.child}" if reply.accepted else reply.reason
-        self._cluster.world.tell(f"split of {parent} at {first_hash.hex()}: {result}")
+        self._cluster.world.trace_event(f"split of {parent} at {first_hash.hex()}: {result}")
         if reply.accepted:
             self._family = parent, reply.child
             await self._until("the plan is not in the catalog", lambda: self._has_plan(parent, first_hash))

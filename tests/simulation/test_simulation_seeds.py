@@ -16,7 +16,7 @@ from simulation.limited import limited
 from simulation.log_events import captured_logs
 from simulation.report import Report
 from simulation.run import Run, run_seed
-from simulation.trace import Story
+from simulation.trace import Trace
 from simulation.workloads.registers import Registers
 from simulation.world import World
 
@@ -24,20 +24,20 @@ pytestmark = pytest.mark.simulation
 
 
 @pytest.fixture(scope="module")
-def with_story() -> Report:
-    return run_seed(1, Story())
+def with_trace() -> Report:
+    return run_seed(1, Trace())
 
 
 @pytest.mark.timeout(600)
-def test_a_seed_gives_the_same_run_in_every_process_with_or_without_its_story(with_story: Report) -> None:
-    seed = with_story.seed
+def test_a_seed_gives_the_same_run_in_every_process_with_or_without_its_story(with_trace: Report) -> None:
+    seed = with_trace.seed
     program = f"from simulation.run import run_seed; r = run_seed({seed}); print(r.digest, r.events, r.answered)"
     environment = {**os.environ, "PYTHONHASHSEED": "4242"}
     done = subprocess.run(
         [sys.executable, "-c", program], env=environment, capture_output=True, text=True, check=True, timeout=240
     )
-    assert done.stdout.splitlines()[-1] == f"{with_story.digest} {with_story.events} {with_story.answered}"
-    assert len(with_story.story.lines) > 1000
+    assert done.stdout.splitlines()[-1] == f"{with_trace.digest} {with_trace.events} {with_trace.answered}"
+    assert len(with_trace.trace.lines) > 1000
 
 
 def test_no_two_workloads_write_the_same_value() -> None:
@@ -89,27 +89,27 @@ def test_a_cluster_is_not_at_rest_while_a_router_still_holds_an_operation() -> N
         run.cluster.end()
 
 
-def test_a_violation_tells_its_story_and_how_to_repeat_it(with_story: Report) -> None:
-    text = explain(replace(with_story, violation="something broke"))
+def test_a_violation_tells_its_story_and_how_to_repeat_it(with_trace: Report) -> None:
+    text = explain(replace(with_trace, violation="something broke"))
     assert "n1 starts" in text
     assert "faults end" in text
     assert "something broke" in text
     assert text.endswith("repeat with: make sim SEED=1")
 
 
-def test_a_story_can_be_narrowed_to_one_key_or_one_group_and_keeps_what_concerns_all(with_story: Report) -> None:
-    story = with_story.story
+def test_a_story_can_be_narrowed_to_one_key_or_one_group_and_keeps_what_concerns_all(with_trace: Report) -> None:
+    trace = with_trace.trace
     # What a seed works on changes with the simulation.
     keys_of: dict[int | None, set[str]] = {}
-    for line in story.lines:
+    for line in trace.lines:
         if line.key is not None:
             keys_of.setdefault(line.group, set()).add(line.key)
     group, keys = next((group, keys) for group, keys in keys_of.items() if len(keys) > 1)
     key = min(keys)
-    of_key, of_group = story.of(key=key), story.of(group=group)
+    of_key, of_group = trace.of(key=key), trace.of(group=group)
     assert {line.key for line in of_key} == {None, key}
     assert {line.group for line in of_group} == {None, group}
     assert {line.key for line in of_group} > {None, key}
     for lines in (of_key, of_group):
         assert any(line.text.startswith("fault ") for line in lines)
-        assert 0 < len(lines) < len(story.lines)
+        assert 0 < len(lines) < len(trace.lines)
