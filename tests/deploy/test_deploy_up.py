@@ -45,7 +45,7 @@ def test_it_waits_until_the_clients_port_serves(
     missing: dict[str, str],
     door: str,
 ) -> None:
-    monkeypatch.setattr(up, "LOOK_INTERVAL_S", 0.01)
+    monkeypatch.setattr(up, "POLL_INTERVAL_S", 0.01)
     Late.asked = 0
     with HTTPServer(("127.0.0.1", 0), Late) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
