@@ -1,1 +1,1 @@
-"""chaos: see OVERVIEW.md."""
+"""Fault injection tests on a real cluster. See OVERVIEW.md."""

@@ -1,4 +1,4 @@
-"""`python -m chaos`: the same as `trizone chaos`, from the sources."""
+"""`python -m chaos` runs `trizone chaos` from a source checkout."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Carries out a schedule: injects, heals, lets long faults take their steps, and heals everything at the end.
+"""Executes a fault schedule: injects each fault, advances its steps, and heals it.
 
-Run by chaos.runner on the main thread, beside the load. Invariant: whatever happens in here or is raised from outside
-(Ctrl-C), `heal_all` mends what was broken; what cannot be mended is said.
+It runs on the main thread, concurrently with the load. After any exception, including Ctrl-C, `heal_all` heals the
+active faults and reports those that it cannot heal.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ from chaos.victims import NoLeader, NoVictim
 from local.base.errors import CommandError
 
 STEP_INTERVAL_S = 0.05
-# Rules of faults that end by themselves may stay for so long.
+# The duration assumed for a fault without `for:`. It bounds the lifetime of the fault's rules.
 DEFAULT_DURATION_S = 60.0
 SETTLE_TIMEOUT_S = 90.0
-# How long a fault of a partition's leader waits for one: elections take long on a busy machine.
+# How long a fault that targets a leader waits for one. Elections can take long on a busy machine.
 LEADER_TIMEOUT_S = 20.0
-# What a fault may raise when the cluster does not do what it was asked to.
+# The errors that a fault raises when it cannot act on the cluster.
 FAULT_ERRORS = (TargetError, CommandError, NoVictim, OSError)
 
 
 @dataclass(slots=True, eq=False)
 class InjectedFault:
-    """One injection under way, or over."""
+    """One injection of a fault, active or finished."""
 
     planned: PlannedFault
     began_s: float
@@ -41,13 +41,11 @@ class InjectedFault:
 
     @property
     def type_name(self) -> str:
-        """kill, pause, ..."""
+        """The fault's type, such as `kill`. For a mix, this is the type that was chosen."""
         return self.state.type_name or type_name_of(type(self.planned.fault))
 
 
 class Executor:
-    """The faults of one run."""
-
     def __init__(
         self,
         arena: RunArena,
@@ -55,24 +53,24 @@ class Executor:
         on_idle: Callable[[], None],
         is_settled: Callable[[], bool] = lambda: True,
     ) -> None:
-        """`on_idle` is called between steps, may raise to end the run; `is_settled`: is the cluster whole and calm?"""
+        """`on_idle` is called between steps and may raise to end the run. `is_settled` gates `when_settled` faults."""
         self._is_settled = is_settled
         self._arena = arena
         self._pending = list(planned)
         self._on_idle = on_idle
         self._running: list[InjectedFault] = []
         self.done: list[InjectedFault] = []
-        # Over, but not mended yet.
+        # Finished faults that could not be healed.
         self.unhealed: list[InjectedFault] = []
         self.problems: list[str] = []
         self._waited_since_s: float | None = None
         self._leaderless_since_s: float | None = None
-        # How much later than planned the last fault came. Those behind it come as much later: where a process takes
-        # long to start again, two would be dead at once that were to die one after the other.
+        # How late the last fault was injected. Later faults are delayed by as much, so that slow restarts do not make
+        # two outages overlap that were planned one after the other.
         self._late_s = 0.0
 
     def run(self, seconds: float) -> None:
-        """Until every fault has been injected and healed, and `seconds` are over."""
+        """Run until every fault has been injected and has finished, and at least `seconds` have passed."""
         while self._pending or self._running or self._arena.now_s() < seconds:
             self._on_idle()
             now_s = self._arena.now_s()
@@ -86,7 +84,9 @@ class Executor:
             time.sleep(self._pause_s())
 
     def _is_ready(self, planned: PlannedFault) -> bool:
-        """A fault that waits for a calm cluster waits for SETTLE_TIMEOUT_S at most, and is then told as a trouble."""
+        """Whether a due fault may start. After SETTLE_TIMEOUT_S, a `when_settled` fault is reported and starts
+        anyway.
+        """
         if not planned.fault.when_settled or (not self._running and self._is_settled()):
             self._waited_since_s = None
             return True
@@ -105,17 +105,17 @@ class Executor:
         due_s = [planned.at_s + self._late_s for planned in self._pending[:1]]
         due_s += [running.began_s + (running.planned.for_s or 0.0) for running in self._running if not running.steps]
         next_s = min((moment - self._arena.now_s() for moment in due_s), default=STEP_INTERVAL_S)
-        # A fault that waits for a calm cluster is due already: that must not become a tight circle.
+        # A fault that waits for the cluster to settle is already due, which must not cause a busy loop.
         return min(STEP_INTERVAL_S, next_s) if next_s > 0 else STEP_INTERVAL_S / 5
 
     def _inject(self, planned: PlannedFault) -> bool:
-        """False: it has to be tried again, for the partition that it is for has no leader now."""
+        """Inject a fault. Return False if it must be retried because its partition has no leader yet."""
         arena, fault = self._arena, planned.fault
         arena.rng = planned.rng
         running = InjectedFault(planned, arena.now_s())
         running.state.id = f"chaos-{planned.number}"
         running.state.for_s = planned.for_s if planned.for_s is not None else DEFAULT_DURATION_S
-        # Known before it begins: what it breaks half way is healed too.
+        # Register the fault first, so that a partial injection is healed too.
         self._running.append(running)
         try:
             running.steps = fault.inject(arena, running.state)
@@ -161,7 +161,7 @@ class Executor:
             self._finish(running)
 
     def _finish(self, running: InjectedFault) -> None:
-        """Its time is over: heal it. One that cannot be healed is kept for `heal_all`, and lasts until then."""
+        """Heal a fault whose time is up. If that fails, the fault stays in effect until `heal_all`."""
         self._running.remove(running)
         self.done.append(running)
         self._heal(running)
@@ -171,7 +171,7 @@ class Executor:
         try:
             running.planned.fault.heal(self._arena, running.state)
         except Exception as error:
-            # Whatever it is: others must be healed too, and this one is tried again.
+            # Catch everything, because the other faults must still be healed. This one is retried later.
             if running not in self.unhealed:
                 self.unhealed.append(running)
             self._report_problem(
@@ -185,7 +185,7 @@ class Executor:
         self._arena.emit("heal", f"{running.type_name} {running.state.subject} {outcome}")
 
     def heal_all(self) -> None:
-        """Heal whatever is active or could not be healed before, the last first."""
+        """Heal all active faults and retry the unhealed ones, newest first."""
         self._pending.clear()
         unhealed = list(self.unhealed)
         for running in reversed(list(self._running)):
@@ -199,7 +199,7 @@ class Executor:
         self._arena.emit("error", text)
 
     def spans(self) -> list[FaultSpan]:
-        """Every injection for the report, in order of time."""
+        """Return every injection in chronological order, for the report."""
         known = sorted([*self.done, *self._running], key=lambda running: running.began_s)
         return [
             FaultSpan(

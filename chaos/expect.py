@@ -1,6 +1,6 @@
-"""The expectations of a scenario against what was measured. Pure.
+"""Evaluates a scenario's expectations against the measurements of a run. Pure.
 
-Called by chaos.runner. Invariant: what could not be measured does not hold.
+An expectation whose value could not be measured fails.
 """
 
 from __future__ import annotations
@@ -17,32 +17,29 @@ from testbed.histories.percentiles import percentile
 
 @dataclass(slots=True)
 class Measurements:
-    """What expectations are held against."""
-
     faults: Sequence[FaultSpan] = ()
     gaps: Sequence[Gap] = ()
-    # By a fault's position (metrics.slowest_writes).
+    # Keyed by index in `faults`. See metrics.slowest_writes.
     slowest_writes_ms: Mapping[int, float] = field(default_factory=dict)
     leaders: Sequence[LeaderChange] = ()
     totals: Sequence[Total] = ()
-    # None: there were no transactions, or nobody watched them.
+    # None if locks were not monitored.
     locks: Locks | None = None
     elections: int | None = None
     converged_s: float | None = None
-    # Processes that ended by themselves: (name, exit status), each.
+    # The name and exit status of each process that exited on its own.
     exits: Sequence[tuple[str, int | None]] = ()
-    # Victims by the name of the fault.
     victims_by_label: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    # Nodes that rebuilt a replica, by what their logs say.
+    # The nodes whose logs show that they rebuilt a replica.
     rebuilt: Sequence[str] = ()
-    # Troubles with injecting and healing, and what was left behind.
+    # Errors during injection, healing and cleanup.
     problems: Sequence[str] = ()
-    # None: no hot partition has split.
+    # None if no hot partition has split.
     hot_writes: HotThrottling | None = None
 
 
 def evaluate(expect: Expectations, seen: Measurements) -> list[Expectation]:
-    """Every expectation with its figure."""
+    """Evaluate every expectation, and return the results with the measured values."""
     found = [_problems(seen), _converged(expect, seen), _exits(expect, seen)]
     for kind, name in (("write", "write_gap_ms"), ("read", "read_gap_ms"), ("eventual", "eventual_gap_ms")):
         bounds: Bounds | None = getattr(expect, name)
@@ -69,7 +66,7 @@ def evaluate(expect: Expectations, seen: Measurements) -> list[Expectation]:
 
 
 def _locks(expect: Expectations, locks: Locks | None) -> list[Expectation]:
-    """What transactions lock is free again, and in time."""
+    """Check that transactions released all their locks, and did so within the limits."""
     if locks is None:
         wanted = expect.locked_ms is not None or expect.recovered_transactions is not None
         return [_expectation("locks", "transaction locks are measured", "not measured", False)] if wanted else []
@@ -92,7 +89,7 @@ def _locks(expect: Expectations, locks: Locks | None) -> list[Expectation]:
 
 
 def _throttling(percent_max: float, hot_writes: HotThrottling | None) -> list[Expectation]:
-    """The hot partition was throttled until it split, and hardly at all afterwards."""
+    """Check that the hot partition was throttled before it split, and by at most `percent_max` afterwards."""
     wanted = "at least one hot write before its partition splits"
     if hot_writes is None:
         return [_expectation("throttled", wanted, "the partition did not split", False)]
@@ -115,7 +112,7 @@ def _expectation(name: str, wanted: str, measured: str, held: bool) -> Expectati
 
 
 def worst_gaps(gaps: Sequence[Gap]) -> list[float]:
-    """For every fault the worst partition's time without a success, ascending."""
+    """Return the longest gap of each fault across all partitions, in ascending order."""
     return sorted(_worst_by_fault(gaps).values())
 
 
@@ -127,7 +124,7 @@ def _worst_by_fault(gaps: Sequence[Gap]) -> dict[int, float]:
 
 
 def _effects(label: str, effect: Effect, seen: Measurements) -> list[Expectation]:
-    """Every injection of the fault called `label` did what it must do at least."""
+    """Check that every injection of the fault named `label` had at least the required effect."""
     numbers = [number for number, fault in enumerate(seen.faults) if fault.label == label]
     gaps = _worst_by_fault([gap for gap in seen.gaps if gap.kind == "write"])
     found = []
@@ -136,7 +133,7 @@ def _effects(label: str, effect: Effect, seen: Measurements) -> list[Expectation
         ("write_p99_ms", effect.write_p99_ms, seen.slowest_writes_ms),
     ):
         if least_ms is not None:
-            # What was not measured is no effect.
+            # A missing measurement counts as no effect.
             figures = [values.get(number, 0.0) for number in numbers]
             measured = ", ".join(f"{figure:.0f} ms" for figure in figures) or "not measured"
             held = bool(figures) and min(figures) >= least_ms
@@ -151,7 +148,7 @@ def _effects(label: str, effect: Effect, seen: Measurements) -> list[Expectation
 
 
 def _leads_again(fault: FaultSpan, leaders: Sequence[LeaderChange]) -> str:
-    """The first victim that took a partition over after the fault came; empty for none."""
+    """Return the first victim that became a leader after the fault began, or "" if none did."""
     return next((one.leader for one in leaders if one.at_s > fault.began_s and one.leader in fault.victims), "")
 
 
@@ -180,7 +177,7 @@ def _converged(expect: Expectations, seen: Measurements) -> Expectation:
 
 
 def _exits(expect: Expectations, seen: Measurements) -> Expectation:
-    """Exactly the processes that had to end by themselves did, with the right status."""
+    """Check that exactly the expected processes exited on their own, each with the expected status."""
     due = sorted(
         (victim, status)
         for label, status in expect.node_exits.items()

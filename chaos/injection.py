@@ -1,7 +1,6 @@
-"""The nodes' fault services, one client a node, and what was set through them.
+"""Clients for the nodes' fault injection services.
 
-Made by cli.chaos.commands for the faults of a run. Invariant: every rule has a time to live, so that a runner that dies
-leaves nothing broken.
+Every rule has a time to live, so a runner that crashes leaves no fault behind.
 """
 
 from __future__ import annotations
@@ -16,29 +15,27 @@ from wire import faults_pb2
 
 
 class FaultServiceClients:
-    """Clients of the fault services, made when first used."""
+    """One client per node, created on first use. Implements chaos.faults.base.FaultServices."""
 
     def __init__(self, target: Target) -> None:
         self._target = target
-        # By node and address, because the published port of a container can change when it restarts.
+        # Keyed by node and address, because the published port of a container can change when it restarts.
         self._clients: dict[tuple[str, str], FaultClient] = {}
 
     def set_rules(self, node: str, rules: Sequence[faults_pb2.FaultRule]) -> None:
-        """Add rules on a node. Raises TargetError."""
         try:
             self._client(node).set(rules, keep=True)
         except CommandError as error:
             raise TargetError(f"{node}: {error}") from error
 
     def clear_rules(self, node: str, ids: Sequence[str]) -> None:
-        """Heal rules of a node. Raises TargetError."""
         try:
             self._client(node).clear(ids)
         except CommandError as error:
             raise TargetError(f"{node}: {error}") from error
 
     def left(self) -> list[str]:
-        """Rules still in force, on any node that was told some, in words."""
+        """Describe the rules that are still active on the nodes that this run has contacted."""
         found = []
         for node in dict.fromkeys(node for node, _ in self._clients):
             if self._target.is_running(node):

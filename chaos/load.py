@@ -1,7 +1,6 @@
-"""Runs the workloads of a scenario on an event loop of their own thread, beside the faults.
+"""Runs a scenario's workloads on an event loop in a separate thread.
 
-Made by chaos.runner. Invariants: faults never wait for clients nor clients for faults; when the load has ended every
-client has its last answer.
+Faults and clients never wait for each other. When the load has stopped, no client has a request in flight.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ from testbed.harness.connection import Pool
 from testbed.harness.http import ConnectionLost, HttpConnection
 
 SETUP_TIMEOUT_S = 120.0
-# The longest answer, and a margin.
+# The response timeout plus a margin.
 END_TIMEOUT_S = 20.0
 CHECK_TIMEOUT_S = 180.0
 TABLE_ATTEMPTS = 50
@@ -53,8 +52,6 @@ Result = TypeVar("Result")
 
 
 class WorkloadRunner:
-    """The clients of one run."""
-
     def __init__(
         self, target: Target, spec: WorkloadSpec, seed: int, log: ClientLog, *, encrypts_all: bool = False
     ) -> None:
@@ -66,13 +63,13 @@ class WorkloadRunner:
         self._loop = uvloop.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="clients", daemon=True)
         self._regions: Mapping[str, Target] = regions_of(target).regions if spec.regions else {DEFAULT_REGION: target}
-        # One for each region; workloads that know nothing of regions use the first.
+        # One session per region. Single-region workloads use the first.
         self._sessions: list[Session] = []
         self._workloads: list[Workload] = []
         self._running: Any = None
 
     def setup(self) -> None:
-        """Make the table and what the workloads need. Raises TargetError."""
+        """Create the table and set up the workloads. Raises TargetError."""
         make_table(self._target, next(iter(self._regions)))
         self._thread.start()
         try:
@@ -81,13 +78,15 @@ class WorkloadRunner:
             raise TargetError(str(error)) from error
 
     def start(self, zero_s: float) -> None:
-        """Let the clients run. Times are counted from `zero_s` (monotonic)."""
+        """Start the clients. The monotonic time `zero_s` is the origin of the run's clock."""
         for session in self._sessions:
             session.begin(zero_s)
         self._running = asyncio.run_coroutine_threadsafe(self._run(), self._loop)
 
     def stop(self) -> None:
-        """Let every client get its last answer. Raises TargetError when one does not, or broke."""
+        """Stop the clients and wait for their last responses. Raises TargetError on timeout, or a client's own
+        error.
+        """
         if self._running is None:
             return
         for session in self._sessions:
@@ -99,7 +98,7 @@ class WorkloadRunner:
             raise TargetError(f"the clients did not stop within {END_TIMEOUT_S:g} s") from None
 
     def check(self) -> list[Verdict]:
-        """What the workloads say when all is healed. Raises TargetError."""
+        """Run the workloads' final checks, after all faults have been healed. Raises TargetError."""
         try:
             return self._await(self._check(), CHECK_TIMEOUT_S)
         except WorkloadError as error:
@@ -112,8 +111,6 @@ class WorkloadRunner:
         if not self._thread.is_alive():
             self._loop.close()
 
-    # --- on the loop ------------------------------------------------------------------------------------------------
-
     def _await(self, work: Coroutine[Any, Any, Result], timeout_s: float) -> Result:
         future = asyncio.run_coroutine_threadsafe(work, self._loop)
         try:
@@ -123,7 +120,7 @@ class WorkloadRunner:
             raise TargetError(f"the clients did not finish within {timeout_s:g} s") from None
 
     async def _end_loop(self) -> None:
-        """A run that ends early leaves tasks behind, such as restores that it waits for."""
+        """Cancel leftover tasks and stop the loop. An aborted run may still be waiting for restores, for example."""
         others = asyncio.all_tasks() - {asyncio.current_task()}
         for task in others:
             task.cancel()
@@ -139,7 +136,7 @@ class WorkloadRunner:
         if self._spec.regions is not None:
             self._workloads.append(Regions(self._sessions, regions_of(self._target), self._spec.regions, self._seed))
         if self._spec.everything is not None:
-            # Last: it is set up on the table with its replicas, and checked when the restores have finished.
+            # This comes last: its setup needs the table's replicas, and its check needs the restores to be finished.
             backups = next(workload for workload in self._workloads if isinstance(workload, Backups))
             data, think_ms = regions_of(self._target).data, self._spec.everything.think_ms
             self._workloads.append(Everything(self._sessions, backups, data, seed=self._seed, think_ms=think_ms))
@@ -148,12 +145,12 @@ class WorkloadRunner:
             self._workloads.append(Encryption(self._sessions[0], self._target, **dict(self._spec.encryption)))
         for workload in self._workloads:
             await workload.setup()
-        # Writes of the setup are not part of what is judged.
+        # Exclude the setup's requests from the measurements.
         self._log.operations.clear()
         self._log.errors.clear()
 
     def _make_workloads(self, session: Session) -> list[Workload]:
-        """They choose their keys when they are made, which takes requests if the table was created encrypted."""
+        """Create the workloads. This can block, because choosing keys for an encrypted table takes requests."""
         with _first_router(self._target) as http:
             if self._encrypts_all:
                 session.locate = partial(find_partition, http, session.region, TABLE, session.partitions)
@@ -169,7 +166,7 @@ class WorkloadRunner:
         found: list[Verdict] = []
         for workload in self._workloads:
             found += await workload.check()
-        # The one router of a region reads from one replica: regions are compared instead.
+        # Each region has only one router, which reads from only one replica, so the regions are compared instead.
         if self._spec.regions is None:
             roster = self._target.roster
             # A node that holds no data partition cannot serve a read.
@@ -183,7 +180,7 @@ class WorkloadRunner:
 
 
 def make_workloads(spec: WorkloadSpec, session: Session, zones: dict[str, str], seed: int) -> list[Workload]:
-    """The workloads that a scenario asks for."""
+    """Create the single-region workloads that a scenario enables."""
     made: list[Workload] = []
     if spec.registers is not None:
         registers = Registers(session, seed=seed, **dict(spec.registers))
@@ -216,7 +213,7 @@ def _first_router(target: Target) -> HttpConnection:
 
 
 def make_table(target: Target, region: str = DEFAULT_REGION) -> None:
-    """The clients' table, active. Raises TargetError."""
+    """Create the test table and wait until it is active. Raises TargetError."""
     request = {
         "TableName": TABLE,
         "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
@@ -237,6 +234,6 @@ def make_table(target: Target, region: str = DEFAULT_REGION) -> None:
                     last = f"DescribeTable: {response.status} {response.body[:200]!r}"
             except ConnectionLost as lost:
                 last = str(lost)
-            # The server tells nobody when a table turns active: it has to be asked again.
+            # There is no notification when a table becomes active, so poll.
             time.sleep(TABLE_PAUSE_S)
     raise TargetError(f"the test table did not become active: {last}")

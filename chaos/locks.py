@@ -1,7 +1,7 @@
-"""How long transactions lock items while things break, as the nodes tell it.
+"""Measures how long transactions lock items, by polling the nodes from a separate thread.
 
-Made by chaos.runner where a scenario has transfers; asks on a thread of its own. Invariant: nothing is invented: a lock
-lasts as long as the partition says that holds it, from its vote to its end, whoever led it meanwhile.
+Durations are those that the partitions report, from a partition's vote to the end of the transaction, across any leader
+changes.
 """
 
 from __future__ import annotations
@@ -21,29 +21,29 @@ from wire.channels import Channels
 from wire.tls import Certificates
 from wire.transaction_reports import fetch_transactions
 
-# A node remembers its last hundred ends: they are read before others take their place.
+# A node keeps only its last 100 finished transactions, so poll before they are evicted.
 POLL_INTERVAL_S = 0.1
 RESPONSE_TIMEOUT_S = 0.4
 END_TIMEOUT_S = 10.0
-# What is locked for so long after the last client has ended stays locked.
+# A lock that is still held this long after the last client has stopped counts as leaked.
 RELEASE_TIMEOUT_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
 class Lock:
-    """What one partition locked for one transaction. Seconds as in chaos.result."""
+    """The lock that one partition held for one transaction. Times are seconds since the load began."""
 
     ended_s: float
     locked_ms: int
 
     @property
     def began_s(self) -> float:
-        """When the partition voted."""
+        """The time at which the partition voted."""
         return self.ended_s - self.locked_ms / 1000
 
 
 class LockWatch:
-    """All that was seen in one run."""
+    """Collects the transaction locks of one run."""
 
     def __init__(self, target: Target, certificates: Certificates | None = None) -> None:
         self._target = target
@@ -52,25 +52,25 @@ class LockWatch:
         self._ending = threading.Event()
         self._thread = threading.Thread(target=self._run, name="locks", daemon=True)
         self._zero_s = time.monotonic()
-        # By transaction and partition.
+        # Keyed by transaction id and partition.
         self._ended: dict[tuple[bytes, int], Lock] = {}
         self._open: dict[tuple[bytes, int], Lock] = {}
-        # By node the count of its process; one that was started again begins anew.
+        # Each node's last reported count of recovered transactions. The count restarts with the node.
         self._recovered: dict[str, int] = {}
         self.recovered = 0
 
     def begin(self, zero_s: float) -> None:
-        """Ask again and again; times are counted from `zero_s` (monotonic)."""
+        """Start polling. The monotonic time `zero_s` is the origin of the run's clock."""
         self._zero_s = zero_s
         self._thread.start()
 
     def stop(self) -> None:
-        """Ask a last time and end."""
+        """Stop polling, after giving open locks up to RELEASE_TIMEOUT_S to be released."""
         self._ending.set()
         if self._thread.is_alive():
             self._thread.join(END_TIMEOUT_S)
             self._poll()
-            # Clients are told of a cancelled transaction while its items are being freed.
+            # A client can receive the cancellation of a transaction before its items are unlocked.
             until_s = time.monotonic() + RELEASE_TIMEOUT_S
             while self._open and time.monotonic() < until_s:
                 time.sleep(POLL_INTERVAL_S)
@@ -88,14 +88,14 @@ class LockWatch:
         self.note([answer for answer in answers.values() if not isinstance(answer, str)], time.time_ns() // 1_000_000)
 
     def note(self, replies: Iterable[pb.TransactionsReply], wall_ms: int) -> None:
-        """Take what nodes said at this wall time."""
+        """Record the nodes' replies, which arrived at the wall-clock time `wall_ms`."""
         now_s = time.monotonic() - self._zero_s
         self._open = {}
         for reply in replies:
             for ended in reply.ended:
                 place = ended.id, ended.partition
                 if place not in self._ended:
-                    # The nodes' clocks may be wrong on purpose: none has ended later than now.
+                    # A fault may have skewed the node's clock, so clamp times that are in the future.
                     ago_s = max(0.0, (wall_ms - ended.ended_at_ms) / 1000)
                     self._ended[place] = Lock(now_s - ago_s, ended.locked_ms)
             for held in reply.open:
@@ -105,7 +105,7 @@ class LockWatch:
             self._recovered[reply.node_id] = reply.recovered
 
     def result(self, faults: Sequence[FaultSpan]) -> Locks:
-        """What it comes to. Whoever is open still counts as long as it has lasted."""
+        """Summarize the locks. A lock that is still held counts with its duration so far."""
         locks = [*self._ended.values(), *self._open.values()]
         times_ms = sorted(float(lock.locked_ms) for lock in locks)
         return Locks(
@@ -120,7 +120,7 @@ class LockWatch:
 
 
 def _longest_lock(number: int, fault: FaultSpan, locks: Iterable[Lock]) -> FaultLock:
-    """The longest lock that a fault may have lengthened."""
+    """Return the longest lock that overlaps the fault or its aftermath."""
     until_s = fault.ended_s + AFTERMATH_S
     times_ms = [lock.locked_ms for lock in locks if lock.ended_s >= fault.began_s and lock.began_s <= until_s]
     return FaultLock(fault=number, seen=len(times_ms), max_ms=float(max(times_ms, default=0)))

@@ -1,7 +1,7 @@
-"""Figures from what the clients saw: samples for the charts, totals, and times without a success. Pure.
+"""Computes chart samples, totals and gaps from the clients' operations. Pure.
 
-Called by chaos.runner when the load has ended. Invariant: a time without a success is measured between answers that
-came, of requests sent at a fixed rate (chaos.workloads.probes), so a hanging request cannot hide it.
+A gap is a period without a successful request. Gaps are measured between the responses to probes that are sent at a
+fixed rate (chaos.workloads.probes), so a hanging request cannot hide one.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from chaos.result import FaultSpan, Gap, Move, Sample, Total
 from testbed.histories.percentiles import percentile
 
 SAMPLE_S = 0.25
-# A fault's effect may outlast it: what was broken has to connect, catch up and lead again.
+# A fault's effect can outlast it, because its victims must reconnect, catch up and regain leadership.
 AFTERMATH_S = 3.0
 KINDS = ("write", "read", "eventual")
 
 
 def samples(operations: Iterable[Operation]) -> list[Sample]:
-    """Slices of SAMPLE_S by kind, by when the operations ended."""
+    """Group the operations by kind and by the SAMPLE_S interval in which they ended."""
     slices: dict[tuple[int, str], list[Operation]] = defaultdict(list)
     for operation in operations:
         slices[int(operation.ended_s // SAMPLE_S), operation.kind].append(operation)
@@ -36,21 +36,20 @@ def samples(operations: Iterable[Operation]) -> list[Sample]:
 
 
 def totals(operations: Sequence[Operation]) -> list[Total]:
-    """All operations by kind."""
     kinds = (*KINDS, *sorted({operation.kind for operation in operations} - set(KINDS)))
     by_kind = {kind: [operation for operation in operations if operation.kind == kind] for kind in kinds}
     return [Total(kind=kind, **_statistics(own)) for kind, own in by_kind.items() if own]
 
 
 def with_requests(move: Move, operations: Iterable[Operation]) -> Move:
-    """The move with the figures of the requests that were in flight during it."""
+    """Return the move with statistics of the requests that were in flight during it."""
     during = [one for one in operations if one.began_s <= move.ended_s and one.ended_s >= move.began_s]
     figures = _statistics(during)
     return replace(move, requests=len(during), failed_requests=len(during) - figures["ok"], p99_ms=figures["p99_ms"])
 
 
 class _Statistics(TypedDict):
-    """What a slice and a total say alike."""
+    """The fields that Sample and Total share."""
 
     ok: int
     failed: int
@@ -88,12 +87,12 @@ def _statistics(operations: Iterable[Operation]) -> _Statistics:
 def gaps(
     operations: Iterable[Operation], faults: Sequence[FaultSpan], led_by_victims: Mapping[int, frozenset[int]]
 ) -> list[Gap]:
-    """For every fault, kind and partition the longest time without a success from its injection to its aftermath.
+    """Return the longest gap during each fault and its aftermath, for every kind of request and partition.
 
-    `led_by_victims`: the partitions that the fault's victims led when it came, by the fault's position. Only probes
-    count: the other clients wait for each other. A partition in which no probe ever succeeded has a row too: it is the
-    worst of all, and must not pass as one that was never asked. Each key is measured alone, because a split may
-    separate them, and the worst one counts.
+    `led_by_victims` maps a fault's index to the partitions that its victims led when it began. Only probes count,
+    because the other clients wait for their responses. A partition in which no probe succeeded still gets a row, so
+    that it is not mistaken for an unprobed one. Each key is measured separately, because a split may separate the keys,
+    and the worst one counts.
     """
     successes: dict[tuple[str, int], dict[str, list[float]]] = defaultdict(dict)
     for operation in operations:
@@ -122,9 +121,9 @@ def gaps(
 def slowest_writes(
     operations: Sequence[Operation], faults: Sequence[FaultSpan], led_by_victims: Mapping[int, frozenset[int]]
 ) -> dict[int, float]:
-    """By a fault's position the 99th percentile, in ms, of writes during it in the slowest partition its victims led.
+    """Map each fault's index to the p99 write latency (ms) during it, in the slowest partition that its victims led.
 
-    A fault during which no such write succeeded has none.
+    A fault during which no such write succeeded is omitted.
     """
     found = {}
     for number, fault in enumerate(faults):
@@ -140,9 +139,9 @@ def slowest_writes(
 
 
 def longest_s(moments: Sequence[float], from_s: float, to_s: float) -> float:
-    """The longest time between successive ascending `moments` that overlaps the time from `from_s` to `to_s`.
+    """Return the longest interval between consecutive sorted `moments` that overlaps the period `from_s` to `to_s`.
 
-    A time that is open at the end counts up to `to_s`.
+    An interval that is open at either end is cut off at the period's boundary.
     """
     begin = max(0, bisect_right(moments, from_s) - 1)
     end = bisect_left(moments, to_s)

@@ -1,7 +1,6 @@
-"""Watches leaders, splits and the moves of replicas while a run goes on, on a thread of its own.
+"""Polls the cluster from a separate thread, and records leader changes, splits and replica moves.
 
-Made by chaos.runner. Invariant: nothing is invented: a node that is silent says nothing, so a change is only what
-somebody said, in the newest term.
+Only changes that a node reports are recorded, and reports from an older term are ignored.
 """
 
 from __future__ import annotations
@@ -20,19 +19,17 @@ from chaos.targets.base import Target
 from local.status.cluster_status import ClusterStatus
 
 POLL_INTERVAL_S = 0.15
-# A paused node must not hold up what is seen of the others for long.
+# Short, so that a paused node does not delay the status of the others for long.
 RESPONSE_TIMEOUT_S = 0.4
 END_TIMEOUT_S = 10.0
 
 
 class Monitor:
-    """Leaders and moves over time."""
-
     def __init__(self, target: Target, emit: Callable[[str, str], None]) -> None:
         """`emit` is called on the monitor's thread, with the kind and the text of an event."""
         self._target = target
         self._ending = threading.Event()
-        # The zero of time moves while the other thread looks.
+        # `begin` shifts the clock's origin while the polling thread is running.
         self._lock = threading.Lock()
         self._thread = threading.Thread(target=self._run, name="monitor", daemon=True)
         self._zero_s = time.monotonic()
@@ -44,12 +41,12 @@ class Monitor:
         self.split_log = SplitLog(partial(emit, "split"))
 
     def start(self) -> None:
-        """Look once now, then again and again."""
+        """Poll once synchronously, then start the polling thread."""
         self._poll()
         self._thread.start()
 
     def begin(self, zero_s: float) -> None:
-        """Times and elections are counted from `zero_s` (monotonic) on."""
+        """Measure times from the monotonic time `zero_s`, and count elections from now on."""
         with self._lock:
             moved_s = zero_s - self._zero_s
             self._zero_s = zero_s
@@ -57,7 +54,7 @@ class Monitor:
             self._terms_before = dict(self._terms)
 
     def stop(self) -> None:
-        """Look a last time and end."""
+        """Stop the polling thread and poll one last time."""
         self._ending.set()
         if self._thread.is_alive():
             self._thread.join(END_TIMEOUT_S)
@@ -65,16 +62,16 @@ class Monitor:
 
     @property
     def elections(self) -> int:
-        """New terms since `begin`, over all groups."""
+        """The number of new terms since `begin`, across all Raft groups."""
         return sum(max(0, term - self._terms_before.get(group, term)) for group, term in self._terms.items())
 
     def quiet_s(self) -> float:
-        """Seconds since the last change of a leader."""
+        """Return the seconds since the last leader change."""
         last_s = max((change.at_s for change in self.changes), default=0.0)
         return time.monotonic() - self._zero_s - last_s
 
     def led_at(self, names: frozenset[str], moment_s: float) -> frozenset[int]:
-        """The founding partitions of which one of `names` led any part at a moment."""
+        """Return the partitions that any of `names` led at `moment_s`. A split's child counts as its original one."""
         found = set()
         for partition in self.leaders:
             own = [change for change in self.changes if change.partition == partition]
@@ -98,7 +95,7 @@ class Monitor:
         self.split_log.note(self._target.roster.layout, at_s)
         for row in status.partitions:
             known = self._terms.get(row.id, -1)
-            # A paused leader that is back may say for a moment that it still leads: an older term is no news.
+            # A leader that resumes after a pause may briefly report its old term.
             if row.term < known:
                 continue
             self._terms[row.id] = row.term

@@ -1,7 +1,7 @@
-"""Derives the moves of replicas from successive layouts of the cluster. Pure.
+"""Derives replica moves from successive layouts of the cluster. Pure.
 
-Called by chaos.monitor. Invariant: times are those at which a change was seen, so a move that starts and ends between
-two layouts is recorded with a duration of zero.
+A move's times are those at which it was observed, so one that starts and ends between two layouts has a duration of
+zero.
 """
 
 from __future__ import annotations
@@ -14,10 +14,8 @@ from wire import catalog_pb2 as pb
 
 
 class MoveLog:
-    """The moves of one run."""
-
     def __init__(self, emit: Callable[[str], None]) -> None:
-        """`emit` receives a line when a move starts and when it ends."""
+        """`emit` receives a message when a move starts and when it ends."""
         self._emit = emit
         self._replicas: dict[int, set[str]] = {}
         self._running: dict[int, Move] = {}

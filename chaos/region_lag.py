@@ -1,7 +1,7 @@
-"""How far regions were behind each other, and whether they went on without a lost one, as clients saw it. Pure.
+"""Measures replication lag between regions, and checks that regions keep working while another is down. Pure.
 
-Each region counts an item of its own up (its *beats*), which the others read. Called by chaos.workloads.regions and the
-report. Invariant: no figure comes from the cluster itself.
+Each region increments a heartbeat item, which the other regions read. All values are measured by clients, and none is
+reported by the cluster.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class Beat(NamedTuple):
 
 
 class Outage(NamedTuple):
-    """A time in which no process of a region ran."""
+    """A period during which no process of a region was running."""
 
     region: str
     began_s: float
@@ -30,13 +30,13 @@ class Outage(NamedTuple):
 
 
 def behind_ms(beats: Sequence[Beat], seen: int, at_s: float) -> float:
-    """For how long the first of `beats` after number `seen` had been acknowledged at `at_s`; 0 without one."""
+    """Return how long before `at_s` the first heartbeat after number `seen` was acknowledged, or 0 if it was not."""
     first = bisect_right(beats, seen, key=lambda beat: beat.number)
     return round(max(0.0, at_s - beats[first].ended_s) * 1000, 1) if first < len(beats) else 0.0
 
 
 def by_pair(lags: Iterable[RegionLag]) -> dict[tuple[str, str], list[RegionLag]]:
-    """By source and target, in the order of their names."""
+    """Group the samples by (source, target), sorted by region names."""
     pairs: dict[tuple[str, str], list[RegionLag]] = {}
     for lag in lags:
         pairs.setdefault((lag.source, lag.target), []).append(lag)
@@ -48,14 +48,14 @@ def _complete_until_s(lag: RegionLag) -> float:
 
 
 def still_behind(lags: Iterable[RegionLag], moment_s: float) -> str:
-    """Who has not yet shown all that was written up to a moment, in words; empty for nobody."""
+    """Describe the regions that are not known to have all writes up to `moment_s`. Return "" if there are none."""
     last = [own[-1] for own in by_pair(lags).values()]
     late = [one for one in last if not one.is_answered or _complete_until_s(one) < moment_s]
     return ", ".join(f"{one.target} is behind {one.source}" for one in late)
 
 
 def check_outages(outages: Sequence[Outage], beats: Mapping[str, Sequence[Beat]], lags: Sequence[RegionLag]) -> Verdict:
-    """During each outage every region that was there took writes, and got those of the others that were."""
+    """Check that during each outage, the surviving regions accepted writes and replicated them to each other."""
     wrong, gaps_s = [], []
     pairs = by_pair(lags)
     for lost, began_s, ended_s in outages:
@@ -69,7 +69,7 @@ def check_outages(outages: Sequence[Outage], beats: Mapping[str, Sequence[Beat]]
                 continue
             for target in left:
                 samples = [one for one in pairs.get((source, target), ()) if one.is_answered and one.at_s <= ended_s]
-                # By more than rounding: one that lacks the first beat is complete until just then.
+                # The margin covers rounding: a target that lacks the first heartbeat is complete until exactly then.
                 if target != source and not any(_complete_until_s(one) > done_s[0] + 0.01 for one in samples):
                     wrong.append(f"{target} received no writes from {source} while {lost} was down")
     detail = f"longest time without a write: {max(gaps_s) * 1000:.0f} ms" if gaps_s else "all regions were down"

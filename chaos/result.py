@@ -1,9 +1,7 @@
-"""What one chaos run saw: the values that are saved as result.json and drawn as report.html. Pure.
+"""The result of a chaos run, which is saved as result.json and rendered as report.html. Pure.
 
-Filled by chaos.runner, read by chaos.report. Invariant: everything a reader needs is in here; the report asks nobody
-else.
-
-Times `_s` are seconds since the load began; faults and samples before it have negative times.
+The report uses no other data. Times that end in `_s` are seconds since the load began, and are negative during the
+warm-up.
 """
 
 from __future__ import annotations
@@ -17,7 +15,7 @@ from pydantic import TypeAdapter, computed_field
 from testbed.reports.machine_load import MachineLoad
 from testbed.reports.results import read_result
 
-# Version of result.json. A file of another one is refused instead of being misread.
+# The version of result.json. A file with another version is rejected instead of being misread.
 FORMAT = 1
 # Expectations that a slow machine can miss although nothing is wrong.
 _TIMING = frozenset(
@@ -37,28 +35,28 @@ _TIMING = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaultSpan:
-    """One fault, from its injection to its end."""
+    """One injection of a fault, from its start to its end."""
 
-    name: str  # kill, pause, partition, ...
-    victim: str  # what it hit, in words: "n2 (az-b)", "az-a | az-b, az-c"
+    name: str  # the fault's type, such as kill or pause
+    victim: str  # a description of the victims, such as "n2" or "n1 | n2, n3"
     began_s: float
     ended_s: float
     detail: str = ""
-    victims: tuple[str, ...] = ()  # the processes that were hit, by name
-    label: str = ""  # what the scenario calls it
+    victims: tuple[str, ...] = ()  # the names of the affected processes
+    label: str = ""  # the fault's `name:` in the scenario
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sample:
-    """Operations of one kind that ended within one slice of time."""
+    """The operations of one kind that ended within one time interval."""
 
-    at_s: float  # where the slice begins
+    at_s: float  # the start of the interval
     width_s: float
-    kind: str  # write, read (strong), eventual
+    kind: str  # such as write, read (strongly consistent) or eventual
     ok: int
-    failed: int  # refused: certainly without effect
-    unknown: int  # may have happened
-    p50_ms: float  # of those that were ok; 0 without any
+    failed: int  # refused, and definitely without effect
+    unknown: int  # may have taken effect
+    p50_ms: float  # latency of the successful operations, or 0 if there were none
     p99_ms: float
     max_ms: float
     not_sent: int = 0  # never reached a router
@@ -67,7 +65,7 @@ class Sample:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaderChange:
-    """Who leads a partition from this moment on; "" for nobody. Partition 0 is the catalog."""
+    """The leader of a partition from `at_s` on, or "" if it has none. Partition 0 is the catalog."""
 
     at_s: float
     partition: int
@@ -85,7 +83,7 @@ class Move:
     began_s: float
     ended_s: float
     outcome: Literal["completed", "cancelled", "unfinished"] = "unfinished"
-    # Of the requests to any partition that were in flight during the move. The p99 is that of the successful ones.
+    # Requests to any partition that were in flight during the move. The p99 covers only the successful ones.
     requests: int = 0
     failed_requests: int = 0
     p99_ms: float = 0.0
@@ -93,63 +91,63 @@ class Move:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Split:
-    """The split of a partition, by command or by the cluster itself."""
+    """The split of a partition, whether manual or automatic."""
 
     parent: int
     child: int
     reason: str
     at_s: float
-    # Of the requests to any partition, within chaos.splits.AROUND_S.
+    # Throttled requests to any partition, within chaos.splits.AROUND_S of the split.
     throttled_before: int = 0
     throttled_after: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Staleness:
-    """Eventual reads as one AZ's clients saw them."""
+    """Statistics of the eventually consistent reads by the clients in one AZ."""
 
     az: str
     reads: int
-    stale: int  # returned a value although a newer one had been acknowledged before the read began
-    went_back: int  # returned an older value than the same client had read before
-    missed_own_write: int = 0  # returned an older value than the same client had written before
-    versions_max: int = 0  # how many newer versions had been acknowledged, at most
-    p50_ms: float  # how long ago the value had been replaced, of stale reads
+    stale: int  # reads that missed a write acknowledged before they began
+    went_back: int  # reads that returned an older value than the same client had read before
+    missed_own_write: int = 0  # reads that returned an older value than the same client had written
+    versions_max: int = 0  # the most acknowledged versions that a read was behind
+    p50_ms: float  # for stale reads, the time since their value was overwritten
     p99_ms: float
     max_ms: float
-    # Counts of stale reads by age: (upper bound in ms, count), ascending; the last bound is infinite (-1).
+    # Stale reads by age, as ascending (upper bound in ms, count) pairs. The last bound is -1, meaning infinity.
     histogram: tuple[tuple[float, int], ...]
-    # Reads by the node that served them; empty without the trace header.
+    # Read counts by serving node. Empty if the requests had no trace header.
     served_by: dict[str, int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """What one checker said."""
+    """The result of one correctness check."""
 
-    name: str  # registers are linearizable, no set element is lost, ...
+    name: str  # the property that was checked, such as "replicas agree"
     held: bool
-    detail: str  # how much was checked, in words
-    # The first few violations, each a short text.
+    detail: str  # a summary of how much was checked
+    # Short descriptions of the first few violations.
     violations: tuple[str, ...] = ()
-    decided: bool = True  # False: the checker gave up; such a verdict does not hold
+    decided: bool = True  # False if the check was inconclusive, in which case `held` is False too
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Expectation:
     """One expectation of the scenario, and what was measured."""
 
-    name: str  # write_gap_ms
-    wanted: str  # "p99 at most 1000 ms"
-    measured: str  # "p99 640 ms over 50 faults"
+    name: str  # such as "write_gap_ms"
+    wanted: str  # such as "p99 at most 1000 ms"
+    measured: str  # such as "640 ms over 50 faults"
     held: bool
 
     @computed_field  # type: ignore[prop-decorator]
     @property
     def category(self) -> Literal["correctness", "timing", "effect"]:
-        """An effect is a lower bound on what a fault did: a run that misses it has tested too little.
+        """The kind of expectation. An `effect` is a lower bound, and a run that misses one has tested too little.
 
-        Derived instead of stored, so that results of earlier versions have it too.
+        The category is derived instead of stored, so that results from earlier versions have it too.
         """
         if "at least" in self.wanted:
             return "effect"
@@ -158,51 +156,51 @@ class Expectation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gap:
-    """The longest time without a success in one partition after one fault was injected."""
+    """The longest period without a successful request in one partition, during and shortly after one fault."""
 
-    kind: str  # write, read, eventual
+    kind: str  # write, read or eventual
     partition: int  # as of the start of the run; it includes the partitions that were split from it
-    fault: int  # position in RunResult.faults
+    fault: int  # index in RunResult.faults
     ms: float
-    led_by_victim: bool  # the fault hit the partition's leader
+    led_by_victim: bool  # whether a victim was the partition's leader
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaultLock:
-    """The longest time for which a partition locked items for one transaction during a fault or soon after."""
+    """The longest transaction lock during one fault or shortly after it."""
 
-    fault: int  # position in RunResult.faults
+    fault: int  # index in RunResult.faults
     seen: int
     max_ms: float
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Locks:
-    """How long partitions locked items for transactions, from their vote to the end."""
+    """How long partitions locked items, from their vote to the end of the transaction."""
 
-    seen: int  # a transaction counts in each of its partitions
+    seen: int  # a transaction counts once per partition
     p50_ms: float
     p99_ms: float
     max_ms: float
-    recovered: int  # transactions that leaders ended because no router did
+    recovered: int  # transactions that a leader finished because no router did
     open_at_end: int
     after_faults: tuple[FaultLock, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegionLag:
-    """One look of a client in the region `target` at what was written in `source`."""
+    """One measurement of how far the region `target` was behind the region `source`."""
 
     at_s: float
     source: str
     target: str
-    behind_ms: float  # the age of the oldest acknowledged write that it did not show; 0: it showed all
-    is_answered: bool  # False: counted from what it showed last
+    behind_ms: float  # the age of the oldest acknowledged write that `target` lacked, or 0
+    is_answered: bool  # if False, the lag is extrapolated from the last successful read
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """Something worth a line beside the charts."""
+    """An entry in the report's event log."""
 
     at_s: float
     kind: str  # fault, heal, process, leader, move, split, note, error
@@ -211,7 +209,7 @@ class Event:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Total:
-    """All operations of one kind."""
+    """Statistics of all operations of one kind."""
 
     kind: str
     ok: int
@@ -225,33 +223,31 @@ class Total:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cluster:
-    """What was hurt."""
+    """The cluster under test."""
 
-    against: str  # local, compose
-    nodes: dict[str, str]  # name -> AZ
+    against: str  # local or compose
+    nodes: dict[str, str]  # the AZ of each node
     routers: dict[str, str]
     partitions: int
-    machine: str  # "2 cores, Linux 6.1"
+    machine: str  # such as "2 cores, Linux 6.1"
     version: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunResult:
-    """One run of one scenario."""
-
     format: int
     scenario: str
     about: str
     seed: int
-    command: str  # runs it again
+    command: str  # the command that repeats the run
     began_at: str  # ISO 8601, UTC
     seconds: float  # how long the load ran
     cluster: Cluster
-    passed: bool  # both correctness and timing
+    passed: bool  # whether both correctness and timing passed
     verdicts: tuple[Verdict, ...]
     expectations: tuple[Expectation, ...]
     totals: tuple[Total, ...]
-    # Failed and unknown requests by what the client was told: "write 500 InternalServerError" -> count.
+    # Error counts by label, such as "write 500 InternalServerError".
     errors: dict[str, int]
     faults: tuple[FaultSpan, ...]
     gaps: tuple[Gap, ...]
@@ -259,16 +255,16 @@ class RunResult:
     leaders: tuple[LeaderChange, ...]
     staleness: tuple[Staleness, ...]
     events: tuple[Event, ...]
-    # Relative to the result's folder; empty: not kept.
+    # Paths relative to the result's directory. Empty if the files were not kept.
     history_file: str = ""
     logs: tuple[str, ...] = ()
-    # A failure of the run itself (the cluster did not start, a fault could not be injected), in words.
+    # Why the run was aborted, for example because the cluster did not start. Empty if it ran to the end.
     broke: str = ""
-    # None: there were no transactions.
+    # None if the scenario has no transactions.
     locks: Locks | None = None
-    # Empty: there was one region.
+    # Empty if there was only one region.
     region_lags: tuple[RegionLag, ...] = ()
-    # None: the load never started.
+    # None if the load never started.
     machine_load: MachineLoad | None = None
     moves: tuple[Move, ...] = ()
     # The nodes that the scenario added, with their AZs. `cluster.nodes` has those that the run started with.
@@ -279,7 +275,7 @@ class RunResult:
     @property
     def correctness(self) -> Literal["passed", "failed", "undecided"]:
         """Whether the cluster behaved correctly, however slowly. Undecided if the run could not show that."""
-        # A run that broke off misses expectations merely because it never got that far.
+        # An aborted run misses expectations only because it never got that far.
         is_missed = self.missed("correctness") and not self.broke
         if is_missed or any(one.decided and not one.held for one in self.verdicts):
             return "failed"
@@ -308,10 +304,9 @@ _ADAPTER = TypeAdapter(RunResult)
 
 
 def to_json(result: RunResult) -> bytes:
-    """The whole result as a JSON document."""
     return _ADAPTER.dump_json(result, indent=1)
 
 
 def load(path: Path) -> RunResult:
-    """The result saved in `path`. Raises ResultUnreadable, or OSError."""
+    """Read a result.json file. Raises ResultUnreadable or OSError."""
     return read_result(path, _ADAPTER, "a chaos run", FORMAT)

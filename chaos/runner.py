@@ -1,7 +1,7 @@
-"""One run of one scenario, from the empty cluster to the result.
+"""Runs one scenario on the main thread, from starting the cluster to saving the result.
 
-Called by cli.chaos.commands and the tests, on the main thread. Invariants: whatever happens, faults are healed, clients
-end, and the target is closed; a run that broke off is a failed run with its reason in the result.
+However a run ends, its faults are healed, its clients are stopped and its target is closed. An aborted run fails, and
+its result records the reason.
 """
 
 from __future__ import annotations
@@ -42,19 +42,19 @@ from topology.placement.nodes import state_name
 from topology.placement.splits import has_plans
 
 HEALTHY_TIMEOUT_S = 60.0
-# Load before the first fault's time begins to count: caches and connections are warm.
+# How long the load runs before the schedule's clock starts, to warm up caches and connections.
 WARM_UP_S = 1.0
-# Load after everything is healed: what is only then broken shows too.
+# How long the load continues after the replicas have caught up, to reveal delayed failures.
 COOL_DOWN_S = 2.0
 POLL_INTERVAL_S = 0.1
-# Leaders that have not moved for so long stay: longer than a node waits before it hands one over.
+# Leadership is stable after this long without a change. It exceeds a node's delay before a leadership transfer.
 SETTLED_S = 2.5
 SETTLED_TIMEOUT_S = 20.0
 
 
 @dataclass(slots=True)
 class RunProgress:
-    """What the progress display reads while the run goes on."""
+    """The state that the progress display reads during a run."""
 
     phase: str = "starting the cluster"
     log: ClientLog | None = None
@@ -64,7 +64,7 @@ class RunProgress:
 
 
 class Run:
-    """A run under way."""
+    """One run of a scenario against a target."""
 
     def __init__(
         self,
@@ -77,7 +77,7 @@ class Run:
         rules: FaultServices | None = None,
         on_event: Callable[[Event], None] = lambda _event: None,
     ) -> None:
-        """`folder` receives the result; `rules` are the fault services of the target, where it has them."""
+        """The result is saved in `folder`. `rules` gives access to the target's fault injection services, if any."""
         self._scenario = scenario
         self._seed = seed
         self._target = target
@@ -102,7 +102,7 @@ class Run:
         self.live = RunProgress(log=self._log, arena=self._arena, seconds=scenario.seconds)
 
     def run(self) -> RunResult:
-        """The whole run. KeyboardInterrupt is raised on when everything has been cleaned up and saved."""
+        """Run the scenario and save its result. KeyboardInterrupt is re-raised after cleaning up and saving."""
         began_at = datetime.now(UTC).isoformat(timespec="seconds")
         self._folder.drop_old_logs()
         interrupted: KeyboardInterrupt | None = None
@@ -112,7 +112,7 @@ class Run:
             self._broke = str(error)
             self._arena.emit("error", self._broke)
         except Exception as error:
-            # A defect of this program: the history up to here is worth keeping, and the text says where it was.
+            # This is a bug in the runner. Keep the history so far, and record the traceback.
             self._broke = f"{type(error).__name__}: {error}\n{traceback.format_exc()}"
             self._arena.emit("error", f"{type(error).__name__}: {error}")
         except KeyboardInterrupt as error:
@@ -128,8 +128,6 @@ class Run:
         if interrupted is not None:
             raise interrupted
         return result
-
-    # --- the play ---------------------------------------------------------------------------------------------------
 
     def _run_phases(self) -> None:
         target = self._target
@@ -177,7 +175,7 @@ class Run:
         return self._monitor is not None and self._monitor.quiet_s() >= SETTLED_S and not unhealthy_reason(self._target)
 
     def _await_settled(self, monitor: Monitor) -> None:
-        """A new cluster spreads its leaders first: that is no effect of a fault."""
+        """Wait for a new cluster to spread its leaders, so that those elections are not attributed to a fault."""
         deadline_s = time.monotonic() + SETTLED_TIMEOUT_S
         while monitor.quiet_s() < SETTLED_S and time.monotonic() < deadline_s:
             self._pause(POLL_INTERVAL_S)
@@ -195,11 +193,11 @@ class Run:
         self._pause(WARM_UP_S)
 
     def _machine_load(self) -> MachineLoad | None:
-        """The first call ends the measurement."""
+        """Return the machine's load during the run. The first call stops the measurement."""
         return self._machine.stop() if self._machine is not None else None
 
     def _await_converged(self) -> None:
-        """Replicas catch up under load; how long that takes is part of the result."""
+        """Wait for all replicas to catch up while the load continues, and record how long that takes."""
         began_s = time.monotonic()
         deadline_s = began_s + self._scenario.expect.converged_s
         healed_s = self._arena.now_s()
@@ -222,7 +220,7 @@ class Run:
             time.sleep(0.05)
 
     def _collect_exits(self) -> None:
-        """Processes that ended by themselves are part of the result, whether a fault explains them or not."""
+        """Record the processes that exited on their own, and report an error if no fault explains an exit."""
         for ended in self._target.ended():
             due = self._arena.expected_exits.pop(ended.name, None)
             is_due = due is not None and due == ended.status
@@ -232,8 +230,8 @@ class Run:
             self._arena.emit(kind, f"{ended.name} exited on its own with status {ended.status}")
 
     def _clean_up(self) -> None:
-        """End everything that was begun; each step also when the one before failed."""
-        # An impatient second Ctrl-C would leave the cluster broken: what follows has an end by itself.
+        """Stop everything that was started. Each step runs even if an earlier one failed."""
+        # Ignore signals, because a second Ctrl-C would leave the cluster broken. The cleanup has its own timeouts.
         stops = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
         previous = {number: signal.signal(number, signal.SIG_IGN) for number in stops}
         try:
@@ -261,7 +259,7 @@ class Run:
             try:
                 step()
             except Exception as error:
-                # Whatever it is: the steps after it must come, for the last one removes the cluster.
+                # Catch everything, because the last step must run to remove the cluster.
                 self._executor.problems.append(f"{what}: {error}")
                 self._arena.emit("error", f"cleanup failed ({what}): {error}")
 
@@ -273,8 +271,6 @@ class Run:
     def _read_logs(self) -> None:
         nodes = [member.name for member in (*self._target.members, *self._target.roster.former) if not member.is_router]
         self._rebuilt = [name for name in nodes if REBUILT_EVENT in self._target.log_text(name)]
-
-    # --- the result -------------------------------------------------------------------------------------------------
 
     def _result(self, began_at: str) -> RunResult:
         operations = self._log.operations
@@ -311,7 +307,7 @@ class Run:
             seed=self._seed,
             command=self._command,
             began_at=began_at,
-            # Broken off before the load began: there was none.
+            # The duration is 0 if the run was aborted before the load began.
             seconds=round(self._loaded_s or (max(0.0, self._arena.now_s()) if operations else 0.0), 3),
             cluster=self._cluster or _empty_cluster(self._target.kind),
             passed=held and not self._broke,
@@ -351,7 +347,7 @@ class Run:
 
 
 def unhealthy_reason(target: Target) -> str:
-    """What is missing until every process runs and every replica is close behind its leader; empty for nothing."""
+    """Return why the cluster is not yet healthy, or "" if all processes are up and all replicas have caught up."""
     down = [member.name for member in target.members if not target.is_running(member.name)]
     if down:
         return f"not running: {', '.join(down)}"
@@ -371,7 +367,7 @@ def unhealthy_reason(target: Target) -> str:
     return f"lagging: {', '.join(late)}" if late else ""
 
 
-# What a node logs of a replica that its peers rebuild; that it has come to an end is part of having converged.
+# A node logs this event when a replica's rebuild starts. The convergence check ensures that it also finishes.
 REBUILT_EVENT = "replica_rebuilding"
 
 

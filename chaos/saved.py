@@ -1,6 +1,6 @@
-"""What a run leaves in its folder: result.json, report.html, history, a stream's records, logs of a failed run.
+"""Saves a run's files: result.json, report.html, the history, the stream's records and the logs of a failed run.
 
-Used by chaos.runner. Invariant: a file appears whole.
+All files except the logs are written atomically.
 """
 
 from __future__ import annotations
@@ -23,8 +23,6 @@ LOG_BYTES_MAX = 8 * 1024 * 1024
 
 
 class RunFolder:
-    """The folder of one run."""
-
     RESULT = "result.json"
     HISTORY = "history.jsonl"
     STREAM = "stream.jsonl"
@@ -37,25 +35,25 @@ class RunFolder:
         folder.mkdir(parents=True, exist_ok=True)
 
     def drop_old_logs(self) -> None:
-        """Remove the logs that an earlier run left in this folder: with the new result they would tell of another."""
+        """Remove the logs of an earlier run in this directory, so that they are not mistaken for this run's."""
         try:
             names = load(self.folder / self.RESULT).logs
         except (OSError, ResultUnreadable):
             return
         for name in names:
-            # By their last part only: a result file may name anything.
+            # Use only the file name, because a result file could contain any path.
             (self.folder / "logs" / Path(name).name).unlink(missing_ok=True)
 
     def read_logs(self, target: Target) -> None:
-        """Read the logs while the cluster is there."""
+        """Read the processes' logs into memory. This must happen before the cluster is removed."""
         try:
             self._logs = {name: text[-LOG_BYTES_MAX:] for name, text in logs_of(target).items()}
         except (TargetError, RuntimeError):
-            # The cluster never came to be.
+            # The cluster never started.
             self._logs = {}
 
     def keep_logs(self, target: Target) -> None:
-        """Write the logs of a run that failed."""
+        """Write the logs that `read_logs` collected."""
         del target
         folder = self.folder / "logs"
         for name, text in self._logs.items():
@@ -64,7 +62,6 @@ class RunFolder:
             self.log_names.append(f"logs/{name}.log")
 
     def write(self, result: RunResult, calls: Sequence[Call], totals: Mapping[str, int]) -> None:
-        """Write the result, its report and the history."""
         header = Header(seed=result.seed, scenario=result.scenario, command=result.command, totals=totals)
         part = self.folder / f"{self.HISTORY}.part"
         histories.save(part, header, calls)
@@ -73,12 +70,11 @@ class RunFolder:
         self.write_report(result)
 
     def write_stream(self, records: Sequence[Mapping[str, object]]) -> None:
-        """Write what the consumer of a stream read, if anything; that of an earlier run goes."""
+        """Write the records that the stream consumer read. If there are none, remove an earlier run's file."""
         if records:
             write_atomically(self.folder / self.STREAM, "".join(f"{json.dumps(record)}\n" for record in records))
         else:
             (self.folder / self.STREAM).unlink(missing_ok=True)
 
     def write_report(self, result: RunResult) -> None:
-        """Write the report, or write it again."""
         write_atomically(self.folder / self.REPORT, render(result))

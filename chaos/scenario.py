@@ -1,6 +1,6 @@
-"""Scenario files: their schema, and the loader that names the line of each mistake.
+"""The schema of scenario files, and a loader that reports each error with its line number.
 
-Read by cli.chaos.commands and the tests. Invariant: a file that loads can be run; what cannot work is refused here.
+The loader rejects any scenario that could not run.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from topology.settings.yaml_lines import Path as KeyPath
 
 FOLDER = Path(__file__).with_name("scenarios")
 SECONDS_MAX = 3600
-# Sections of cluster.yaml that a scenario may set; who and where is the target's business.
+# The sections of cluster.yaml that a scenario may override. The target defines the processes and their addresses.
 SETTINGS = frozenset(ClusterSettings.model_fields) - {"cluster", "nodes", "routers"}
 
 
@@ -170,7 +170,7 @@ class Effect(Section):
     List only effects that the fault guarantees, never delays that a slow machine adds.
     """
 
-    # The longest time without a write in the worst partition.
+    # The longest period without a successful write, in the worst partition.
     write_gap_ms: float | None = Field(default=None, gt=0)
     # The p99 latency of writes during the fault, in the slowest partition that its victims led.
     write_p99_ms: float | None = Field(default=None, gt=0)
@@ -193,11 +193,11 @@ class Expectations(Section):
     recovered_transactions: int | None = Field(default=None, ge=0)
     # The most requests that may be refused, have an unknown outcome, or not be sent.
     failed_requests: int | None = Field(default=None, ge=0)
-    # The partition of the `hot` workload must be throttled and then split. This much may be throttled afterwards.
+    # The `hot` partition must be throttled and then split. At most this percentage may be throttled afterwards.
     throttled_percent_after_split: float | None = Field(default=None, ge=0, le=100)
     # Maps a fault's name to the status with which its victims must exit. Any other exit fails the run.
     node_exits: dict[str, int] = Field(default_factory=dict)
-    # Names of faults whose victims must have rebuilt a replica from its peers.
+    # The names of faults whose victims must rebuild a replica from their peers.
     rebuilt: tuple[str, ...] = ()
     # Maps a fault's name to its minimum effect.
     effects: dict[str, Effect] = Field(default_factory=dict)
@@ -206,7 +206,7 @@ class Expectations(Section):
 
 
 class Scenario(Section):
-    """A whole file."""
+    """The contents of a scenario file."""
 
     name: str = Field(pattern=r"^[a-z0-9-]{1,64}$")
     about: str = Field(min_length=10, max_length=600)
@@ -224,17 +224,17 @@ class Scenario(Section):
 
     @property
     def needs_injection(self) -> bool:
-        """Does it use the nodes' fault-injection service?"""
+        """Whether any fault uses the nodes' fault injection service."""
         return any(fault.uses_injection for fault in self.faults)
 
     @property
     def needs_containers(self) -> bool:
-        """Can it be run against containers only?"""
+        """Whether the scenario can run only against containers."""
         return any(part.needs_containers for fault in self.faults for part in fault.parts)
 
     @property
     def needs_local(self) -> bool:
-        """Can it be run against processes of this machine only?"""
+        """Whether the scenario can run only against local processes."""
         parts = [part for fault in self.faults for part in fault.parts]
         return bool(self.workload.regions or self.workload.encryption) or any(part.needs_local for part in parts)
 
@@ -244,9 +244,9 @@ class ScenarioError(InvalidFile):
 
 
 def load(text: str | bytes, source: str) -> Scenario:
-    """The scenario in a file's text or bytes; `source` is shown in errors.
+    """Parse and validate a scenario. `source` names the file in error messages.
 
-    Raises ScenarioError with every problem that can be seen.
+    Raises ScenarioError with all the problems that were found.
     """
     document = parse(text)
     problems = list(document.problems)
@@ -257,7 +257,7 @@ def load(text: str | bytes, source: str) -> Scenario:
     faults, fault_problems = _faults(document, given.get("faults") or ())
     problems += fault_problems
     given["faults"] = ()
-    # `eventual:` with nothing below means its defaults.
+    # A workload with an empty value, such as `eventual:`, uses its defaults.
     if isinstance(given.get("workload"), dict):
         given["workload"] = {name: {} if part is None else part for name, part in given["workload"].items()}
     scenario = None
@@ -276,12 +276,12 @@ def load(text: str | bytes, source: str) -> Scenario:
 
 
 def load_file(path: Path) -> Scenario:
-    """The scenario in a file. Raises ScenarioError, or OSError."""
+    """Read a scenario file. Raises ScenarioError or OSError."""
     return load(path.read_bytes(), str(path))
 
 
 def names() -> list[str]:
-    """The scenarios that come with the program."""
+    """Return the names of the built-in scenarios."""
     return sorted(path.stem for path in FOLDER.glob("*.yaml"))
 
 
@@ -376,7 +376,7 @@ def _regions(document: Document, scenario: Scenario) -> list[Problem]:
 
 
 def _membership(document: Document, scenario: Scenario) -> list[Problem]:
-    """The steps of an otherwise valid scenario that remove or lose a node and could never finish."""
+    """Find the `remove_node` and `lose_node` steps that could never finish, in an otherwise valid scenario."""
     replace_after_ms = MembershipSettings.model_validate(scenario.settings.get("membership") or {}).replace_after_ms
     spare = sum(fault.times for fault in scenario.faults if isinstance(fault, AddNode))
     wrong: list[tuple[KeyPath, str]] = []
@@ -396,7 +396,7 @@ def _membership(document: Document, scenario: Scenario) -> list[Problem]:
 
 
 def _hot_partition(document: Document, scenario: Scenario) -> list[Problem]:
-    """What is wrong with the `hot` workload of an otherwise valid scenario."""
+    """Validate the `hot` workload of an otherwise valid scenario."""
     hot, count = scenario.workload.hot, _cluster_settings(scenario.settings).partitions.count
     path: KeyPath
     if hot is None and scenario.expect.throttled_percent_after_split is not None:
@@ -413,7 +413,7 @@ def _cluster_settings(given: dict[str, Any]) -> ClusterSettings:
 
 
 def _wrong_victims(fault: ChaosFault, labels: Sequence[str]) -> list[str]:
-    """What is wrong with the victims of a fault, or of those that it chooses from; `labels`: faults before it."""
+    """Return the errors in a fault's victim expressions. `labels` has the names of the earlier faults."""
     reasons = []
     for part in fault.parts:
         texts = [str(getattr(part, field, None) or "") for field in ("victim", "to")]
@@ -425,7 +425,7 @@ def _wrong_victims(fault: ChaosFault, labels: Sequence[str]) -> list[str]:
 
 
 def _settings(document: Document, given: dict[str, Any]) -> list[Problem]:
-    """What is wrong with sections of cluster.yaml: found here, for a cluster that cannot start says it too late."""
+    """Validate the overrides of cluster.yaml now, instead of when the cluster fails to start."""
     unknown = [key for key in given if key not in SETTINGS]
     if unknown:
         known = f"unknown key; expected one of: {', '.join(sorted(SETTINGS))}"

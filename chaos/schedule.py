@@ -1,7 +1,7 @@
-"""When each fault comes: drawn from the seed before the run begins. Pure.
+"""Samples the time and duration of each fault from the seed, before the run begins. Pure.
 
-Called by chaos.runner. Invariant: the same scenario and seed give the same schedule; who is hit is found when it comes,
-with randomness that belongs to that one injection, so one that is late changes no other.
+The same scenario and seed give the same schedule. Victims are chosen at injection time. Each injection has its own
+random generator, so a late one does not affect the choices of the others.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ class PlannedFault:
     number: int
     fault: ChaosFault
     at_s: float
-    # Seconds until it is healed; None: it ends by itself.
+    # Seconds until the fault is healed, or None if it ends on its own.
     for_s: float | None
     rng: random.Random
 
 
 def plan(scenario: Scenario, seed: int) -> list[PlannedFault]:
-    """Every injection of a run, in order of time."""
+    """Return every injection of a run in chronological order."""
     drawn: list[tuple[float, float | None, ChaosFault, random.Random]] = []
     for number, fault in enumerate(scenario.faults):
         rng = random.Random(f"{seed}/schedule/{number}")

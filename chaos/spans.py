@@ -1,7 +1,4 @@
-"""A number, or a range from which the seed draws one: `5`, `2..4`. Pure.
-
-Used by chaos.scenario for times, sizes and counts.
-"""
+"""Scenario values that are either a number (`5`) or a range that is sampled with the seed (`2..4`). Pure."""
 
 from __future__ import annotations
 
@@ -14,13 +11,13 @@ from pydantic import BeforeValidator
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """From `low` to `high`; equal for a plain number."""
+    """A range of numbers. For a fixed number, `low` equals `high`."""
 
     low: float
     high: float
 
     def draw(self, rng: random.Random) -> float:
-        """A number in it; a plain number without touching the randomness."""
+        """Sample the range uniformly. A fixed number does not advance `rng`."""
         return self.low if self.low == self.high else rng.uniform(self.low, self.high)
 
     def __str__(self) -> str:
@@ -28,7 +25,7 @@ class Span:
 
 
 def parse(value: Any) -> Span:
-    """A span from YAML. Raises ValueError."""
+    """Parse a YAML value as a span. Raises ValueError if it is invalid."""
     if isinstance(value, Span):
         return value
     if isinstance(value, bool) or not isinstance(value, int | float | str):
@@ -46,5 +43,4 @@ def parse(value: Any) -> Span:
     return Span(low, high)
 
 
-# In a pydantic model.
 SpanField = Annotated[Span, BeforeValidator(parse)]

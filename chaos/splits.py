@@ -1,7 +1,6 @@
-"""Derives the splits of a run from successive layouts of the cluster, and measures the throttling around them. Pure.
+"""Derives a run's splits from successive layouts of the cluster, and measures the throttling around them. Pure.
 
-Called by chaos.monitor and chaos.runner. Invariant: the time of a split is that at which the catalog was first seen to
-have the child.
+The time of a split is the time at which its child was first seen in the catalog.
 """
 
 from __future__ import annotations
@@ -16,15 +15,13 @@ from chaos.result import Split
 from topology.placement.partition_tree import REASONS
 from wire import catalog_pb2 as pb
 
-# The report counts the throttled requests of this long before and after each split.
+# The report counts the throttled requests within this time before and after each split.
 AROUND_S = 5.0
-# Routers get this long to draw from the buckets of both halves.
+# The time that routers get after a split to start using the token buckets of both halves.
 SPLIT_GRACE_S = 1.0
 
 
 class SplitLog:
-    """The splits of one run."""
-
     def __init__(self, emit: Callable[[str], None]) -> None:
         self._emit = emit
         self.by_child: dict[int, Split] = {}
@@ -37,21 +34,21 @@ class SplitLog:
                 self._emit(f"partition {one.parent} split, and its upper half is partition {one.id} ({reason})")
 
     def founder_of(self, partition: int) -> int:
-        """The partition whose range had that of this one when the run began."""
+        """Return the partition that covered this partition's range when the run began."""
         while partition in self.by_child:
             partition = self.by_child[partition].parent
         return partition
 
 
 def with_throttling(split: Split, operations: Iterable[Operation]) -> Split:
-    """The split with the numbers of requests that were throttled shortly before and after it."""
+    """Return the split with the number of requests that were throttled shortly before and after it."""
     offsets_s = [one.ended_s - split.at_s for one in operations if one.is_throttled]
     before = sum(-AROUND_S <= offset_s < 0 for offset_s in offsets_s)
     return replace(split, throttled_before=before, throttled_after=sum(0 <= one < AROUND_S for one in offsets_s))
 
 
 class HotThrottling(NamedTuple):
-    """The writes of the `hot` workload before and after the first split of its partition."""
+    """Counts of the `hot` workload's writes before and after the first split of its partition."""
 
     before: int
     throttled_before: int
@@ -60,7 +57,7 @@ class HotThrottling(NamedTuple):
 
 
 def hot_throttling(splits: Iterable[Split], operations: Sequence[Operation]) -> HotThrottling | None:
-    """None if there is no such workload, or if its partition has not split."""
+    """Count the hot writes around the split. Return None if there were none, or if their partition did not split."""
     hot = [one for one in operations if one.kind == HOT]
     at_s = min((split.at_s for split in splits if hot and split.parent == hot[0].partition), default=None)
     if at_s is None:

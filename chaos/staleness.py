@@ -1,7 +1,6 @@
-"""How stale eventual reads were, by the AZ of their clients: the report of testbed.histories.sessions in the result's
-shape. Pure.
+"""Converts the staleness report of testbed.histories.sessions to the format of result.json. Pure.
 
-Called by chaos.runner. Invariant: every figure is a lower bound that the history proves.
+Every value is a lower bound that the history proves.
 """
 
 from __future__ import annotations
@@ -14,12 +13,12 @@ from testbed.histories.records import Call
 from testbed.histories.sessions import report_sessions
 from testbed.histories.staleness import BUCKETS_MS, ReadStatistics
 
-# Upper bounds of the histogram's buckets; the last one has none.
+# The upper bounds of the histogram's buckets. -1 means unbounded.
 BOUNDS_MS = (*map(float, BUCKETS_MS), -1.0)
 
 
 def by_zone(calls: Sequence[Call]) -> list[Staleness]:
-    """A row for every AZ whose clients read at eventual consistency."""
+    """Return a row for each AZ whose clients made eventually consistent reads."""
     served_by: dict[str, Counter[str]] = defaultdict(Counter)
     for call in calls:
         if call.is_eventual and not call.is_open and call.served_by:

@@ -1,7 +1,6 @@
-"""The verdicts of the whole history, as testbed.histories.check gives them, and of the answers themselves. Pure.
+"""Checks the clients' history with testbed.histories.check, and checks for unexpected responses. Pure.
 
-Called by chaos.runner after the load; the workloads' own verdicts come beside these. Invariant: a search that gave up
-is no verdict that holds.
+A check that gave up does not count as passed.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ LINES_SHOWN_MAX = 50
 
 
 def of_history(calls: Sequence[Call], totals: Mapping[str, int]) -> list[Verdict]:
-    """One verdict for each checker that had something to judge; `totals` are banks."""
+    """Return a verdict from each checker that applies to the history. `totals` has each bank's expected total."""
     return [
         Verdict(
             name=finding.checker,
@@ -32,7 +31,7 @@ def of_history(calls: Sequence[Call], totals: Mapping[str, int]) -> list[Verdict
 
 
 def check_responses(unexpected: Sequence[str]) -> Verdict:
-    """Clients were told nothing that no fault explains."""
+    """Return a verdict that fails if any client received a response that no fault can explain."""
     return Verdict(
         name="answers",
         held=not unexpected,

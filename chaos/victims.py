@@ -32,23 +32,23 @@ GRAMMAR = (
 
 
 class NoVictim(Exception):
-    """Nobody fits now, such as the leader of a partition that has none."""
+    """No process currently matches a victim expression."""
 
 
 class NoLeader(NoVictim):
-    """A partition is between two leaders: there is a victim again soon."""
+    """The partition has no leader at the moment, so a retry may find a victim."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterView:
-    """The cluster as it is now."""
+    """A snapshot of the cluster, against which victim expressions are resolved."""
 
     members: Sequence[Member]
-    # Leader by partition, "" for nobody; 0 is the catalog.
+    # The leader of each partition, or "" if it has none. Partition 0 is the catalog.
     leaders: Mapping[int, str]
-    # Whom earlier faults hit, by the fault's name.
+    # The victims of earlier faults, by the fault's name.
     victims_by_label: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    # Processes that do not run: no choice falls on them while there is another.
+    # Processes that are not running. Random choices avoid them if possible.
     down: frozenset[str] = frozenset()
     # Nodes that were removed or lost.
     former: Sequence[Member] = ()
@@ -72,15 +72,13 @@ class ClusterView:
 
     @property
     def zones(self) -> list[str]:
-        """All AZs, each once."""
         return list(dict.fromkeys(member.az for member in self.members))
 
     def up(self, names: Sequence[str]) -> list[str]:
-        """Those that run; all of them when none does."""
+        """Return the named processes that are running, or all of them if none is."""
         return [name for name in names if name not in self.down] or list(names)
 
     def in_az(self, az: str) -> list[str]:
-        """Every process of an AZ."""
         return [member.name for member in self.members if member.az == az]
 
 
@@ -167,7 +165,7 @@ _RULES: tuple[_Rule, ...] = (
 
 
 def choose(text: str, view: ClusterView, rng: random.Random) -> list[str]:
-    """The processes that `text` names now. Raises NoVictim."""
+    """Resolve the victim expression `text` to process names. Raises NoVictim."""
     for pattern, rule in _RULES:
         match = pattern.fullmatch(text)
         if match is not None:
@@ -179,7 +177,7 @@ def choose(text: str, view: ClusterView, rng: random.Random) -> list[str]:
 
 
 def is_valid(text: str) -> bool:
-    """Does `text` follow the grammar?"""
+    """Whether `text` is a valid victim expression."""
     for pattern, rule in _RULES:
         match = pattern.fullmatch(text)
         if match is not None:
@@ -188,12 +186,12 @@ def is_valid(text: str) -> bool:
 
 
 def is_router(text: str) -> bool:
-    """Can `text` name nothing but a router?"""
+    """Whether the victim expression `text` can only match a router."""
     return re.fullmatch(r"any router|r\d+", text) is not None
 
 
 def label_in(text: str) -> str:
-    """The fault's name that `text` refers to; empty without one."""
+    """Return the name of the fault that a victim expression refers to, or "" if there is none."""
     match = re.search(r"(?:same as|other than) ([a-z0-9-]+)$", text)
     return match[1] if match else ""
 

@@ -1,1 +1,1 @@
-"""Clients of a cluster under fault: connections, what they were told, what is recorded."""
+"""Clients of a cluster under test, and the log of their requests."""

@@ -1,7 +1,6 @@
-"""Everything the clients of one run saw, in memory: operations for the charts, calls for the checkers.
+"""The in-memory log of a run's requests: operations for the charts, and calls for the checkers.
 
-Written by the load's thread, read by the progress display beside it (counters only) and, when the load has ended, by
-chaos.runner. Invariant: nothing is judged here.
+Only the clients' thread writes to it. While the load runs, the progress display reads it concurrently.
 """
 
 from __future__ import annotations
@@ -16,27 +15,27 @@ from testbed.histories.records import Call
 
 
 class CallOutcome(enum.Enum):
-    """How an operation ended for its client."""
+    """The outcome of a request, as far as its client can tell."""
 
-    OK = "ok"  # it has happened (or was a condition that failed: that is an answer too)
-    FAILED = "failed"  # it certainly has not happened
-    UNKNOWN = "unknown"  # nobody knows
+    OK = "ok"  # executed, which includes a failed condition
+    FAILED = "failed"  # definitely had no effect
+    UNKNOWN = "unknown"  # may or may not have taken effect
 
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One request for the charts. Times in seconds since the load began."""
+    """One request, as the charts show it. Times are seconds since the load began."""
 
     kind: str  # write, read, eventual; transfer, total (chaos.workloads.transfers); hot
-    # The one that had the key when the run began.
+    # The partition that owned the key when the run began.
     partition: int
-    # Of an open loop: when it was due, not when it could be sent.
+    # For an open-loop request, this is the time at which it was due, even if it was sent later.
     began_s: float
     ended_s: float
     outcome: CallOutcome
     router: str
     is_probe: bool
-    # False: no router took a connection, or the client was too far behind to send it.
+    # False if no router accepted a connection, or if the client had too many requests in flight.
     was_sent: bool = True
     key: str = ""
     is_throttled: bool = False
@@ -44,7 +43,7 @@ class Operation:
 
 @dataclass(slots=True)
 class LiveCounters:
-    """Counters for the progress display."""
+    """Request counts for the progress display."""
 
     ended: int = 0
     errors: int = 0
@@ -52,18 +51,18 @@ class LiveCounters:
 
 @dataclass(slots=True)
 class ClientLog:
-    """What was seen so far."""
+    """Everything that the clients of one run have observed."""
 
     operations: list[Operation] = field(default_factory=list)
     calls: list[Call] = field(default_factory=list)
-    # As GetRecords gave them to the consumer.
+    # The records that GetRecords returned to the stream consumer.
     stream_records: list[dict[str, Any]] = field(default_factory=list)
     region_lags: list[RegionLag] = field(default_factory=list)
-    # Keys that are banks, with their totals.
+    # The expected total of each bank, by key.
     totals: dict[str, int] = field(default_factory=dict)
-    # "write 500 InternalServerError" -> count
+    # Error counts by label, such as "write 500 InternalServerError".
     errors: Counter[str] = field(default_factory=Counter)
-    # Answers that no fault explains.
+    # Responses that no fault can explain.
     unexpected: list[str] = field(default_factory=list)
     live: LiveCounters = field(default_factory=LiveCounters)
 

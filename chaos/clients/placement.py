@@ -10,14 +10,14 @@ from testbed.harness.http import ConnectionLost, HttpConnection
 
 
 def find_partition(http: HttpConnection, region: str, table: str, partitions: int, key: str) -> int:
-    """The partition of the item whose partition key `pk` is `key`. Blocks. Raises TargetError."""
+    """Return the partition of the item whose `pk` is `key`. This call blocks, and raises TargetError on failure."""
     request = {"TableName": table, "TotalSegments": partitions, "ExclusiveStartKey": {"pk": {"S": key}}, "Limit": 1}
     for segment in range(partitions):
         try:
             response = http.call("Scan", request | {"Segment": segment}, region=region)
         except ConnectionLost as lost:
             raise TargetError(f"cannot find the partition of {key}: {lost}") from lost
-        # A start key in the wrong segment is rejected before any node is asked, so an outage also means a match.
+        # A wrong segment is rejected before any node is queried, so a server error also means a match.
         if response.status != 400:
             return segment + 1
     raise TargetError(f"cannot find the partition of {key}: {response.body[:200]!r}")

@@ -1,11 +1,9 @@
-"""Clients under load that know what they may see: counting writers and strong readers, one register a key.
+"""A self-checking workload for cluster tests: counting writers and strongly consistent readers.
 
-Used by the fault tests. Every key has one writer, which writes 1, 2, 3, ... and tries a number again until it is
-acknowledged; readers read strongly all the time. Invariant: a client may be refused or be told that the outcome is
-unknown, but it never sees an acknowledged number missing, a number going back, or one that nobody wrote.
-
-Source of the idea: Jepsen's register and counter workloads, reduced to one writer a key so that each read can be judged
-by itself.
+Each key has one writer, which writes 1, 2, 3, ... and retries a number until it is acknowledged. Requests may be
+refused or have an unknown outcome, but a read must never miss an acknowledged number, go backwards, or return a number
+that was not written. This follows Jepsen's register and counter workloads. With one writer per key, each read can be
+checked on its own.
 """
 
 from __future__ import annotations
@@ -25,12 +23,12 @@ from topology.base.ring import PartitionRing, initial_boundaries
 
 RECONNECT_PAUSE_S = 0.05
 THREAD_END_TIMEOUT_S = 30.0
-# What a client may be told when the cluster cannot serve: (HTTP status, code).
+# The (HTTP status, error code) pairs that an unavailable cluster may return.
 FAILURES_ALLOWED = frozenset({(500, "InternalServerError"), (503, "ServiceUnavailable")})
 
 
 def partition_of_key(text: str, partitions: int) -> int:
-    """The partition of a table's item whose partition key is the string `text`."""
+    """Return the partition that holds the string key `text` in a new cluster."""
     key = KeySchema(KeyAttribute("pk", "S"), None).item_key_of_key({"pk": {"S": text}})
     return PartitionRing(initial_boundaries(partitions), range(1, partitions + 1)).locate(partition_hash(key))
 
@@ -38,9 +36,9 @@ def partition_of_key(text: str, partitions: int) -> int:
 def keys_for_partitions(
     partitions: int, each: int, prefix: str = "key", locate: Callable[[str], int] | None = None
 ) -> dict[str, int]:
-    """Key -> partition, `each` keys for every partition, all beginning with `prefix`.
+    """Generate `each` keys with the given prefix for every partition, and map each key to its partition.
 
-    `locate` returns the partition of a key, for a table that does not use the public hash.
+    `locate` returns the partition of a key. Pass it for a table that does not use the public hash.
     """
     found: dict[str, int] = {}
     left = dict.fromkeys(range(1, partitions + 1), each)
@@ -57,26 +55,24 @@ def keys_for_partitions(
 
 @dataclass(slots=True)
 class Register:
-    """One key: what its writer was told. Written by the writer's thread alone, read by all."""
+    """The progress of one key. Only its writer's thread updates the numbers."""
 
     key: str
     partition: int
     conditional: bool
-    # The largest number acknowledged, and the largest ever sent.
+    # The highest number that was acknowledged, and the highest that was sent.
     acknowledged: int = 0
     attempted: int = 0
-    # When each acknowledgement came (monotonic seconds).
+    # The monotonic time of each acknowledgement.
     acknowledged_at: list[float] = field(default_factory=list)
-    # When each strong read of it was answered, by any reader.
+    # The monotonic time of each successful read, by any reader.
     read_at: list[float] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
 class RegisterReport:
-    """What the clients saw."""
-
     violations: tuple[str, ...]
-    # (operation, HTTP status or "lost", code or reason) -> how often
+    # Counts by (operation, HTTP status or "lost", error code or reason).
     failures: Counter[tuple[str, int | str, str]]
     writes: int
     reads: int
@@ -90,13 +86,13 @@ class RegisterReport:
 
 
 class RegisterLoad:
-    """Writers and readers on one table (partition key `pk`, a string)."""
+    """Writer and reader threads on one table whose partition key is the string `pk`."""
 
     def __init__(self, table: str, address: tuple[str, int], keys: dict[str, int], *, readers: int = 6) -> None:
-        """`keys` as keys_for_partitions gives them: a thread for each, and `readers` threads that read them in turn."""
+        """`keys` maps keys to partitions. Each key gets a writer, and each of the `readers` cycles through all keys."""
         self._table = table
         self._address = address
-        # Every other key is written by conditional updates, which the leader judges; the rest by plain puts.
+        # Half of the keys use conditional updates, which the leader must evaluate. The others use plain puts.
         self.registers = [
             Register(key, partition, conditional=number % 2 == 1)
             for number, (key, partition) in enumerate(keys.items())
@@ -110,11 +106,9 @@ class RegisterLoad:
         self._began = 0.0
         self._ended = 0.0
 
-    # --- life -------------------------------------------------------------------------------------------------------
-
     @contextmanager
     def running(self) -> Iterator[RegisterLoad]:
-        """The clients run inside; at the end all have stopped, also after a failure of the test."""
+        """Run the clients for the duration of the `with` block, and stop them even if the block raises."""
         self._began = time.monotonic()
         self._threads = [
             *(threading.Thread(target=self._write_all, args=(one,), daemon=True) for one in self.registers),
@@ -133,7 +127,6 @@ class RegisterLoad:
                 self._violated("a client never received a response")
 
     def report(self) -> RegisterReport:
-        """What was seen so far."""
         with self._lock:
             return RegisterReport(
                 violations=tuple(self._violations),
@@ -144,16 +137,16 @@ class RegisterLoad:
             )
 
     def acknowledged(self) -> dict[str, int]:
-        """How many writes of each key have been acknowledged."""
+        """Return the number of acknowledged writes of each key."""
         return {register.key: len(register.acknowledged_at) for register in self.registers}
 
     def longest_write_gap_s(self, partition: int, since_s: float) -> float:
-        """The longest time from `since_s` on without an acknowledged write in a partition, in seconds."""
+        """Return the partition's longest period without an acknowledged write that ends after `since_s`."""
         own = [register for register in self.registers if register.partition == partition]
         return self._longest_gap_s([moment for one in own for moment in list(one.acknowledged_at)], since_s)
 
     def longest_read_gap_s(self, partition: int, since_s: float) -> float:
-        """The same for strong reads."""
+        """Return the partition's longest period without a successful read that ends after `since_s`."""
         own = [register for register in self.registers if register.partition == partition]
         return self._longest_gap_s([moment for one in own for moment in list(one.read_at)], since_s)
 
@@ -165,12 +158,10 @@ class RegisterLoad:
         return max(later - earlier for earlier, later in pairwise(line))
 
     def check_final(self, http: HttpConnection) -> None:
-        """After `running`: every key holds its last acknowledged number, or one tried after it."""
+        """Check, after the clients have stopped, that each key holds its last acknowledged or last attempted number."""
         for register in self.registers:
             response = http.call("GetItem", self._read_request(register))
             self._check_read(register, self._value(response), register.acknowledged, "at the end")
-
-    # --- a writer ---------------------------------------------------------------------------------------------------
 
     def _write_all(self, register: Register) -> None:
         with HttpConnection(*self._address) as http:
@@ -192,7 +183,7 @@ class RegisterLoad:
             register.acknowledged = number
             register.acknowledged_at.append(time.monotonic())
         elif response.error[0] == "ConditionalCheckFailedException" and retried:
-            # An earlier attempt with unknown outcome may have happened: look. Anything else is a lost or foreign write.
+            # An earlier attempt with an unknown outcome may have succeeded. Read the item to find out.
             self._resolve(http, register, number)
         else:
             self._violated(f"{name} of {register.key} {number}: {response.status} {response.body[:300]!r}")
@@ -207,8 +198,6 @@ class RegisterLoad:
         else:
             self._violated(f"{register.key}: condition on {number - 1} failed, but it holds {value}")
 
-    # --- a reader ---------------------------------------------------------------------------------------------------
-
     def _read_all(self, first: int) -> None:
         seen = [0] * len(self.registers)
         position = first
@@ -216,7 +205,7 @@ class RegisterLoad:
             while not self._ending.is_set():
                 position = (position + 1) % len(self.registers)
                 register = self.registers[position]
-                # The order matters: whatever was acknowledged before the read began must be seen by it.
+                # Compute this before sending the read, which must reflect every write acknowledged until then.
                 expected = max(register.acknowledged, seen[position])
                 response = self._call(http, "GetItem", self._read_request(register))
                 if response is not None:
@@ -231,15 +220,13 @@ class RegisterLoad:
         elif value > register.attempted:
             self._violated(f"{register.key} holds {value}, but only {register.attempted} were ever written")
 
-    # --- requests ---------------------------------------------------------------------------------------------------
-
     def _call(self, http: HttpConnection, name: str, request: object) -> Answer | None:
-        """The answer; None when the cluster could not serve, which is counted."""
+        """Return the response, or record the failure and return None if the cluster could not serve the request."""
         try:
             response = http.call(name, request)
         except ConnectionLost as lost:
             self._failed(name, "lost", str(lost))
-            # A router that is dead or stopping: do not spin on refused connections.
+            # Do not spin on refused connections while the router is down or stopping.
             self._ending.wait(RECONNECT_PAUSE_S)
             return None
         if response.status < 500:
@@ -268,7 +255,6 @@ class RegisterLoad:
         return {"TableName": self._table, "Item": {"pk": {"S": register.key}, "v": {"N": str(number)}}}
 
     def _update_request(self, register: Register, number: int) -> dict[str, object]:
-        # From the second number on the item must hold exactly the one before.
         condition = "v = :before" if number > 1 else "attribute_not_exists(pk)"
         values = {":v": {"N": str(number)}} | ({":before": {"N": str(number - 1)}} if number > 1 else {})
         return {

@@ -1,7 +1,7 @@
-"""How the workloads talk to the cluster: one call, one judged answer.
+"""Sends the workloads' requests to the routers, and classifies the responses.
 
-Made by chaos.load, used by chaos.workloads. Invariants: a request is sent once; only when no byte of it left is the
-next router tried, as a load balancer would; what an answer means is decided here and nowhere else.
+A request is sent at most once. As with a load balancer, the next router is tried only if no byte has been sent. This is
+the only module that decides what a response means.
 """
 
 from __future__ import annotations
@@ -25,34 +25,32 @@ from testbed.histories.records import Outcome
 
 TABLE = "chaos"
 TRACE_HEADER = "x-trizone-trace: 1\r\n"
-# A router answers after timeouts.operation_ms at the latest; one that is paused never does.
+# A running router responds within timeouts.operation_ms, but a paused one never responds.
 RESPONSE_TIMEOUT_S = 6.0
 UNEXPECTED_MAX = 100
 CONDITION_FAILED = "ConditionalCheckFailedException"
 CANCELLED = "TransactionCanceledException"
-# Why transactions are cancelled without any fault.
+# The reasons for which a transaction can be cancelled in a healthy cluster.
 CANCELLATIONS = frozenset(
     ("ConditionalCheckFailed", "TransactionConflict", "ThrottlingError", "ProvisionedThroughputExceeded")
 )
-# An earlier request with the same token is under way: nobody knows its end yet.
+# An earlier request with the same token is still in flight, so the outcome is unknown.
 IN_PROGRESS = "TransactionInProgressException"
-# A transaction holds the item.
+# A transaction has locked the item.
 CONFLICT = "TransactionConflictException"
 STREAM_OPERATIONS = frozenset(("DescribeStream", "GetShardIterator", "GetRecords"))
-# The kind of the writes to a hot partition (chaos.workloads.hot).
+# The request kind of writes to a hot partition (chaos.workloads.hot).
 HOT = "hot"
-# Kinds of requests that change something.
+# The request kinds that modify data.
 WRITES = frozenset(("write", "transfer", HOT))
-# Errors with which a request is refused before anything happened.
+# Errors that guarantee that the request had no effect.
 REFUSED = frozenset({(503, "ServiceUnavailable"), *((400, code) for code in THROTTLING_CODES)})
 
 
 @dataclass(frozen=True, slots=True)
 class CallResult:
-    """What one call came to."""
-
     outcome: CallOutcome
-    # The answer's JSON document when there was one.
+    # The response's JSON body. Empty if there was none.
     document: Mapping[str, Any]
     condition_failed: bool
     began_s: float
@@ -62,18 +60,18 @@ class CallResult:
 
     @property
     def ok(self) -> bool:
-        """Done as asked."""
+        """Whether the request was executed and its condition, if any, held."""
         return self.outcome is CallOutcome.OK and not self.condition_failed
 
     @property
     def item(self) -> Mapping[str, Any] | None:
-        """The item of a GetItem, or of a condition that failed."""
+        """The item returned by GetItem, or with a failed condition."""
         item: Mapping[str, Any] | None = self.document.get("Item")
         return item
 
 
 class Session:
-    """The clients' way to the routers. Used on one event loop."""
+    """The clients' connections to the routers of one region. It must be used from a single event loop."""
 
     def __init__(
         self,
@@ -92,20 +90,20 @@ class Session:
         self.zero_s = time.monotonic()
         self._routers = Routers(pools)
         self._partition_of: dict[str, int] = {}
-        # Set during the setup if the table's hash is secret. It blocks.
+        # A blocking lookup of a key's partition. It is set during setup if the table's hash is secret.
         self.locate: Callable[[str], int] | None = None
         self._chosen: dict[str, int] = {}
 
     def begin(self, zero_s: float) -> None:
-        """Times are counted from `zero_s` (monotonic) on."""
+        """Make the monotonic time `zero_s` the origin of the run's clock."""
         self.zero_s = zero_s
 
     def now_s(self) -> float:
-        """Seconds since the load began."""
+        """Return the seconds since the load began."""
         return time.monotonic() - self.zero_s
 
     async def pause(self, seconds: float) -> None:
-        """Wait, or return at once when the load ends."""
+        """Sleep, but wake up as soon as the load is stopped."""
         try:
             async with asyncio.timeout(seconds):
                 await self.stopping.wait()
@@ -113,17 +111,17 @@ class Session:
             return
 
     def keys(self) -> list[str]:
-        """Every key that was asked for so far."""
+        """Return every key that has been used so far."""
         return sorted(self._partition_of)
 
     def choose_keys(self, prefix: str, each: int) -> list[str]:
-        """`each` keys for every partition."""
+        """Generate `each` keys for every partition."""
         chosen = keys_for_partitions(self.partitions, each, prefix, self.locate)
         self._chosen |= chosen
         return list(chosen)
 
     def partition(self, key: str) -> int:
-        """The partition of a key before any split. If the table's hash is secret, it is exact only for chosen keys."""
+        """Return a key's partition before any split. With a secret hash, this is exact only for `choose_keys` keys."""
         known = self._partition_of.get(key)
         if known is None:
             known = self._partition_of[key] = self._chosen.get(key) or partition_of_key(key, self.partitions)
@@ -140,10 +138,13 @@ class Session:
         due_s: float | None = None,
         is_probe: bool = False,
     ) -> CallResult:
-        """One request about the item `key`. `client` chooses the router; `due_s`: when an open loop wanted it."""
-        # Of a transaction each action names its table.
+        """Send and log a request for the item `key`. `client` selects the router.
+
+        An open loop passes `due_s`, the time from which the request's latency is measured.
+        """
+        # In a transaction, each action names its own table.
         body = dict(request) if "TransactItems" in request else {"TableName": TABLE, **request}
-        # Probes measure what a client gets that asks for nothing special.
+        # Probes omit the trace header, so that they measure what an ordinary client gets.
         headers = "" if is_probe else TRACE_HEADER
         data = request_bytes(
             operation, json.dumps(body).encode(), region=self.region, headers=headers, credentials=self._credentials
@@ -173,7 +174,7 @@ class Session:
         return CallResult(outcome, document, condition_failed, began_s, ended_s, pool.az, served_by)
 
     async def send(self, operation: str, request: Mapping[str, Any], *, client: int) -> stream_writer.Reply:
-        """One request as it is, of any number of items or of a stream. It is not logged: the caller judges errors."""
+        """Send an arbitrary request without logging it. The caller must handle the errors."""
         target = f"DynamoDBStreams_20120810.{operation}" if operation in STREAM_OPERATIONS else operation
         data = request_bytes(target, json.dumps(request).encode(), region=self.region, credentials=self._credentials)
         try:
@@ -190,7 +191,7 @@ class Session:
         return stream_writer.Reply(Outcome(outcome.value), document, error)
 
     def skipped(self, kind: str, key: str, due_s: float) -> None:
-        """A request of an open loop was due, but too many before it have no answer yet."""
+        """Log an open-loop request that was not sent because too many earlier ones are still in flight."""
         self.log.errors[f"{kind} not sent: too many before it have no answer"] += 1
         partition, now_s = self.partition(key), self.now_s()
         self.log.add(
@@ -201,7 +202,7 @@ class Session:
 
 
 def classify_reply(reply: Reply, kind: str) -> tuple[CallOutcome, str, dict[str, Any], bool]:
-    """What an answer means: (told, label of an error, document, the condition failed)."""
+    """Return the outcome of a response, its error label, its JSON body, and whether a condition failed."""
     try:
         document: dict[str, Any] = json.loads(reply.body) if reply.body else {}
     except ValueError:
@@ -219,7 +220,7 @@ def classify_reply(reply: Reply, kind: str) -> tuple[CallOutcome, str, dict[str,
     if (reply.status, code) in REFUSED:
         return CallOutcome.FAILED, label, document, False
     if (reply.status, code) == (500, "InternalServerError"):
-        # A read that failed had no effect either way.
+        # A failed read has no effect, so its outcome is never unknown.
         return CallOutcome.UNKNOWN if kind in WRITES else CallOutcome.FAILED, label, document, False
     return CallOutcome.UNKNOWN, f"unexpected {label}", document, False
 
@@ -229,7 +230,7 @@ def _code_of(document: Mapping[str, Any]) -> str:
 
 
 def _classify_cancellation(document: dict[str, Any]) -> tuple[CallOutcome, str, dict[str, Any], bool]:
-    """An answer as a failed condition is: nothing happened. Counted by its reasons."""
+    """Treat a cancelled transaction like a failed condition, unless its reasons are unexpected."""
     reasons = sorted({str(reason["Code"]) for reason in document.get("CancellationReasons", ())} - {"None"})
     label = f"cancelled: {', '.join(reasons)}"
     if not reasons or not CANCELLATIONS.issuperset(reasons):

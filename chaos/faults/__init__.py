@@ -1,1 +1,1 @@
-"""What can be done to a cluster, in pieces that can be put together."""
+"""The fault types that scenarios can combine."""

@@ -1,7 +1,4 @@
-"""Faults of what goes on without a client: the workers of routers, and the archive that they write to.
-
-Invariant: no object is lost by them; an archive that was away comes back as it was.
-"""
+"""Faults that affect background jobs: killed workers and an unavailable archive. Neither deletes archived objects."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
 from chaos.targets.base import NotSupported, Target
 from chaos.targets.local import LocalTarget
 
-# Longer than the longest pause of a router before it starts its worker again.
+# Longer than a router's maximum backoff before it restarts its worker.
 WORKER_TIMEOUT_S = 45.0
 
 
@@ -32,7 +29,7 @@ class KillWorkers(_LocalFault):
     fault: Literal["kill_workers"]
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
-        """As soon as there is one."""
+        """Wait until at least one worker is running, then kill all workers."""
         state.display_name = "every worker"
         yield from arena.wait(lambda: bool(_workers(arena.target)), "a worker is running", WORKER_TIMEOUT_S)
         for worker in _workers(arena.target):
@@ -40,7 +37,7 @@ class KillWorkers(_LocalFault):
                 worker.kill()
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Their routers start them."""
+        """Do nothing, because routers restart their workers."""
 
 
 class ArchiveAway(_LocalFault):
@@ -49,7 +46,7 @@ class ArchiveAway(_LocalFault):
     fault: Literal["archive_away"]
 
     def inject(self, arena: Arena, state: FaultState) -> None:
-        """A file takes its place: permissions would not stop root."""
+        """Replace the directory with a file, because removing permissions would not stop root."""
         state.display_name = "the archive"
         if not isinstance(arena.target, LocalTarget):
             raise NotSupported("cannot access the archive of a cluster that runs in containers")

@@ -1,8 +1,7 @@
-"""What a fault is: setup, inject, heal; and what it may use.
+"""The base class of faults, and the interface through which they reach the cluster.
 
-Implemented by the other modules of this package, run by chaos.executor on the main thread. Invariants: `heal` may be
-called at any time after `inject` began, also when that failed half way, and more than once; a fault acts through its
-arena only.
+chaos.executor calls faults on the main thread. `heal` may be called repeatedly and at any time after `inject` has
+started, even if `inject` failed partway. A fault acts only through its arena.
 """
 
 from __future__ import annotations
@@ -20,55 +19,55 @@ from chaos.victims import ClusterView
 from local.base.errors import CommandError
 from topology.settings.values import Section
 
-# A step of a fault that takes long: others may act in between.
+# A long-running fault is a generator. Other faults can act whenever it yields.
 Steps = Iterator[None]
 
 
 class FaultServices(Protocol):
-    """The fault services of all nodes (chaos.injection)."""
+    """The fault injection services of all nodes. Implemented by chaos.injection."""
 
     def set_rules(self, node: str, rules: Sequence[Any]) -> None:
-        """Add rules on a node. Raises TargetError."""
+        """Add fault rules to a node. Raises TargetError."""
 
     def clear_rules(self, node: str, ids: Sequence[str]) -> None:
-        """Heal rules of a node. Raises TargetError."""
+        """Remove fault rules from a node. Raises TargetError."""
 
     def left(self) -> list[str]:
-        """Rules still in force, in words."""
+        """Describe each rule that is still active."""
 
     def close(self) -> None:
-        """Give up the connections."""
+        """Close the connections to the nodes."""
 
 
 class Arena(Protocol):
-    """What a fault sees of the run."""
+    """The part of a run that faults can access."""
 
     target: Target
     rng: random.Random
 
     def view(self) -> ClusterView:
-        """The cluster as it is now."""
+        """Return the cluster's current members and leaders."""
 
     def pick(self, text: str) -> list[str]:
-        """The victims named by `text`, now. Raises victims.NoVictim."""
+        """Resolve a victim expression to process names. Raises victims.NoVictim."""
 
     def note(self, text: str) -> None:
-        """A line for the report."""
+        """Add a line to the report."""
 
     def expect_exit(self, name: str, *, status: int, is_counted: bool = True) -> None:
-        """This process will end by itself with this status, and that is right; `is_counted`: the scenario says so."""
+        """Expect a process to exit with `status`. If `is_counted`, the scenario must list it in `node_exits`."""
 
     def set_rules(self, node: str, rules: Sequence[Any]) -> None:
-        """Add fault rules on a node (local.clients.faults). Raises TargetError."""
+        """Add fault rules (local.clients.faults) to a node. Raises TargetError."""
 
     def clear_rules(self, node: str, ids: Sequence[str]) -> None:
-        """Heal these rules. A node that is down has none."""
+        """Remove fault rules from a node. Does nothing if the node is down, because its rules ended with it."""
 
     def ensure_running(self, names: Sequence[str]) -> None:
-        """Start those of `names` that do not run, and wait until they answer."""
+        """Start the named processes that are not running, and wait until they respond."""
 
     def wait(self, condition: Callable[[], bool], what: str, timeout_s: float) -> Steps:
-        """Steps until `condition`. Raises TargetError when the time is over."""
+        """Yield until `condition` holds. Raises TargetError on timeout."""
 
 
 def _validate_victim(text: str) -> str:
@@ -81,85 +80,85 @@ Victim = Annotated[str, AfterValidator(_validate_victim)]
 
 
 class ChaosFault(Section):
-    """One fault of a scenario: when, and in the subclasses what.
+    """A fault in a scenario file. This class defines when it happens, and subclasses define what it does.
 
-    Written as `fault: kill`, `at: 5`, `for: 4`; with `every` and `times` it comes again.
+    For example: `fault: kill`, `at: 5`, `for: 4`. With `every` and `times`, the fault repeats.
     """
 
-    # Faults that end by themselves need no `for`.
+    # False for faults that end on their own and so need no `for`.
     needs_duration: ClassVar[bool] = True
-    # Uses the fault-injection service of the nodes.
+    # Whether the fault uses the nodes' fault injection service.
     needs_injection: ClassVar[bool] = False
-    # Only a target whose networks can be disconnected has it.
+    # Whether the fault needs a target whose networks can be disconnected.
     needs_containers: ClassVar[bool] = False
-    # Hits nodes only: a victim that can be nothing but a router is refused.
+    # Whether the fault applies only to nodes. If so, a victim that can only be a router is rejected.
     hits_nodes: ClassVar[bool] = False
-    # Changes the cluster's nodes or partitions, and is never healed.
+    # Whether the fault changes the cluster's nodes or partitions and is never healed.
     is_permanent: ClassVar[bool] = False
 
     at: SpanField = Field(description="Seconds from the start of the workload until the fault is injected.")
     for_: SpanField | None = Field(default=None, alias="for", description="Seconds until the fault is healed.")
     every: SpanField | None = Field(default=None, description="Seconds between injections.")
     times: int = Field(default=1, ge=1, le=1000)
-    # Not before the cluster is whole and leaders stay where they are: what is measured is this fault alone.
+    # Wait until the cluster is healthy and leadership is stable, so that only this fault's effect is measured.
     when_settled: bool = False
     name: str = Field(default="", pattern=r"^[a-z0-9-]{0,32}$", description="Name used to refer to this fault.")
 
     @property
     def uses_injection(self) -> bool:
-        """Does it need the fault-injection service of the nodes?"""
+        """Whether this fault, or any fault that it may choose, uses the nodes' fault injection service."""
         return self.needs_injection
 
     @property
     def parts(self) -> Sequence[ChaosFault]:
-        """The faults that it may turn out to be: itself, or those that a mix chooses from."""
+        """The faults that may actually be injected: the choices of a mix, or else only this fault."""
         return (self,)
 
     @property
     def needs_local(self) -> bool:
-        """Does it work on files that only processes of this machine have within reach?"""
+        """Whether the fault needs direct access to the cluster's files or processes, which rules out containers."""
         return False
 
     def prepare(self, arena: Arena) -> None:
-        """Before the load begins."""
+        """Prepare the fault before the load begins."""
 
     def inject(self, arena: Arena, state: FaultState) -> Steps | None:
-        """Break something; what is broken goes into `state` before it breaks."""
+        """Inject the fault. Record each change in `state` before making it, so that `heal` can undo it."""
         raise NotImplementedError
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Mend what `state` says is broken."""
+        """Undo the changes recorded in `state`."""
         raise NotImplementedError
 
 
 class FaultState:
-    """What one injection broke. Filled by `inject`, emptied by `heal`."""
+    """The state of one injection, which `inject` records for `heal` and for the report."""
 
     def __init__(self) -> None:
         self.victims: list[str] = []
-        # Set by the executor: names what is set elsewhere, and how long it is meant to last.
+        # Set by the executor: the prefix of the injection's rule ids, and its planned duration.
         self.id = ""
         self.for_s = 0.0
-        # Chosen by a mix: no scenario can say beforehand that a process will end.
+        # If a mix chose the fault, the scenario cannot list the resulting exits in advance.
         self.is_from_mix = False
-        # What the report calls the fault, where that is not its own word.
+        # The fault type to report, if it differs from the scenario's (as for a mix).
         self.type_name = ""
-        # In words for the report; empty: the victims' names.
+        # How the report describes the victims. If empty, their names are used.
         self.display_name = ""
         self.detail = ""
-        # Rule ids by node.
+        # The ids of the rules that were set, by node.
         self.rules: dict[str, list[str]] = {}
-        # Anything else a fault must remember.
+        # Any other data that `heal` needs.
         self.saved: dict[str, Any] = {}
 
     @property
     def subject(self) -> str:
-        """Who was hit."""
+        """A description of the victims for the report."""
         return self.display_name or ", ".join(self.victims)
 
 
 def on_each(names: Iterable[str], act: Callable[[str], object]) -> None:
-    """`act` on every one of `names`, also when it fails for one; then raises TargetError with all that failed."""
+    """Call `act` for every name, even if some calls fail. Raises one TargetError that lists all failures."""
     failures = []
     for name in list(names):
         try:
@@ -171,7 +170,7 @@ def on_each(names: Iterable[str], act: Callable[[str], object]) -> None:
 
 
 def heal_rules(arena: Arena, state: FaultState) -> None:
-    """Clear the rules on every node that was told some; those of a node that does not answer stay for the next try."""
+    """Remove an injection's rules from all nodes. Rules that cannot be removed stay in `state` for a retry."""
 
     def clear(node: str) -> None:
         arena.clear_rules(node, state.rules[node])
@@ -181,7 +180,7 @@ def heal_rules(arena: Arena, state: FaultState) -> None:
 
 
 def running_only(arena: Arena, names: Sequence[str], act: str) -> list[str]:
-    """Those of `names` that run. Raises TargetError when there is nobody to `act` on: that fault would do nothing."""
+    """Return the named processes that are running. Raises TargetError if none is, as the fault would do nothing."""
     found = [name for name in names if arena.target.is_running(name)]
     if not found:
         raise TargetError(f"no process to {act}: {', '.join(names)} {'is' if len(names) == 1 else 'are'} not running")
@@ -189,7 +188,7 @@ def running_only(arena: Arena, names: Sequence[str], act: str) -> list[str]:
 
 
 def nodes_only(arena: Arena, names: Sequence[str]) -> list[str]:
-    """The nodes among `names`. Raises TargetError without any: routers have neither disks nor fault services."""
+    """Return the nodes among `names`, or raise TargetError if there are none. Routers have no disk or fault service."""
     nodes = set(arena.view().nodes)
     found = [name for name in names if name in nodes]
     if not found:

@@ -1,7 +1,7 @@
-"""Faults of real networks, made by a container engine.
+"""Network faults that the container engine injects.
 
-Invariant: what is disconnected is connected again, whatever else happened to it meanwhile. (Links between local
-processes are cut in the nodes' own transport, by the fault-injection service.)
+Healing reconnects a container even if other faults have affected it in the meantime. Links between local processes are
+cut by the nodes' fault injection service instead (chaos.faults.network).
 """
 
 from __future__ import annotations
@@ -17,11 +17,10 @@ class Disconnect(ChaosFault):
     needs_containers: ClassVar[bool] = True
 
     fault: Literal["disconnect"]
-    # Everybody in the AZ of these.
+    # Every process in the victims' AZs is affected.
     victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> None:
-        """Each AZ that has a victim is cut off as a whole."""
         view = arena.view()
         zones = list(dict.fromkeys(view.az_of(name) for name in arena.pick(self.victim)))
         state.victims = [name for az in zones for name in view.in_az(az)]
@@ -31,5 +30,4 @@ class Disconnect(ChaosFault):
             arena.target.cut_az(az)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Connect them again."""
         on_each(state.saved.get("zones", ()), arena.target.join_az)

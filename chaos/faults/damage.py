@@ -1,8 +1,8 @@
-"""Damage on disk: bytes of a node's files are changed, or all of them are lost, while it is down.
+"""Corrupts or removes a node's files while the node is down.
 
-The node must notice, say so, and be rebuilt by its peers: what is damaged when it starts it rebuilds by itself; what
-it meets while it runs ends it with status 1. It may never serve what it cannot trust, nor forget what it promised.
-Invariant for scenarios, which nothing here enforces: one damaged node at a time; two are more than three replicas bear.
+The node must detect and log the damage, and be rebuilt from its peers. If it finds the damage at startup, it rebuilds
+automatically. If it finds it later, it exits with status 1. It must never serve corrupt data or lose acknowledged
+state. Scenarios must damage only one node at a time, because three replicas cannot tolerate two. This is not enforced.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from chaos.targets.base import TargetError, has_caught_up
 from runtime.plurals import counted
 
 RUN_BYTES = 16
-# A table is read a block at a time: damage in each of its blocks is met by the first read.
+# An SST file is read block by block. Corrupting every block ensures that the first read finds the damage.
 TABLE_STEP_BYTES = 2048
 LOG_PLACES = 3
-# How a node ends that has met damage, and the event that says so.
+# The exit status and the log event of a node that has found damage.
 DAMAGE_EXIT = 1
 DAMAGE_EVENT = '"store_damaged"'
 DETECTION_TIMEOUT_S = 60.0
 REBUILD_TIMEOUT_S = 120.0
-# Steps of the executor within which a node that met damage has ended; one that noticed at its start does not end.
+# How many executor steps to wait for the node to exit. It does not exit if it found the damage at startup.
 EXIT_WAIT_STEPS = 40
 
 
@@ -36,16 +36,16 @@ class Damage(ChaosFault):
 
     fault: Literal["damage"]
     victim: Victim
-    # sst: the largest table. journal: the write-ahead log, where the newest entries are. disk: everything is gone.
+    # `sst` corrupts the largest SST file, `journal` the write-ahead log (the newest entries). `disk` loses all files.
     file: Literal["sst", "journal", "disk"]
 
     @property
     def needs_local(self) -> bool:
-        """It works on files; a node that lost all of them is started in another way, which containers do not offer."""
+        """The fault edits files, and containers cannot start a node in rebuild mode."""
         return True
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
-        """Kill, damage, start, and wait until the node has noticed and its replicas are whole again."""
+        """Kill the node, damage its files, restart it, and wait until it has detected the damage and been rebuilt."""
         node = nodes_only(arena, arena.pick(self.victim))[0]
         state.victims = [node]
         state.saved["logged"] = len(arena.target.log_text(node))
@@ -56,7 +56,7 @@ class Damage(ChaosFault):
             arena.target.rebuild(node)
         else:
             if self.file == "sst" and not list(arena.target.data_folder(node).rglob("*.sst")):
-                # Opening writes what was only in the log into tables.
+                # Opening the store flushes the write-ahead log to SST files.
                 arena.ensure_running([node])
                 yield
                 arena.target.kill([node])
@@ -66,7 +66,7 @@ class Damage(ChaosFault):
             arena.note(f"damaged {node}: {state.detail}")
             arena.expect_exit(node, status=DAMAGE_EXIT, is_counted=False)
             arena.ensure_running([node])
-            # When it starts, or when it reads what is damaged: then it ends first.
+            # The node detects the damage at startup or on a later read. In the second case, it exits.
             yield from arena.wait(
                 lambda: _has_detected_damage(arena, state, node), f"{node} detects the damage", DETECTION_TIMEOUT_S
             )
@@ -76,7 +76,6 @@ class Damage(ChaosFault):
         arena.note(f"{node} has been rebuilt")
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Start it if it does not run."""
         for node in state.victims:
             if arena.target.is_running(node):
                 continue
@@ -87,7 +86,7 @@ class Damage(ChaosFault):
 
 
 def _restart_if_exited(arena: Arena, node: str) -> Steps:
-    """A node that met damage while it ran ends; started again, it rebuilds itself."""
+    """Restart the node if it exits because of the damage, so that it rebuilds its replicas."""
     for _ in range(EXIT_WAIT_STEPS):
         yield
         if not arena.target.is_running(node):
@@ -96,12 +95,12 @@ def _restart_if_exited(arena: Arena, node: str) -> Steps:
 
 
 def _has_detected_damage(arena: Arena, state: FaultState, node: str) -> bool:
-    """Has the node said since its damage that its store is damaged?"""
+    """Whether the node has logged a damaged store since the fault began."""
     return DAMAGE_EVENT in arena.target.log_text(node)[state.saved.get("logged", 0) :]
 
 
 def largest(folder: Path, pattern: str) -> Path:
-    """The largest file of a kind below `folder`. Raises TargetError without any."""
+    """Return the largest matching file under `folder`. Raises TargetError if there is none or it is empty."""
     found = sorted(folder.rglob(pattern), key=lambda path: path.stat().st_size)
     if not found or not found[-1].stat().st_size:
         raise TargetError(f"found no {pattern} file to damage in {folder}")
@@ -109,9 +108,9 @@ def largest(folder: Path, pattern: str) -> Path:
 
 
 def invert(path: Path, rng: random.Random, *, everywhere: bool) -> int:
-    """Invert runs of bytes in a file, `everywhere` or at a few places in its middle; at how many places."""
+    """Invert short runs of bytes in a file, at regular intervals or at a few random offsets. Return their number."""
     data = bytearray(path.read_bytes())
-    # Not the end: there a torn record is what a crash leaves, and no damage.
+    # Avoid the end of the file, where a torn record looks like the normal result of a crash.
     begin, end = len(data) // 8, max(len(data) // 8 + 1, len(data) * 3 // 4)
     if everywhere:
         starts = list(range(0, end, TABLE_STEP_BYTES))

@@ -1,7 +1,6 @@
-"""Faults of the machine under a node: its disk, its clock, its processor.
+"""Faults of a node's disk, clock and CPU, injected through its fault injection service.
 
-All of them use the nodes' fault-injection service. Invariant: a node whose disk cannot be trusted must end itself with
-status 1; that it does is waited for, and its end is part of what is expected.
+A node whose disk fails must exit with status 1. The disk faults wait for that exit and mark it as expected.
 """
 
 from __future__ import annotations
@@ -17,15 +16,15 @@ from chaos.spans import SpanField
 from chaos.targets.base import TargetError
 from local.clients.faults import machine_rule
 
-# How a node ends that cannot write or sync.
+# The exit status of a node that cannot write or sync.
 DISK_EXIT = 1
 EXIT_TIMEOUT_S = 30.0
-# A disk that has this much left is full within seconds under load.
+# Under load, a node writes this much within seconds.
 HEADROOM_BYTES = 64 * 1024
 
 
 class _MachineFault(ChaosFault):
-    """A rule on the victims' own machines."""
+    """A fault that sets one machine rule on each victim."""
 
     needs_injection: ClassVar[bool] = True
     hits_nodes: ClassVar[bool] = True
@@ -33,11 +32,10 @@ class _MachineFault(ChaosFault):
     victim: Victim
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """Fields of a machine rule."""
+        """Return the fields of the machine rule."""
         raise NotImplementedError
 
     def inject(self, arena: Arena, state: FaultState) -> Steps | None:
-        """Tell the victims' nodes."""
         state.victims = nodes_only(arena, arena.pick(self.victim))
         effects = self.effects(arena)
         state.detail = ", ".join(f"{name} {value:g}" for name, value in effects.items())
@@ -48,7 +46,6 @@ class _MachineFault(ChaosFault):
         return None
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Clear what was set."""
         heal_rules(arena, state)
 
 
@@ -59,7 +56,6 @@ class SlowSync(_MachineFault):
     ms: SpanField
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """Drawn once."""
         return {"sync_delay_ms": round(self.ms.draw(arena.rng))}
 
 
@@ -67,7 +63,7 @@ class ClockSkew(_MachineFault):
     """Shift the victims' wall clocks, and speed up or slow down the clocks that they use for timeouts."""
 
     fault: Literal["clock_skew"]
-    # Below zero: behind.
+    # A negative offset sets the clock back.
     offset_ms: int = Field(default=0, ge=-86_400_000, le=86_400_000)
     drift_ppm: int = Field(default=0, ge=-500_000, le=500_000)
 
@@ -85,15 +81,13 @@ class Stall(_MachineFault):
     ms: SpanField
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """Drawn once."""
         return {"stall_ms": round(self.ms.draw(arena.rng))}
 
 
 class _FatalDiskFault(_MachineFault):
-    """A node that must end itself; started again when healed."""
+    """A disk fault that makes its victims exit. Healing restarts them."""
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
-        """Break the disk, then wait for the end."""
         super().inject(arena, state)
         yield from self._await_exit(arena, state)
 
@@ -107,7 +101,7 @@ class _FatalDiskFault(_MachineFault):
         )
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """The disk works again: start what ended, clear the rule where nothing did."""
+        """Remove the rule from the victims that are still running, and restart the others."""
         try:
             super().heal(arena, state)
         finally:
@@ -120,7 +114,6 @@ class SyncFailure(_FatalDiskFault):
     fault: Literal["sync_failure"]
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """The next one."""
         del arena
         return {"sync_fails": True}
 
@@ -131,7 +124,6 @@ class InjectedDiskFull(_FatalDiskFault):
     fault: Literal["write_failure"]
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """The next one."""
         del arena
         return {"disk_full": True}
 
@@ -143,11 +135,11 @@ class DiskFull(_FatalDiskFault):
 
     @property
     def needs_local(self) -> bool:
-        """It looks at the victims' files."""
+        """The fault reads the sizes of the victims' files."""
         return True
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
-        """Limit the files to what they are now and a little."""
+        """Limit each victim's file size to slightly more than its current write-ahead log."""
         state.victims = nodes_only(arena, arena.pick(self.victim))
         for node in state.victims:
             limit = newest_log_bytes(arena.target.data_folder(node)) + HEADROOM_BYTES
@@ -159,7 +151,7 @@ class DiskFull(_FatalDiskFault):
 
 
 def newest_log_bytes(folder: Path) -> int:
-    """The size of RocksDB's write-ahead log that is being written. Raises TargetError when there is none."""
+    """Return the size of RocksDB's current write-ahead log. Raises TargetError if there is none."""
     logs = sorted(folder.rglob("[0-9]*.log"), key=lambda path: path.stat().st_mtime)
     if not logs:
         raise TargetError(f"found no write-ahead log in {folder}")

@@ -25,7 +25,7 @@ class MembershipStep(ChaosFault):
     is_permanent: ClassVar[bool] = True
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """The change stays."""
+        """Do nothing, because the change is permanent."""
 
 
 class AddNode(MembershipStep):

@@ -1,8 +1,4 @@
-"""A fault that is another one each time, chosen by the seed.
-
-Invariant: what is chosen and whom it hits follows from the seed and the moment; each choice is healed like any other
-fault.
-"""
+"""A fault that injects one of several other faults. The seed determines the choice for each injection."""
 
 from __future__ import annotations
 
@@ -17,11 +13,11 @@ from chaos.faults.base import Arena, ChaosFault, FaultState, Steps
 class Mix(ChaosFault):
     """Inject one of several faults, chosen at random each time based on the seed."""
 
-    # Filled by chaos.faults.registry, which knows all others.
+    # All other fault types, by name. Filled in by chaos.faults.registry.
     known: ClassVar[dict[str, type[ChaosFault]]] = {}
 
     fault: Literal["mix"]
-    # Faults without `at`, `for`, `every` and `times`, which are this one's.
+    # The faults to choose from. They omit `at`, `for`, `every` and `times`, which the mix provides.
     of: tuple[dict[str, Any], ...]
 
     @field_validator("of")
@@ -35,7 +31,7 @@ class Mix(ChaosFault):
 
     @classmethod
     def make(cls, values: dict[str, Any]) -> ChaosFault:
-        """The fault that `values` describe. Raises ValueError."""
+        """Build a fault from one entry of `of`. Raises ValueError if the entry is invalid."""
         type_name = values.get("fault")
         if type_name not in cls.known:
             raise ValueError(f"unknown fault {type_name!r}; expected one of: {', '.join(cls.known)}")
@@ -45,16 +41,13 @@ class Mix(ChaosFault):
 
     @property
     def uses_injection(self) -> bool:
-        """Does one of its faults?"""
         return any(fault.uses_injection for fault in self.parts)
 
     @property
     def parts(self) -> Sequence[ChaosFault]:
-        """All that it chooses from."""
         return [self.make(values) for values in self.of]
 
     def inject(self, arena: Arena, state: FaultState) -> Steps | None:
-        """Choose, and inject that."""
         chosen = self.make(arena.rng.choice(self.of))
         state.saved["chosen"] = chosen
         state.is_from_mix = True
@@ -62,7 +55,6 @@ class Mix(ChaosFault):
         return chosen.inject(arena, state)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Heal what was chosen."""
         chosen: ChaosFault | None = state.saved.get("chosen")
         if chosen is not None:
             chosen.heal(arena, state)

@@ -1,7 +1,7 @@
-"""Faults of the streams between processes: cut, slowed, lossy; through the nodes' fault-injection service.
+"""Faults that cut, slow or reset the links between processes, through the nodes' fault injection service.
 
-A group of processes is parted from another. Invariants: each cut is made at both of its ends where both are nodes, so
-that a node that is started again stays cut off; every rule ends by itself some time after it should have been healed.
+A link between two nodes gets a rule at both ends, so that it stays cut if one of them restarts. Every rule expires
+shortly after its fault should have been healed.
 """
 
 from __future__ import annotations
@@ -15,30 +15,30 @@ from chaos.spans import SpanField
 from chaos.targets.base import TargetError
 from local.clients.faults import BOTH, IN, OUT, link_rule
 
-# A rule outlives its fault by this much, so that healing is seen and a runner that is killed leaves nothing.
+# Rules outlive their fault by this margin. Healing normally removes them, but they expire if the runner is killed.
 TTL_MARGIN_S = 15.0
 _DIRECTIONS = {"both": BOTH, "out": OUT, "in": IN}
 _REVERSED_DIRECTIONS = {"both": BOTH, "out": IN, "in": OUT}
 
 
 class _LinkFault(ChaosFault):
-    """What lies between the victims and `to`, which is everybody else unless it is given."""
+    """A fault of the links between the victims and `to`, which defaults to all other processes."""
 
     needs_injection: ClassVar[bool] = True
 
     victim: Victim
     to: Victim | None = None
-    # Of everybody else: all, or nodes or routers only.
+    # Restricts the default of `to` to nodes or to routers.
     only: Literal["all", "nodes", "routers"] = "all"
-    # Seen from the victims: `out` is what they send.
+    # Relative to the victims: `out` is the traffic that they send.
     direction: Literal["both", "in", "out"] = "both"
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """Fields of a link rule."""
+        """Return the fields of the link rules."""
         raise NotImplementedError
 
     def inject(self, arena: Arena, state: FaultState) -> None:
-        """Tell every node that has an end of such a link. Raises TargetError when no node could be told."""
+        """Set rules on every running node at either end of an affected link. Raises TargetError if there is none."""
         own = arena.pick(self.victim)
         others = self._others(arena, own)
         if not others:
@@ -62,7 +62,7 @@ class _LinkFault(ChaosFault):
                     for name in far
                 ]
                 if arena.target.is_running(node):
-                    # Known before it is set: also what fails half way is cleared.
+                    # Record the ids first, so that the rules are removed even if this call fails partway.
                     state.rules[node] = [rule.id for rule in rules]
                     arena.set_rules(node, rules)
         if not state.rules:
@@ -76,7 +76,6 @@ class _LinkFault(ChaosFault):
         return [name for name in members if name not in own]
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Clear what was set."""
         heal_rules(arena, state)
 
 
@@ -86,7 +85,6 @@ class Isolate(_LinkFault):
     fault: Literal["isolate"]
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """Nothing passes."""
         del arena
         return {"cut": True}
 
@@ -98,7 +96,6 @@ class Cut(_LinkFault):
     to: Victim
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """Nothing passes."""
         del arena
         return {"cut": True}
 
@@ -111,7 +108,6 @@ class Reset(_LinkFault):
     fault: Literal["reset"]
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """Once."""
         del arena
         return {"reset": True}
 
@@ -126,7 +122,7 @@ class SlowLink(_LinkFault):
     bytes_per_s: int | None = Field(default=None, ge=1000)
 
     def effects(self, arena: Arena) -> dict[str, Any]:
-        """Drawn once, the same for every link."""
+        """Sample each value once, so that all links get the same one."""
         drawn: dict[str, Any] = {}
         if self.latency_ms is not None:
             drawn["latency_ms"] = round(self.latency_ms.draw(arena.rng))

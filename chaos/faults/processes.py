@@ -1,6 +1,5 @@
-"""Faults of processes: killed, paused, stopped, restarted.
-
-An AZ that dies is `kill` with an AZ as its victim. Invariant: what a fault took down, it brings back.
+"""Faults that kill, pause, stop or restart processes. To simulate an AZ failure, use `kill` with an AZ as the
+victim.
 """
 
 from __future__ import annotations
@@ -21,7 +20,6 @@ class Kill(ChaosFault):
     victim: Victim
 
     def inject(self, arena: Arena, state: FaultState) -> None:
-        """All victims at the same moment."""
         state.victims = running_only(arena, arena.pick(self.victim), "kill")
         arena.target.kill(state.victims)
 
@@ -43,7 +41,7 @@ class Pause(ChaosFault):
             arena.target.pause(name)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """SIGCONT, where the process is still there."""
+        """Send SIGCONT to the victims that still exist."""
         paused: list[str] = state.saved.get("paused", [])
 
         def resume(name: str) -> None:
@@ -78,7 +76,7 @@ class RollingRestart(ChaosFault):
     of: Literal["nodes", "all"] = "nodes"
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
-        """A deployment, step by step: other faults may come in between."""
+        """Restart the processes one by one, as a deployment does. Other faults can be injected between the steps."""
         members = [member for member in arena.target.members if self.of == "all" or not member.is_router]
         state.display_name = f"all {len(members)} {'nodes' if self.of == 'nodes' else 'processes'}, one at a time"
         for member in members:
@@ -97,7 +95,7 @@ class RollingRestart(ChaosFault):
             )
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """The one that may be down now; those before it may be down by another fault, which brings them back."""
+        """Start only the latest victim. An earlier one can be down only because of another fault, which heals it."""
         arena.ensure_running(state.saved.get("away", []))
 
 
@@ -109,7 +107,6 @@ class RestartAll(ChaosFault):
     fault: Literal["restart_all"]
 
     def inject(self, arena: Arena, state: FaultState) -> Steps:
-        """Kill all; the next step starts all."""
         state.victims = [member.name for member in arena.target.members]
         state.display_name = "every process"
         arena.target.kill(state.victims)
@@ -117,12 +114,11 @@ class RestartAll(ChaosFault):
         arena.ensure_running(state.victims)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Start what is down."""
         arena.ensure_running(state.victims)
 
 
 def _caught_up(arena: Arena, name: str) -> bool:
-    """Is the node as good as before? A router needs nothing more than to be there, and a former node nothing."""
+    """Whether a restarted process has caught up. This is always true for routers and former nodes."""
     view: ClusterView = arena.view()
     if name not in view.nodes:
         return True

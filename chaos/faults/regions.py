@@ -1,7 +1,4 @@
-"""The loss of a whole region.
-
-Invariant: its disks stay; it comes back with all that it had acknowledged.
-"""
+"""The outage of a whole region. Its disks survive, so it returns with every write that it had acknowledged."""
 
 from __future__ import annotations
 
@@ -18,11 +15,9 @@ class KillRegion(ChaosFault):
     region: str
 
     def inject(self, arena: Arena, state: FaultState) -> None:
-        """All at the same moment."""
         state.display_name = self.region
         regions_of(arena.target).kill_region(self.region)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Start what is down there."""
         del state
         regions_of(arena.target).start_region(self.region)

@@ -1,7 +1,4 @@
-"""All faults by the word that a scenario uses.
-
-Used by chaos.scenario and chaos.executor.
-"""
+"""All fault types, by the name that scenario files use."""
 
 from __future__ import annotations
 
@@ -40,7 +37,7 @@ CLASSES: tuple[type[ChaosFault], ...] = (
 
 
 def type_name_of(kind: type[ChaosFault]) -> str:
-    """What `fault:` says for it."""
+    """Return the value of `fault:` that selects this class."""
     type_name: str = get_args(kind.model_fields["fault"].annotation)[0]
     return type_name
 

@@ -40,4 +40,4 @@ class SplitPartition(ChaosFault):
         yield from arena.wait(lambda: find(roster.layout, child) is not None, what, SPLIT_TIMEOUT_S)
 
     def heal(self, arena: Arena, state: FaultState) -> None:
-        """Partitions never merge."""
+        """Do nothing, because partitions never merge."""

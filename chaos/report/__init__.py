@@ -1,4 +1,4 @@
-"""The HTML report of a chaos run: see chaos/OVERVIEW.md."""
+"""The HTML report of a chaos run."""
 
 from chaos.report.page import render
 

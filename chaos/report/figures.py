@@ -1,8 +1,7 @@
-"""The charts of a report, as the JSON that plotly.js draws. Pure.
+"""Builds the report's charts as JSON for plotly.js. Pure.
 
-Called by chaos.report.page. Invariants: one time axis for all that happened over time, with the faults shaded in every
-row; colours are told apart by colour-blind eyes and on light and dark ground; names are escaped, since plotly reads
-tags.
+Time series share one time axis, with the faults shaded in every row. Colours suit colour-blind readers and both light
+and dark backgrounds. Names are escaped, because Plotly interprets HTML tags.
 """
 
 from __future__ import annotations
@@ -14,18 +13,18 @@ from typing import Any
 from chaos.result import LeaderChange, RunResult, Sample
 from testbed.reports.charts import Figure, Trace, line, logarithmic, stacked
 
-# Okabe and Ito's colours, without black and yellow, which vanish on one of the grounds. Nodes and AZs have others
-# (Tol's muted ones), so that a node is not taken for a kind of operation.
+# The Okabe-Ito palette without black and yellow, which vanish on a dark or light background. Nodes and AZs use Tol's
+# muted palette, so that they are not confused with kinds of operations.
 KIND_COLORS = {"write": "#0072B2", "read": "#E69F00", "eventual": "#009E73", "hot": "#CC3311"}
 OTHER_KIND_COLORS = ("#56B4E9", "#999999", "#CC79A7")
 COLORS = ("#88CCEE", "#AA4499", "#999933", "#CC6677", "#44AA99", "#6A6ACD", "#DDCC77", "#882255")
 FAILED_COLOR, UNKNOWN_COLOR, NOT_SENT_COLOR = "#8A8F98", "#D55E00", "#882255"
 THROTTLED_COLOR, SPLIT_COLOR = "#DDAA33", "#009988"
 FAULT_FILL, FAULT_LINE = "rgba(213, 94, 0, 0.14)", "rgba(213, 94, 0, 0.65)"
-# Names that would lie upon each other go up by a line.
+# Overlapping fault labels are stacked, up to this many lines.
 FAULT_LABEL_LINES_MAX = 4
 _LABEL_LINE_PX = 15
-# The share of the chart's width that a letter takes: on a screen of 640 pixels, and on a phone.
+# The fraction of the chart's width that one letter takes, on a 640-pixel screen and on a phone.
 LABEL_LETTER_SHARE, NARROW_LABEL_LETTER_SHARE = 0.013, 0.026
 _THROUGHPUT_PX, _LATENCY_PX, _ERRORS_PX, _LANE_PX = 150, 190, 90, 26
 # The bar of a shorter move is drawn this long, so that it stays visible.
@@ -33,18 +32,17 @@ _MOVE_S_MIN = 0.1
 
 
 def kind_color(kind: str, kinds: Sequence[str]) -> str:
-    """The colour of a kind of operation."""
     return KIND_COLORS.get(kind) or OTHER_KIND_COLORS[sorted(kinds).index(kind) % len(OTHER_KIND_COLORS)]
 
 
 def node_colors(result: RunResult) -> dict[str, str]:
-    """A colour for every node; nodes of one AZ are neighbours in order, not in colour."""
+    """Assign a colour to every node, in the order of their names."""
     names = sorted({*result.node_zones, *(change.leader for change in result.leaders if change.leader)})
     return {name: COLORS[number % len(COLORS)] for number, name in enumerate(names)}
 
 
 def timeline(result: RunResult) -> Figure:
-    """Throughput, latency, errors, leaders and moves over one axis of time."""
+    """Build the chart of throughput, latency, errors, leaders and moves over time."""
     partitions = sorted({change.partition for change in result.leaders})
     traces = [*_throughput(result.samples), *_latency(result.samples), *_errors(result.samples), *_lanes(result)]
     rows = {
@@ -76,7 +74,7 @@ def timeline(result: RunResult) -> Figure:
 
 
 def time_span(result: RunResult) -> tuple[float, float]:
-    """From when to when charts show a run."""
+    """Return the start and end of the charts' time axis."""
     starts = [0.0, *(sample.at_s for sample in result.samples), *(fault.began_s for fault in result.faults)]
     ends = [
         result.seconds,
@@ -88,7 +86,7 @@ def time_span(result: RunResult) -> tuple[float, float]:
 
 
 def fault_shades(result: RunResult) -> list[dict[str, Any]]:
-    """A band behind all rows for each fault."""
+    """Return a shaded band across all rows for each fault."""
     return [
         {
             "type": "rect",
@@ -114,7 +112,7 @@ def _split_lines(result: RunResult) -> list[dict[str, Any]]:
 
 
 def _fault_labels(result: RunResult, letter_share: float) -> tuple[list[dict[str, Any]], int]:
-    """Above the charts each fault's number in the table, with as much of its name as has room; and how many lines."""
+    """Return the fault labels above the charts, in the longest form that fits, and the number of lines they take."""
     numbered = list(enumerate(result.faults, start=1))
     forms = (
         [f"{number} {fault.name} {fault.victim}" for number, fault in numbered],
@@ -147,14 +145,14 @@ def _fault_labels(result: RunResult, letter_share: float) -> tuple[list[dict[str
 def _place_labels(
     names: Sequence[str], begins_s: Sequence[float], span_s: tuple[float, float], letter_share: float
 ) -> list[tuple[str, float, int]]:
-    """Each name with its begin and its line, counted upwards; those are left out that would lie upon others."""
+    """Return (name, start time, line) for each label. Lines count upwards. Labels that fit on none are dropped."""
     start, end = span_s
     letter_s = letter_share * (end - start)
     free_s = [start] * FAULT_LABEL_LINES_MAX
     found = []
     for name, began_s in zip(names, begins_s, strict=True):
         length_s = (len(name) + 1) * letter_s
-        # Near the end a name moves to the left: beyond the chart nobody sees it.
+        # Shift a label left if it would extend beyond the chart.
         at_s = max(start, min(began_s, end - length_s))
         above = next((above for above, free in enumerate(free_s) if free <= at_s), None)
         if above is not None:
@@ -164,7 +162,7 @@ def _place_labels(
 
 
 def kinds_of(samples: Sequence[Sample]) -> list[str]:
-    """The kinds of operation, the best known first."""
+    """Return the kinds of operations in the samples: those of KIND_COLORS first, then the others by name."""
     known = list(KIND_COLORS)
     return sorted(
         {sample.kind for sample in samples}, key=lambda kind: (known.index(kind) if kind in known else len(known), kind)
@@ -198,7 +196,7 @@ def _latency(samples: Sequence[Sample]) -> list[Trace]:
         own, color = _of_kind(samples, kind), kind_color(kind, kinds)
         x = [_middle(one) for one in own]
         for figure, style in (("p99", {}), ("p50", {"dash": "dot", "width": 1.2})):
-            # Nothing succeeded: a hole in the line, not a latency of zero.
+            # Leave a gap in the line where nothing succeeded, instead of plotting a latency of zero.
             y = [getattr(one, f"{figure}_ms") or None for one in own]
             hover = f"{escape(kind)} {figure}: %{{y}} ms at %{{x:.2f}} s<extra></extra>"
             traces.append(line(f"{kind} {figure}", x, y, color, **style) | {"yaxis": "y2", "hovertemplate": hover})
@@ -250,7 +248,7 @@ def _lane(partition: int) -> str:
 
 
 def leader_periods(result: RunResult) -> list[tuple[LeaderChange, float]]:
-    """Every change with the time at which the next one of its partition came."""
+    """Pair each leader change with the time of its partition's next change, or with the end of the chart."""
     _, end = time_span(result)
     following: dict[int, float] = {}
     found = []
@@ -261,7 +259,7 @@ def leader_periods(result: RunResult) -> list[tuple[LeaderChange, float]]:
 
 
 def _lanes(result: RunResult) -> list[Trace]:
-    """A trace for each node: bars from when it leads until the next change."""
+    """Return one trace per node, with a bar for each period in which it led a partition."""
     start, _ = time_span(result)
     traces = []
     for node, color in node_colors(result).items():
@@ -307,7 +305,7 @@ def _moves(result: RunResult) -> Trace:
 
 
 def staleness(result: RunResult) -> Figure | None:
-    """How old what stale reads showed was, by the AZ of their clients; None when nobody read what was stale."""
+    """Build the histogram of the age of stale reads, by client AZ. Return None if no read was stale."""
     if not any(row.stale for row in result.staleness):
         return None
     traces = []
@@ -334,7 +332,7 @@ def staleness(result: RunResult) -> Figure | None:
 
 
 def bucket_names(bounds: Sequence[float]) -> list[str]:
-    """`2-5 ms` for a bucket between two bounds; the last one, of bound -1, has no end."""
+    """Return labels such as `2-5 ms` for histogram buckets. A bound of -1 marks the last, unbounded bucket."""
     names, before = [], 0.0
     for bound in bounds:
         names.append(f"over {before:g} ms" if bound < 0 else f"{before:g}-{bound:g} ms")
@@ -343,12 +341,12 @@ def bucket_names(bounds: Sequence[float]) -> list[str]:
 
 
 def gap_kinds(result: RunResult) -> list[str]:
-    """The kinds of operation whose gaps were measured."""
+    """Return the kinds of operations for which gaps were measured."""
     return sorted({gap.kind for gap in result.gaps}, key=lambda kind: (kind not in KIND_COLORS, kind))
 
 
 def gaps(result: RunResult) -> Figure | None:
-    """The longest time without a success after each fault, a dot for each partition; None when nothing was measured."""
+    """Build the chart of each fault's gaps, with one dot per partition and kind. Return None if there are none."""
     if not result.gaps:
         return None
     kinds = gap_kinds(result)

@@ -1,7 +1,6 @@
-"""One HTML page of a result, which needs nothing else: no network, no other file. Pure but for its template.
+"""Renders a run's result as a self-contained HTML page.
 
-Called by chaos.saved and by `trizone chaos report`. Invariants: whatever a result says is text, never markup; what a
-chart shows is said in words or in a table too.
+Text from the result is always escaped. Everything that a chart shows also appears in text or in a table.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ HEADLINES = {"passed": "PASSED", "slow": "CORRECT BUT SLOW", "undecided": "UNDEC
 
 
 def render(result: RunResult) -> str:
-    """The whole page."""
+    """Return the HTML of the report."""
     charts = {"timeline": figures.timeline(result)} if result.samples or result.leaders else {}
     for name, make in (("staleness", figures.staleness), ("gaps", figures.gaps), ("regions", regions.lag_chart)):
         if (figure := make(result)) is not None:
@@ -55,7 +54,7 @@ def render(result: RunResult) -> str:
 
 
 def status_of(result: RunResult) -> str:
-    """passed, slow (correct, but a time limit was missed), undecided or failed. A run that broke off has failed."""
+    """Return passed, slow (correct, but over a time limit), undecided or failed. An aborted run counts as failed."""
     if result.broke:
         return "failed"
     return "slow" if result.correctness == "passed" and result.timing == "missed" else result.correctness
@@ -79,7 +78,7 @@ def summary(result: RunResult) -> list[tuple[str, str, str]]:
 
 
 def gap_rows(gaps: tuple[Gap, ...]) -> list[dict[str, Any]]:
-    """For each kind, and whether the fault hit the leader: how many gaps, their median, 99th percentile and maximum."""
+    """Return the count, p50, p99 and maximum of the gaps, grouped by kind and by whether the fault hit the leader."""
     groups: dict[tuple[str, bool], list[float]] = {}
     for gap in gaps:
         groups.setdefault((gap.kind, gap.led_by_victim), []).append(gap.ms)
@@ -100,7 +99,7 @@ def gap_rows(gaps: tuple[Gap, ...]) -> list[dict[str, Any]]:
 
 
 def _elections(result: RunResult) -> set[tuple[int, int]]:
-    """Terms that began while the load ran."""
+    """Return the (partition, term) of each term that began during the run."""
     before: dict[int, int] = {}
     for change in sorted(result.leaders, key=lambda one: one.at_s):
         before.setdefault(change.partition, change.term)

@@ -1,6 +1,6 @@
-"""The chart and the table of how far each region was behind each other one. Pure.
+"""The report's chart and table of replication lag between regions. Pure.
 
-Called by chaos.report.page. Invariant: what a region did not answer itself is drawn differently from what it did.
+Lag that was extrapolated because a region did not respond is drawn as a dotted line.
 """
 
 from __future__ import annotations
@@ -18,13 +18,12 @@ _ROW_PX = 110
 
 
 def region_colors(result: RunResult) -> dict[str, str]:
-    """A colour for every region."""
     names = sorted({name for lag in result.region_lags for name in (lag.source, lag.target)})
     return {name: COLORS[number % len(COLORS)] for number, name in enumerate(names)}
 
 
 def lag_chart(result: RunResult) -> Figure | None:
-    """A row for each region, with a line for each one that it follows; None for a run in one region."""
+    """Build a chart with a row per target region and a line per source region. Return None for a single region."""
     colors = region_colors(result)
     if not colors:
         return None
@@ -41,7 +40,7 @@ def lag_chart(result: RunResult) -> Figure | None:
 
 
 def lag_rows(result: RunResult) -> list[dict[str, Any]]:
-    """For each pair its looks, their median, 99th percentile and maximum."""
+    """Return the sample count and the p50, p99 and maximum lag for each pair of regions."""
     rows = []
     for (source, target), own in by_pair(result.region_lags).items():
         times_ms = sorted(one.behind_ms for one in own)

@@ -1,1 +1,1 @@
-"""Clusters that can be hurt: chaos.targets.base says what one must be able to do."""
+"""The clusters that scenarios can run against. chaos.targets.base defines their interface."""

@@ -22,6 +22,6 @@ class Access:
 
 
 def access_of(settings: ClusterSettings) -> Access:
-    """Raises CommandError."""
+    """Load the operator's credentials and certificates. Raises CommandError."""
     credentials = required_credentials(settings)
     return Access(credentials, client_tls(settings), operator_certificates(settings))

@@ -1,8 +1,7 @@
-"""What a cluster must be able to do so that it can be hurt: the contract of chaos.targets.local and .compose.
+"""The interface of a cluster under test.
 
-Called by chaos.runner and chaos.faults. Invariants: every call is made from the main thread, except `status`, which a
-sampler calls beside it; what a call says has happened when it returns; `close` leaves nothing behind and says so when
-it does.
+Methods are called from the main thread, except that background threads also query the status and addresses. Unless
+documented otherwise, an action is complete when its method returns.
 """
 
 from __future__ import annotations
@@ -16,50 +15,50 @@ from chaos.targets.roster import Member, Roster
 from local.clients.status_probe import PROBE_TIMEOUT_S
 from local.status.cluster_status import ClusterStatus
 
-# Under load the newest entries are always on their way.
+# The lag that still counts as caught up. Under load, the newest entries are always in flight.
 LAG_ENTRIES_MAX = 50
-# Roles of replicas that are as good as any other; not while they learn, are rebuilt or install a snapshot.
+# The roles of a healthy replica, as opposed to one that is a learner, rebuilding or installing a snapshot.
 ORDINARY_ROLES = frozenset(("leader", "follower"))
 
 
 class TargetError(Exception):
-    """The target could not do what it was asked; the text says why, for a person."""
+    """An operation on the target failed. The message explains why to the user."""
 
 
 class NotSupported(TargetError):
-    """This kind of target cannot do that at all."""
+    """This kind of target does not support the operation."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProcessExit:
-    """A process that ended without being asked to by this target."""
+    """The exit of a process that the target did not stop or kill."""
 
     name: str
-    # The exit status, negative for a signal; None when it cannot be known.
+    # The exit status, which is negative for a signal. None if it is unknown.
     status: int | None
 
 
 class Target(Protocol):
-    """A cluster of its own for one run."""
+    """A cluster that is dedicated to one run."""
 
-    kind: str  # what --against calls it
+    kind: str  # the value of --against that selects this target
 
-    # --- life
+    # --- lifecycle
 
     def start(self) -> None:
-        """Start everything and wait until it serves. Raises TargetError."""
+        """Start all processes and wait until the cluster serves requests. Raises TargetError."""
 
     def wait_healthy(self, timeout_s: float) -> None:
-        """Until every process serves, every partition has a leader and no replica lags. Raises TargetError."""
+        """Wait until all processes are ready, all partitions have leaders and no replica lags. Raises TargetError."""
 
     def close(self) -> None:
-        """Stop everything, also what is paused or half started. Raises TargetError when something is left behind."""
+        """Stop all processes, even paused or half-started ones. Raises TargetError if anything is left behind."""
 
-    # --- who is there
+    # --- members and status
 
     @property
     def partitions(self) -> int:
-        """The data partitions that the cluster starts with; they are numbered from 1."""
+        """The number of data partitions that the cluster starts with. They are numbered from 1."""
 
     @property
     def members(self) -> Sequence[Member]:
@@ -70,47 +69,44 @@ class Target(Protocol):
         """The current and former members, and the newest layout that `status` has seen."""
 
     def http_address(self, router: str) -> tuple[str, int]:
-        """Where clients reach a router."""
+        """Return the host and port at which clients reach a router."""
 
     def grpc_address(self, node: str) -> tuple[str, int]:
-        """Where a node's gRPC services are reached from this process."""
+        """Return the host and port at which this process reaches a node's gRPC services."""
 
     def status(self, timeout_s: float = PROBE_TIMEOUT_S) -> ClusterStatus:
-        """What the nodes say now; one that does not answer in time is shown as down. Routers are not asked.
-
-        Called from two threads.
-        """
+        """Query the nodes, but not the routers. A node that times out is shown as down. This is thread-safe."""
 
     def is_running(self, name: str) -> bool:
-        """Does the process exist? A paused one does."""
+        """Whether the process exists. A paused process counts as running."""
 
     def ended(self) -> Sequence[ProcessExit]:
-        """Processes that ended by themselves since the last call; each is told once."""
+        """Return the processes that have exited on their own since the last call."""
 
-    # --- what can be done to one process
+    # --- process control
 
     def kill(self, names: Sequence[str]) -> None:
-        """SIGKILL all of them at the same moment, and wait until they have ended."""
+        """Send SIGKILL to all the named processes at once, and wait until they have exited."""
 
     def terminate(self, name: str) -> None:
-        """SIGTERM, and wait until it has drained and ended."""
+        """Send SIGTERM to a process, and wait until it has drained and exited."""
 
     def start_process(self, name: str) -> None:
-        """Start it again and wait until it answers."""
+        """Restart a stopped process and wait until it responds."""
 
     def start_processes(self, names: Sequence[str]) -> None:
-        """Start several at once: what cannot serve without the others need not answer alone."""
+        """Start several processes before waiting for any, because one may be unable to serve without the others."""
 
     def rebuild(self, node: str) -> None:
-        """Set aside the data of a node that is down, and start it to be rebuilt by its peers. Raises NotSupported."""
+        """Move a stopped node's data aside, and start the node to be rebuilt from its peers. May raise NotSupported."""
 
     def pause(self, name: str) -> None:
-        """SIGSTOP: alive, connections open, silent."""
+        """Freeze a process. It stops responding, but its connections stay open."""
 
     def resume(self, name: str) -> None:
-        """SIGCONT."""
+        """Resume a paused process."""
 
-    # --- changing the nodes
+    # --- membership changes
 
     def add_node(self, az: str) -> str:
         """Start a new node and return its id once it has joined. Its replicas arrive afterwards."""
@@ -121,31 +117,31 @@ class Target(Protocol):
     def discard_node(self, node: str) -> None:
         """Kill a node if it is running, and stop treating it as a member. The cluster is not informed."""
 
-    # --- what can be done to networks
+    # --- networks
 
     def cut_az(self, az: str) -> None:
-        """Disconnect everything in an AZ from the other AZs; inside it all goes on. Raises NotSupported."""
+        """Disconnect an AZ from the other AZs. Traffic within the AZ continues. May raise NotSupported."""
 
     def join_az(self, az: str) -> None:
-        """Connect it again; what is connected already stays so. Raises NotSupported."""
+        """Reconnect an AZ. This is idempotent, and may raise NotSupported."""
 
-    # --- what lies on disk
+    # --- process ids and files
 
     def pid(self, name: str) -> int:
-        """The process id, as this process sees it. Raises NotSupported where that means nothing."""
+        """Return the process id as seen from this process. Raises NotSupported if the process is not visible."""
 
     def data_folder(self, node: str) -> Path:
-        """Where a node's files lie; may be changed while the node is stopped. Raises NotSupported."""
+        """Return a node's data directory, which may be modified while the node is stopped. May raise NotSupported."""
 
     def log_text(self, name: str) -> str:
-        """All that the process has logged, JSON lines."""
+        """Return the complete log of a process, as JSON lines."""
 
     def fault_token_path(self) -> Path:
-        """The file with the secret of the fault-injection service (local.clients.faults)."""
+        """Return the file with the secret of the fault injection service (local.clients.faults)."""
 
 
 def lagging_replicas(status: ClusterStatus) -> list[tuple[str, int]]:
-    """(node, partition) of every replica that is not an ordinary one close behind its leader."""
+    """Return the (node, partition) of every replica that lags, or is neither a leader nor a follower."""
     return [
         (replica.node, partition.id)
         for partition in status.partitions
@@ -155,7 +151,7 @@ def lagging_replicas(status: ClusterStatus) -> list[tuple[str, int]]:
 
 
 def has_caught_up(target: Target, node: str) -> bool:
-    """Is every replica of a node close behind its leader, with a leader in every partition?"""
+    """Whether the node is up, none of its replicas lags, and every partition has a leader."""
     status = target.status()
     is_up = any(row.id == node and row.up for row in status.nodes)
     return is_up and status.is_led and all(name != node for name, _ in lagging_replicas(status))

@@ -1,8 +1,7 @@
-"""A cluster of containers, to be hurt: deploy/compose.yaml under a name of its own.
+"""A target that runs deploy/compose.yaml as a uniquely named Compose project.
 
-Made by cli.chaos.commands and the tests. Invariants: pauses, kills and cuts are the engine's own (freezer, SIGKILL,
-networks disconnected), nothing is pretended; ends are learned from the engine's events, and those that were asked for
-are not told; `close` leaves no container, network or volume of this run.
+The container engine itself pauses, kills and disconnects the processes. Exits are detected from the engine's events.
+`close` removes every container, network and volume of the run.
 """
 
 from __future__ import annotations
@@ -43,11 +42,11 @@ Say = Callable[[str], None]
 
 
 def _ignore(_: str) -> None:
-    """Says nothing."""
+    """Discard a progress message."""
 
 
 class ComposeTarget:
-    """Three nodes in three AZs and two routers, each in a container."""
+    """Three nodes in three AZs and two routers, each in its own container."""
 
     kind = "compose"
 
@@ -60,9 +59,10 @@ class ComposeTarget:
         support: SupportImages | None = None,
         say: Say = _ignore,
     ) -> None:
-        """Nothing runs yet. `settings` are further sections of cluster.yaml; `image`: one that the engine has.
+        """Prepare the project without starting it. `settings` overrides sections of cluster.yaml.
 
-        `support`: what else of compose.yaml is started, the balancer say. It is no member and nobody hurts it.
+        `image` must already exist, and is built if omitted. `support` lists the supporting services to start, such as
+        the load balancer. They are not members, so faults never affect them.
         """
         folder.mkdir(parents=True, exist_ok=True)
         self._folder = folder
@@ -73,7 +73,7 @@ class ComposeTarget:
         self.settings: ClusterSettings = load_settings(text, str(SETTINGS_FILE))
         self._config = folder / "cluster.yaml"
         self._config.write_text(text, encoding="utf-8")
-        # The container that reads it has another user.
+        # The container that reads this file runs as a different user.
         self._config.chmod(0o644)
         self._token = secrets.token_hex(32)
         write_atomically(self.fault_token_path(), f"{self._token}\n")
@@ -89,7 +89,7 @@ class ComposeTarget:
         self._project: Project | None = None
         self._exit_watcher: ExitWatcher | None = None
         self._cluster_id = ""
-        # As the containers are reached from here.
+        # The settings with the addresses at which the host reaches the containers.
         self._outside = self.settings.model_copy(
             update={
                 "nodes": tuple(
@@ -109,10 +109,10 @@ class ComposeTarget:
         # The logs of the nodes whose containers have been deleted.
         self._last_logs: dict[str, str] = {}
 
-    # --- life -------------------------------------------------------------------------------------------------------
+    # --- lifecycle
 
     def start(self) -> None:
-        """Build the image when the engine has none of this source, start everything and wait until it serves."""
+        """Build the image if needed, start the containers, and wait until the cluster serves requests."""
         reason = reason_without_engine()
         if reason:
             raise TargetError(f"{reason}. `make test-compose` starts its own container engine where possible")
@@ -131,7 +131,6 @@ class ComposeTarget:
             self._await("the cluster is ready", lambda: self._is_healthy(allow_lag=True), START_TIMEOUT_S)
 
     def wait_healthy(self, timeout_s: float) -> None:
-        """Until every process serves, every partition has a leader and no replica lags."""
         self._await("all processes are ready and all replicas have caught up", self._is_healthy, timeout_s)
 
     def _await(self, what: str, is_done: Callable[[], bool], timeout_s: float) -> None:
@@ -141,7 +140,7 @@ class ComposeTarget:
             raise TargetError(f"{never}\n{self._exit_logs()}") from never
 
     def _exit_logs(self) -> str:
-        """The last lines of whoever has ended: why a cluster did not start."""
+        """Return the last log lines of each stopped process, to explain a timeout."""
         lines = []
         for member in self.members:
             if not self.is_running(member.name):
@@ -149,7 +148,7 @@ class ComposeTarget:
         return "\n".join(lines)
 
     def _is_healthy(self, *, allow_lag: bool = False) -> bool:
-        """Everybody serves and is connected; unless `allow_lag`, no replica is behind."""
+        """Whether all processes are ready and connected and, unless `allow_lag` is set, no replica lags."""
         try:
             if not self._cluster_id:
                 stored = self._running.read_file("n1", f"{SHARED_FOLDER}/cluster-id").strip()
@@ -167,7 +166,7 @@ class ComposeTarget:
         )
 
     def close(self) -> None:
-        """Remove every container, network and volume; the settings stay."""
+        """Remove every container, network and volume. The settings file is kept."""
         self.roster.close()
         project, self._project = self._project, None
         if self._exit_watcher is not None:
@@ -182,54 +181,47 @@ class ComposeTarget:
             raise TargetError("the cluster was never started")
         return self._project
 
-    # --- who is there -----------------------------------------------------------------------------------------------
+    # --- members and status
 
     @property
     def partitions(self) -> int:
-        """Data partitions."""
         return self.settings.partitions.count
 
     @property
     def members(self) -> Sequence[Member]:
-        """The current nodes and routers."""
         return self.roster.members
 
     def http_address(self, router: str) -> tuple[str, int]:
-        """Where clients reach a router."""
         return HOST, self._ports.routers[router]
 
     def support_address(self, service: str) -> tuple[str, int]:
-        """Where a service beside Trizone is reached; also `grpc` and `r1_console`, see deploy.project.Ports."""
+        """Return the address of a supporting service, or of an extra port such as `grpc` or `r1_console`."""
         return HOST, self._ports.support[service]
 
     def grpc_address(self, node: str) -> tuple[str, int]:
-        """Where a node's gRPC services are reached."""
         return HOST, self.roster.node(node).port
 
     def status(self, timeout_s: float = PROBE_TIMEOUT_S) -> ClusterStatus:
-        """What the nodes say now."""
         if not self._cluster_id:
             raise TargetError("the cluster was never started")
         return self.roster.status(self._cluster_id, timeout_s)
 
     def container(self, name: str) -> str:
-        """The container's id. Raises TargetError."""
+        """Return the id of a member's container. Raises TargetError."""
         with _translated():
             return self._running.container(self._service(name))
 
     def _service(self, name: str) -> str:
-        """The name under which the project knows a member's container."""
+        """Return the name of a member's container within the Compose project."""
         return self._extras.get(name, name)
 
     def is_running(self, name: str) -> bool:
-        """Does the container run? A paused one does."""
         if name in self._last_logs:
             return False
         with _translated():
             return self._running.inspect(self._service(name), "{{.State.Running}}") == "true"
 
     def ended(self) -> Sequence[ProcessExit]:
-        """Containers that ended by themselves."""
         return [ProcessExit(self._node_in.get(name, name), status) for name, status in self._exits.take_unexpected()]
 
     @property
@@ -238,14 +230,13 @@ class ComposeTarget:
             raise TargetError("the cluster was never started")
         return self._exit_watcher
 
-    # --- one process ------------------------------------------------------------------------------------------------
+    # --- process control
 
     def kill(self, names: Sequence[str]) -> None:
-        """SIGKILL all of them at the same moment."""
         self._end(names, "kill")
 
     def terminate(self, name: str) -> None:
-        """SIGTERM, and wait until it has ended; it is killed when it takes too long."""
+        """Send SIGTERM and wait for the container to exit. The engine kills it if draining takes too long."""
         if name in self._extras:
             raise NotSupported(f"cannot stop {name}: an added container leaves the cluster when it is stopped")
         drain_s = self.settings.timeouts.drain_ms // 1000 + STOP_MARGIN_S
@@ -259,11 +250,9 @@ class ComposeTarget:
             docker(*command, *(containers[self._service(name)] for name in names))
 
     def start_process(self, name: str) -> None:
-        """Start it again and wait until it answers."""
         self.start_processes([name])
 
     def start_processes(self, names: Sequence[str]) -> None:
-        """Start several at once."""
         with _translated():
             containers = self._running.containers()
             docker("start", *(containers[self._service(name)] for name in names))
@@ -281,11 +270,10 @@ class ComposeTarget:
         return any(node.id == name and node.up for node in self.status().nodes)
 
     def rebuild(self, node: str) -> None:
-        """The entry point of a container takes no further options."""
+        """Raise NotSupported, because a container cannot be restarted with additional options."""
         raise NotSupported(f"cannot rebuild {node}: rebuilding is not supported for containers")
 
     def pause(self, name: str) -> None:
-        """Freeze all its threads: alive, connections open, silent."""
         with _translated():
             docker("pause", self.container(name))
 
@@ -293,7 +281,7 @@ class ComposeTarget:
         with _translated():
             docker("unpause", self.container(name))
 
-    # --- changing the nodes -----------------------------------------------------------------------------------------
+    # --- membership changes
 
     def add_node(self, az: str) -> str:
         """Scale the AZ's service of extra nodes up by one, and wait until the new node has joined."""
@@ -317,7 +305,7 @@ class ComposeTarget:
         return node
 
     def _refresh_ports(self) -> None:
-        """The engine publishes an added node on a new port each time its container starts."""
+        """Update the ports of added nodes, because the engine assigns a new one each time their container starts."""
         ports = {one.name: one.port for one in self._running.extra_nodes()} if self._extras else {}
         for node, service in self._extras.items():
             if service in ports:
@@ -357,15 +345,13 @@ class ComposeTarget:
         self._extras.pop(node, None)
         self.roster.drop(node)
 
-    # --- networks ---------------------------------------------------------------------------------------------------
+    # --- networks
 
     def cut_az(self, az: str) -> None:
-        """Disconnect everything in an AZ from the networks of the others; inside it all goes on."""
         with _translated():
             self._running.cut(self._in_az(az))
 
     def join_az(self, az: str) -> None:
-        """Connect it again. What is connected already stays so."""
         with _translated():
             self._running.join(self._in_az(az))
 
@@ -375,22 +361,22 @@ class ComposeTarget:
             raise TargetError(f"there are no nodes or routers in AZ {az!r}")
         return names
 
-    # --- what lies on disk ------------------------------------------------------------------------------------------
+    # --- process ids and files
 
     def pid(self, name: str) -> int:
-        """The process id as this machine sees it. Raises NotSupported with an engine elsewhere."""
+        """Return the process id on the host. Raises NotSupported if the engine's processes are not visible."""
         with _translated():
             first = int(self._running.inspect(self._service(name), "{{.State.Pid}}"))
         if first == 0:
             raise TargetError(f"{name} is not running")
         try:
-            # The container's first process only reaps and forwards signals (`init: true`).
+            # The container's first process only reaps children and forwards signals (`init: true`).
             return psutil.Process(first).children()[0].pid
         except (psutil.Error, IndexError) as error:
             raise NotSupported("the container engine's processes are not visible from this process") from error
 
     def data_folder(self, node: str) -> Path:
-        """Where a node's files lie. Raises NotSupported where the engine keeps them out of reach."""
+        """Return a node's data directory on the host. Raises NotSupported if the engine's volumes are inaccessible."""
         with _translated():
             folder = self._running.volume_folder(node) / node
         try:
@@ -401,14 +387,12 @@ class ComposeTarget:
         raise NotSupported("cannot access the container volumes; run this as root on the container engine's host")
 
     def log_text(self, name: str) -> str:
-        """All that the process has logged."""
         if name in self._last_logs:
             return self._last_logs[name]
         with _translated():
             return self._running.log_text(self._service(name))
 
     def fault_token_path(self) -> Path:
-        """The file with the secret of the fault-injection service."""
         return self._folder / "fault-token"
 
 

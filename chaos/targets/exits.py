@@ -1,8 +1,7 @@
-"""Who ended by itself, learned from the engine's events.
+"""Detects containers that exit on their own, by following `docker events`.
 
-Owned by chaos.targets.compose. Invariant: every death is told once: to whoever asked for it, or by `take_unexpected`.
-The engine tells of a death some time after it; whoever asked for one waits for the telling, so that no one takes it for
-another.
+Each exit either matches an `expecting` block or is returned once by `take_unexpected`. The engine reports exits with a
+delay, so `expecting` waits for its events. Otherwise they would be mistaken for unexpected exits.
 """
 
 from __future__ import annotations
@@ -18,13 +17,13 @@ from deploy.project import PROJECT_LABEL, container_name
 
 EVENT_TIMEOUT_S = 20.0
 END_TIMEOUT_S = 5.0
-# The engine reports a signal's end as 128 and the signal.
+# The engine reports an exit by signal as 128 plus the signal's number.
 _SIGNAL_STATUS = 128
 _SIGNALS = range(1, 65)
 
 
 def parse(line: str) -> tuple[str, int] | None:
-    """(service, exit status; negative for a signal) of one line of `docker events`; None for one that is no death."""
+    """Parse a line of `docker events` as (container, exit status or negative signal). Return None for other events."""
     try:
         event = json.loads(line)
         attributes = event["Actor"]["Attributes"]
@@ -37,7 +36,7 @@ def parse(line: str) -> tuple[str, int] | None:
 
 
 class ExitWatcher:
-    """The ends of a project's containers, from now on."""
+    """Tracks the exits of a Compose project's containers, from the moment it is created."""
 
     def __init__(self, project: str) -> None:
         self._changed = threading.Condition()
@@ -57,7 +56,6 @@ class ExitWatcher:
                 self.record(*death)
 
     def record(self, service: str, status: int) -> None:
-        """A container has ended."""
         with self._changed:
             if self._expected[service] > 0:
                 self._expected[service] -= 1
@@ -67,7 +65,7 @@ class ExitWatcher:
 
     @contextmanager
     def expecting(self, services: Counter[str]) -> Iterator[None]:
-        """These are ended inside; on return their deaths have been told, or the time for it is over."""
+        """Treat the exits of `services` as expected. At the end of the block, wait for their events or a timeout."""
         with self._changed:
             self._expected += services
         try:
@@ -80,13 +78,12 @@ class ExitWatcher:
                     self._expected[one] = 0
 
     def take_unexpected(self) -> list[tuple[str, int]]:
-        """(service, exit status) of those that ended by themselves since the last call."""
+        """Return the (container, exit status) of each unexpected exit since the last call."""
         with self._changed:
             exits, self._unexpected = self._unexpected, []
         return exits
 
     def close(self) -> None:
-        """Listen no more."""
         self._process.terminate()
         self._process.wait(END_TIMEOUT_S)
         self._thread.join(END_TIMEOUT_S)

@@ -1,7 +1,7 @@
-"""A cluster of local processes in a folder of its own, to be hurt.
+"""A target that runs a cluster of local processes in its own directory.
 
-Made by cli.chaos.commands and the tests. Invariant: processes die with this one (testbed.harness.cluster), so a runner
-that is killed leaves nothing; which ends were asked for is known, so any other end is told.
+The processes exit with their parent (testbed.harness.cluster), so a killed runner leaves none behind. Every exit that
+the target did not cause is reported.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Result = TypeVar("Result")
 
 
 class LocalTarget:
-    """Three nodes and three routers in three AZs, as processes of this machine."""
+    """Three nodes and, by default, three routers in three AZs, as local processes."""
 
     kind = "local"
 
@@ -42,7 +42,7 @@ class LocalTarget:
         settings: Mapping[str, object] | None = None,
         secure: bool = False,
     ) -> None:
-        """Nothing runs yet. `place`: a folder, or a cluster made with `settings`, further sections of cluster.yaml."""
+        """`place` is a directory for a new cluster, or a cluster already created with the overrides in `settings`."""
         if isinstance(place, Path):
             place = LocalCluster(place, routers=routers, overrides=settings, secure=secure)
         self._cluster = place
@@ -51,10 +51,9 @@ class LocalTarget:
         self._ended: list[ProcessExit] = []
         self._roster: Roster | None = None
 
-    # --- life -------------------------------------------------------------------------------------------------------
+    # --- lifecycle
 
     def start(self) -> None:
-        """Start everything and wait until it serves."""
         try:
             self._cluster.start()
         except CommandError as error:
@@ -62,7 +61,6 @@ class LocalTarget:
         self._track([member.name for member in self.members])
 
     def wait_healthy(self, timeout_s: float) -> None:
-        """Until every process serves, every partition has a leader and no replica lags."""
         # This updates the cluster's record of its nodes, which may still list removed ones.
         self._call(self._cluster.layout)
         try:
@@ -71,7 +69,7 @@ class LocalTarget:
             raise TargetError(str(never)) from never
 
     def close(self) -> None:
-        """Kill everything and drop the data; settings and logs stay."""
+        """Kill all processes and delete their data. The settings and logs are kept."""
         if self._roster is not None:
             self._roster.close()
         self._records.clear()
@@ -83,16 +81,14 @@ class LocalTarget:
         if left:
             raise TargetError(f"processes are still running after cleanup: {left}")
 
-    # --- who is there -----------------------------------------------------------------------------------------------
+    # --- members and status
 
     @property
     def partitions(self) -> int:
-        """Data partitions."""
         return self._cluster.settings.partitions.count
 
     @property
     def members(self) -> Sequence[Member]:
-        """The current nodes and routers."""
         return self.roster.members
 
     @property
@@ -103,24 +99,19 @@ class LocalTarget:
         return self._roster
 
     def http_address(self, router: str) -> tuple[str, int]:
-        """Where clients reach a router."""
         return HOST, self._cluster.settings.router(router).http_port
 
     def grpc_address(self, node: str) -> tuple[str, int]:
-        """Where a node's gRPC services are reached."""
         return HOST, self.roster.node(node).port
 
     def status(self, timeout_s: float = PROBE_TIMEOUT_S) -> ClusterStatus:
-        """What the nodes say now."""
         return self.roster.status(self._cluster.cluster_id, timeout_s)
 
     def is_running(self, name: str) -> bool:
-        """Does the process exist?"""
         record = self._records.get(name)
         return record is not None and record.is_alive
 
     def ended(self) -> Sequence[ProcessExit]:
-        """Processes that ended by themselves."""
         self._collect_ended()
         exits, self._ended = self._ended, []
         return exits
@@ -131,44 +122,37 @@ class LocalTarget:
             del self._records[record.name]
             self._ended.append(ProcessExit(record.name, self._cluster.exit_status(record.name, record)))
 
-    # --- one process ------------------------------------------------------------------------------------------------
+    # --- process control
 
     def kill(self, names: Sequence[str]) -> None:
-        """SIGKILL all of them at the same moment."""
         self._collect_ended()
         for name in names:
             self._records.pop(name, None)
         self._call(lambda: self._cluster.supervisor.kill_some(names))
 
     def terminate(self, name: str) -> None:
-        """SIGTERM, and wait until it has ended."""
         self._collect_ended()
         self._records.pop(name, None)
         self._call(lambda: self._cluster.supervisor.stop_one(name))
 
     def start_process(self, name: str) -> None:
-        """Start it again and wait until it answers."""
         self.start_processes([name])
 
     def start_processes(self, names: Sequence[str]) -> None:
-        """Start several at once."""
-        # Before their successors take the place of those that ended.
+        # Collect exits first, because the new processes replace the records of the old ones.
         self._collect_ended()
         self._call(lambda: self._cluster.supervisor.start_some(names))
         self._track(names)
 
     def rebuild(self, node: str) -> None:
-        """Set what is left of its data aside and start it with --rebuild."""
         self._collect_ended()
         self._call(lambda: self._cluster.rebuild(node))
         self._track([node])
 
     def pause(self, name: str) -> None:
-        """SIGSTOP."""
         self._call(lambda: self._cluster.pause(name))
 
     def resume(self, name: str) -> None:
-        """SIGCONT."""
         self._call(lambda: self._cluster.resume(name))
 
     def _call(self, act: Callable[[], Result]) -> Result:
@@ -178,7 +162,7 @@ class LocalTarget:
             raise TargetError(str(error)) from error
 
     def _track(self, names: Sequence[str]) -> None:
-        """Raises TargetError when one has ended again already; the others are remembered."""
+        """Track newly started processes. Raises TargetError if any has already exited, after tracking the others."""
 
         def track(name: str) -> None:
             self._records[name] = self._cluster.record(name)
@@ -192,7 +176,7 @@ class LocalTarget:
         if failures:
             raise TargetError(f"a process exited right after it started: {'; '.join(failures)}")
 
-    # --- changing the nodes -----------------------------------------------------------------------------------------
+    # --- membership changes
 
     def add_node(self, az: str) -> str:
         """Start a new node, as `trizone node add` does."""
@@ -202,19 +186,17 @@ class LocalTarget:
         return node
 
     def remove_node(self, node: str) -> None:
-        """Ask the cluster to drain and remove a node."""
         self._call(lambda: self._cluster.remove_node(node))
 
     def discard_node(self, node: str) -> None:
-        """Kill a node if it is running, and never start it again."""
         if self.is_running(node):
             self.kill([node])
         self.roster.drop(node)
 
-    # --- the root key; these calls may come from any thread ---------------------------------------------------------
+    # --- root key (these methods may be called from any thread)
 
     def rotate_root_key(self) -> str:
-        """Generate a version of the root key and put it in use. Returns its id."""
+        """Generate and activate a new version of the root key, and return its id."""
         try:
             api = best_api(self._cluster.settings, self._cluster.cluster_id, RESPONSE_TIMEOUT_S)
             return str(api.post("root-key", {"Generate": True})["RootKeyId"])
@@ -229,19 +211,17 @@ class LocalTarget:
         finished = data_pb2.NodeEncryption(root_key_id=version)
         return [node.id for node, one in zip(nodes, statuses, strict=True) if not one or one.encryption != finished]
 
-    # --- networks ---------------------------------------------------------------------------------------------------
+    # --- networks
 
     def cut_az(self, az: str) -> None:
-        """Not possible: all processes share this machine's network."""
         raise NotSupported(f"cannot disconnect the networks of {az}: local processes share this machine's network")
 
     def join_az(self, az: str) -> None:
-        """There is nothing to connect: it can never have been cut."""
+        """Do nothing, because `cut_az` is not supported."""
 
-    # --- what lies on disk ------------------------------------------------------------------------------------------
+    # --- process ids and files
 
     def pid(self, name: str) -> int:
-        """The process id."""
         record = self._records.get(name)
         if record is None or not record.is_alive:
             raise TargetError(f"{name} is not running")
@@ -249,23 +229,20 @@ class LocalTarget:
 
     @property
     def data(self) -> Path:
-        """The cluster's data folder, as `--data` takes it."""
+        """The cluster's data directory, as passed to `--data`."""
         return self._cluster.data
 
     def data_folder(self, node: str) -> Path:
-        """Where a node's files lie."""
         return self._cluster.data / self.roster.node(node).data_folder
 
     def archive_folder(self) -> Path:
-        """Where backups lie. Raises NotSupported when that is not a folder of this run."""
+        """Return the archive directory. Raises NotSupported if the settings put the archive elsewhere."""
         if self._has_archive_url:
             raise NotSupported("faults can only affect an archive in the data directory; remove archive.url")
         return self._cluster.data / "archive"
 
     def log_text(self, name: str) -> str:
-        """All that the process has logged."""
         return self._cluster.log_text(name)
 
     def fault_token_path(self) -> Path:
-        """The file with the secret of the fault-injection service."""
         return self._cluster.data / "fault-token"

@@ -1,7 +1,7 @@
-"""A cluster of local processes for each of several regions.
+"""A target with one cluster of local processes per region.
 
-Made by cli.chaos.commands for a scenario with `regions`. Invariant: the first region is *the* cluster for every fault
-and workload that knows nothing of regions; the others are started, watched and closed with it.
+Faults and workloads that are not region-aware use the first region. The other regions are started, monitored and closed
+along with it.
 """
 
 from __future__ import annotations
@@ -19,48 +19,46 @@ from testbed.harness.regions import LocalRegions
 
 
 class RegionsTarget(LocalTarget):
-    """Three nodes and one router in each."""
+    """Three nodes and one router in each region."""
 
     def __init__(
         self, folder: Path, names: Sequence[str], *, settings: Mapping[str, object] | None = None, secure: bool = False
     ) -> None:
-        """Nothing runs yet. `settings` are further sections of each cluster.yaml."""
+        """`settings` overrides sections of every region's cluster.yaml."""
         clusters = LocalRegions(folder, names, overrides=settings, secure=secure)
         super().__init__(clusters[names[0]], settings=settings)
         self.others = {name: LocalTarget(clusters[name]) for name in names[1:]}
         self.regions = {names[0]: self, **self.others}
-        # Which region had no process from when to when (monotonic).
+        # The region and the monotonic start and end times of each outage.
         self.outages: list[tuple[str, float, float]] = []
         self._killed_s: dict[str, float] = {}
 
     def start(self) -> None:
-        """Start every region and wait until it serves."""
         super().start()
         for other in self.others.values():
             other.start()
 
     def wait_healthy(self, timeout_s: float) -> None:
-        """Until each region is whole by itself."""
         super().wait_healthy(timeout_s)
         for other in self.others.values():
             other.wait_healthy(timeout_s)
 
     def close(self) -> None:
-        """Close every region, also when one fails to."""
+        """Close every region, even if closing one of them fails."""
         with ExitStack() as stack:
             for other in self.others.values():
                 stack.callback(other.close)
             super().close()
 
     def ended(self) -> Sequence[ProcessExit]:
-        """Processes that ended by themselves; those of other regions as `us-west-1.n2`."""
+        """Return the exits in all regions. Names outside the first region have a prefix, as in `us-west-1.n2`."""
         found = list(super().ended())
         for region, other in self.others.items():
             found += [ProcessExit(f"{region}.{one.name}", one.status) for one in other.ended()]
         return found
 
     def delay_links(self, delay_ms: int) -> None:
-        """As `trizone region delay`, for each two regions. Raises TargetError."""
+        """Set the delay between every pair of regions, as `trizone region delay` does. Raises TargetError."""
         try:
             api = best_api(self._cluster.settings, self._cluster.cluster_id, RESPONSE_TIMEOUT_S)
             for first, second in combinations(self.regions, 2):
@@ -70,7 +68,7 @@ class RegionsTarget(LocalTarget):
             raise TargetError(f"cannot set the delay between regions: {error}") from error
 
     def kill_region(self, name: str) -> None:
-        """SIGKILL for all its processes. Raises TargetError."""
+        """Send SIGKILL to all processes of a region. Raises TargetError if none is running."""
         region = self.regions[name]
         running = [member.name for member in region.members if region.is_running(member.name)]
         if not running:
@@ -79,7 +77,7 @@ class RegionsTarget(LocalTarget):
         self._killed_s[name] = time.monotonic()
 
     def start_region(self, name: str) -> None:
-        """Start those of its processes that do not run. Raises TargetError."""
+        """Start the stopped processes of a region, and record the outage. Raises TargetError."""
         if name in self._killed_s:
             self.outages.append((name, self._killed_s.pop(name), time.monotonic()))
         region = self.regions[name]
@@ -87,14 +85,14 @@ class RegionsTarget(LocalTarget):
 
 
 def regions_of(target: Target) -> RegionsTarget:
-    """The same target. Raises NotSupported when it is one region."""
+    """Return `target` as a RegionsTarget. Raises NotSupported if it has only one region."""
     if not isinstance(target, RegionsTarget):
         raise NotSupported("this fault or workload requires a cluster with several regions")
     return target
 
 
 def logs_of(target: Target) -> dict[str, str]:
-    """What each process has logged, also those of other regions."""
+    """Return the log of every current and former process, in all regions."""
     logs = {member.name: target.log_text(member.name) for member in (*target.members, *target.roster.former)}
     if isinstance(target, RegionsTarget):
         for region, other in target.others.items():

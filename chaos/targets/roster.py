@@ -1,7 +1,7 @@
 """The nodes and routers of a cluster under test, which change when a scenario adds, removes or loses a node.
 
-Owned by a target. Invariants: only the main thread changes the nodes, and any thread may read them. A node that has
-left is never queried again, but its AZ and address stay known for logs and reports.
+Only the main thread changes the nodes, but any thread may read them. A node that has left is never queried again, but
+its AZ and address are kept for logs and reports.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Roster:
 
     def __init__(self, settings: ClusterSettings) -> None:
         """`settings` has the founding nodes and the routers, with the addresses at which this process reaches them."""
-        # Its nodes include those that have left.
+        # The nodes in these settings include those that have left.
         self._settings = settings
         self.access = access_of(settings)
         self.nodes: tuple[NodeSettings, ...] = tuple(settings.nodes)
@@ -41,7 +41,7 @@ class Roster:
         # Updated by `status`.
         self.layout = pb.Catalog()
         self._lock = threading.Lock()
-        # Each thread has its own probe, for the nodes that were members when it last asked.
+        # Each thread has its own probe, for the nodes that were members at the time of its last query.
         self._probes: dict[int, tuple[tuple[NodeSettings, ...], NodeProbe]] = {}
 
     @property
@@ -76,7 +76,7 @@ class Roster:
         self.nodes = tuple(node for node in self.nodes if node.id != name)
 
     def status(self, cluster_id: str, timeout_s: float) -> ClusterStatus:
-        """Query the current nodes. The partitions still show a replica that a lost node held, as down."""
+        """Query the current nodes. A replica on a lost node still appears in its partition, marked as down."""
         nodes = self.nodes
         answers = self._probe(nodes, cluster_id).query(timeout_s)
         layouts = [answer.status.layout for answer in answers if answer.status is not None]

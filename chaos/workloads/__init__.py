@@ -1,1 +1,1 @@
-"""Loads whose results can be judged."""
+"""Client workloads whose results can be checked."""

@@ -1,8 +1,8 @@
-"""After everything: does every replica hold the same? Read at eventual consistency through each router.
+"""The final check that all replicas hold the same items.
 
-Called by chaos.load when no fault is active, no client writes and no replica lags. A router reads from the replica
-nearest to it, so every node with a router in its AZ is compared. Invariant: when one of these was not, nothing is
-decided.
+It runs when no fault is active, no client writes and no replica lags. A router serves eventually consistent reads from
+its nearest replica, so reading through every router covers each node with a router in its AZ. If one of those nodes
+served no read, the check is undecided.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from runtime.plurals import counted
 
 
 async def replicas_agree(session: Session, nodes: Mapping[str, str]) -> Verdict:
-    """Every key that any client touched, read strongly and from the replica nearest to each router; `nodes` by AZ."""
+    """Compare a strong read of each used key with an eventual read through every router. `nodes` maps names to AZs."""
     wrong: list[str] = []
     seen: set[str] = set()
     keys = session.keys()
@@ -37,7 +37,7 @@ async def replicas_agree(session: Session, nodes: Mapping[str, str]) -> Verdict:
 def agreement(
     wrong: list[str], items: int, seen: Collection[str], nodes: Mapping[str, str], zones: set[str]
 ) -> Verdict:
-    """The verdict: `seen` answered, `nodes` (name -> AZ) are there, `zones` have a router."""
+    """Build the verdict. `seen` served reads, `nodes` maps node names to AZs, and `zones` are the AZs with a router."""
     compared = sorted(name for name in seen if name)
     detail = f"{counted(items, 'item')} compared on {', '.join(compared) or 'no node'}"
     unreached = sorted(name for name, az in nodes.items() if name not in seen and az not in zones)

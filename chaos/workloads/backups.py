@@ -1,7 +1,7 @@
-"""Backups and point-in-time restores of the table while money moves between its accounts (chaos.workloads.transfers).
+"""Takes backups and point-in-time restores of the table while bank transfers run (chaos.workloads.transfers).
 
-Invariants: every backup that was begun becomes AVAILABLE, and every restore ACTIVE; each bank in a restored table has
-its total, every transfer that was acknowledged before its moment, and none that was sent after it.
+Every backup must become AVAILABLE, and every restored table ACTIVE. Each restored bank must have the correct total. It
+must contain every transfer that was acknowledged before the restore point, and none that was sent after it.
 """
 
 from __future__ import annotations
@@ -26,35 +26,35 @@ from testbed.histories.records import Outcome
 
 POLL_S = 0.25
 SETUP_S_MAX = 40.0
-# Behind the load; less than chaos.load gives to all checks.
+# How long to wait for restores after the load has stopped. It must be less than chaos.load.CHECK_TIMEOUT_S.
 FINISH_S_MAX = 90.0
 IN_FLIGHT_MAX = 16
-# A time to restore to has whole milliseconds: this lies between it and what is known to be before and behind it.
+# Restore times are rounded to milliseconds, so keep them this far from the transfer counts taken before and after.
 MARGIN_S = 0.005
 
 
 class _UnexpectedError(Exception):
-    """An error that no fault explains."""
+    """An error response that no fault can explain."""
 
 
 class Backups:
-    """A client that begins a backup and a point-in-time restore in turn, whatever became of those before."""
+    """A client that alternately starts a backup and a point-in-time restore, without waiting for earlier ones."""
 
     def __init__(self, session: Session, transfers: Transfers, *, every_ms: float) -> None:
         self._session = session
         self.transfers = transfers
-        # Is told the items of each point-in-time restore.
+        # Called with the items of each point-in-time restore.
         self.on_restored: Callable[[Restored], None] = lambda _restored: None
         self._every_s = every_ms / 1000
         self._turns = itertools.count()
         self._tasks: list[asyncio.Task[None]] = []
-        # By the name of the table to come.
+        # What each unfinished restore is waiting for, by the name of its target table.
         self._waits_for: dict[str, str] = {}
         self._problems: list[str] = []
         self._counts: Counter[str] = Counter()
 
     async def setup(self) -> None:
-        """Switch point-in-time recovery on."""
+        """Enable point-in-time recovery."""
         wanted = {"PointInTimeRecoveryEnabled": True}
         try:
             async with asyncio.timeout(SETUP_S_MAX):
@@ -64,11 +64,11 @@ class Backups:
             raise WorkloadError(f"cannot enable point-in-time recovery during setup: {error!r}") from error
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """The one. What it has begun goes on behind the load, until `check`."""
+        """Return the only client. Its restores may outlast the load, and `check` waits for them."""
         return [self._run()]
 
     async def check(self) -> list[Verdict]:
-        """Wait for what is under way."""
+        """Wait for the unfinished restores, and report the problems of all restores."""
         under_load = self._counts.total()
         await asyncio.wait(self._tasks, timeout=FINISH_S_MAX)
         problems = self._problems + [f"{name} is still waiting for {what}" for name, what in self._waits_for.items()]
@@ -111,7 +111,7 @@ class Backups:
         del self._waits_for[name]
 
     async def _from_backup(self, name: str) -> tuple[float | None, Mapping[str, int]]:
-        """Begin the restore. Returns its point in time if known, and the most transfers that each account may have."""
+        """Back up the table and start a restore. Return None and an upper bound on each account's transfers."""
         self._waits_for[name] = "its backup to become AVAILABLE"
         details = (await self._send("CreateBackup", TableName=TABLE, BackupName=name))["BackupDetails"]
         arn = details["BackupArn"]
@@ -123,7 +123,7 @@ class Backups:
         return None, most
 
     async def _from_instant(self, name: str) -> tuple[float | None, Mapping[str, int]]:
-        """As `_from_backup`."""
+        """Start a restore to the current time. Return that time and an upper bound on each account's transfers."""
         self._waits_for[name] = "its point in time to become restorable"
         await asyncio.sleep(MARGIN_S)
         time_s = round(time.time(), 3)
@@ -149,7 +149,7 @@ class Backups:
         return [item async for page in pages for item in page["Items"]]
 
     async def _send(self, operation: str, if_done: tuple[str, ...] = (), /, **request: object) -> Json:
-        """Through the routers in turn until one answers. `if_done`: errors of a repeat whose first attempt worked."""
+        """Retry on successive routers until one succeeds. On a retry, the errors in `if_done` also mean success."""
         is_retry = False
         while True:
             reply = await self._session.send(operation, request, client=next(self._turns))
@@ -169,7 +169,7 @@ def _accounts(items: Sequence[Json]) -> dict[str, tuple[int, int]]:
 def bank_problems(
     bank: Sequence[str], accounts: Mapping[str, tuple[int, int]], least: Mapping[str, int], most: Mapping[str, int]
 ) -> list[str]:
-    """What is wrong with a restored bank. By key: balance and transfers, and the bounds of the latter. Pure."""
+    """Check a restored bank. `accounts` has (balance, transfers) by key, and `least` and `most` bound the transfers."""
     if missing := [key for key in bank if key not in accounts]:
         return [f"{key} is missing" for key in missing]
     problems = [

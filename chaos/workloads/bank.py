@@ -1,7 +1,7 @@
-"""A bank in one item: transfers between its attributes, whose total never changes for any reader.
+"""A bank in a single item: clients transfer money between its attributes, and every read must show the same total.
 
-Eventual readers may see an old state, but never half a transfer. Every state read is judged by
-testbed.histories.totals.
+An eventually consistent read may be stale, but must never show half a transfer. testbed.histories.totals checks the
+reads.
 """
 
 from __future__ import annotations
@@ -24,14 +24,13 @@ AMOUNT_MAX = 20
 
 
 class Bank(RandomClients):
-    """Clients that move money and count it."""
+    """Clients that transfer money and read the balances."""
 
     def __init__(self, session: Session, *, seed: int, clients: int, think_ms: float) -> None:
         super().__init__(session, seed, "bank", clients, think_ms)
         self._keys = session.choose_keys("bank", 1)
 
     async def setup(self) -> None:
-        """Every account begins with the same balance."""
         for key in self._keys:
             self._session.log.totals[key] = TOTAL
             await put_with_retries(self._session, key, {f"a{n}": {"N": str(OPENING_BALANCE)} for n in range(ACCOUNTS)})
@@ -77,7 +76,7 @@ class Bank(RandomClients):
         }
 
     async def check(self) -> list[Verdict]:
-        """The last state of every bank joins the history, which is judged as a whole."""
+        """Add a final read of every bank to the history, which chaos.verdicts checks."""
         for key in self._keys:
             item = await final_item(self._session, key)
             moment = self._session.now_s()
@@ -88,7 +87,7 @@ class Bank(RandomClients):
 
 
 def observed(item: Mapping[str, Any] | None) -> str | None:
-    """One state of a bank as testbed.histories.totals reads it; None when the bank is gone."""
+    """Encode a bank's balances for testbed.histories.totals. Return None if the item is missing."""
     if not item:
         return None
     return totals_text({name: int(value["N"]) for name, value in item.items() if name != "pk"})

@@ -1,7 +1,7 @@
-"""What a workload is: setup, clients that run until the load ends, and a check afterwards.
+"""The workload interface, modelled on FoundationDB's: setup, clients that run until stopped, and a final check.
 
-Source of the shape: FoundationDB's workloads. Made by chaos.load from the scenario. Invariants: randomness is an
-argument; a client never judges by itself what another one saw: verdicts are made from the whole history.
+Workloads derive their randomness from the seed. A client never checks what another client saw, because verdicts are
+computed from the whole history.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from chaos.clients.log import CallOutcome
 from chaos.clients.session import CallResult, Session
 from chaos.result import Verdict
 
-# After a refusal or an unknown outcome: clients that all try again at once would only measure themselves.
+# The pause after a refusal or an unknown outcome. With immediate retries, the clients would measure their own load.
 BACKOFF_S = 0.02
 FINAL_READ_ATTEMPTS = 50
 FINAL_READ_PAUSE_S = 0.1
@@ -26,13 +26,13 @@ VIOLATIONS_SHOWN = 10
 
 class Workload(Protocol):
     async def setup(self) -> None:
-        """Write what must be there before the first client runs."""
+        """Create the items and settings that the clients need."""
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """The clients; each ends soon after the session stops."""
+        """Return the client coroutines. Each must return soon after the session stops."""
 
     async def check(self) -> list[Verdict]:
-        """After the load, when the cluster is whole again: what this workload promises."""
+        """Check the workload's guarantees, after the load has stopped and the cluster is healthy again."""
 
 
 class RandomClients(ABC):
@@ -51,11 +51,10 @@ class RandomClients(ABC):
 
 
 class WorkloadError(Exception):
-    """A key could not be read although no fault is active any more."""
+    """A workload's setup or final check could not complete, although no fault was active."""
 
 
 def key_of(text: str) -> Mapping[str, Any]:
-    """A key as DynamoDB writes it."""
     return {"pk": {"S": text}}
 
 
@@ -68,13 +67,13 @@ async def read(
 
 
 async def put(session: Session, key: str, attributes: Mapping[str, Any], *, client: int, **more: Any) -> CallResult:
-    """One PutItem; `more` as Session.call takes it."""
+    """Send one PutItem request. `more` is passed to Session.call."""
     request = {"Item": {**key_of(key), **attributes}}
     return await session.call("PutItem", key, request, kind="write", client=client, **more)
 
 
 async def put_with_retries(session: Session, key: str, attributes: Mapping[str, Any]) -> None:
-    """Write an item before the load begins. Raises Unreadable when it does not work."""
+    """Write an item during setup. Raises WorkloadError if every attempt fails."""
     for attempt in range(FINAL_READ_ATTEMPTS):
         if (await put(session, key, attributes, client=attempt)).ok:
             return
@@ -83,7 +82,7 @@ async def put_with_retries(session: Session, key: str, attributes: Mapping[str, 
 
 
 async def final_item(session: Session, key: str) -> Mapping[str, Any] | None:
-    """What a strong read says after everything. Raises Unreadable."""
+    """Read an item with strong consistency after the load. Raises WorkloadError if every attempt fails."""
     for attempt in range(FINAL_READ_ATTEMPTS):
         result = await read(session, key, client=attempt)
         if result.outcome is CallOutcome.OK:
@@ -93,7 +92,7 @@ async def final_item(session: Session, key: str) -> Mapping[str, Any] | None:
 
 
 async def until(is_done: Callable[[], Awaitable[bool]], otherwise: str) -> None:
-    """Ask again and again, for half a minute or more. Raises Unreadable."""
+    """Poll `is_done` for at least 30 seconds. Raises WorkloadError with the message `otherwise` on timeout."""
     for _ in range(UNTIL_ATTEMPTS):
         if await is_done():
             return
@@ -102,12 +101,12 @@ async def until(is_done: Callable[[], Awaitable[bool]], otherwise: str) -> None:
 
 
 def randoms(seed: int, name: str, count: int) -> list[random.Random]:
-    """One source of randomness for each client."""
+    """Return an independent, seeded random generator for each of `count` clients."""
     return [random.Random(f"{seed}/{name}/{number}") for number in range(count)]
 
 
 def verdict(name: str, violations: list[str], detail: str) -> Verdict:
-    """A verdict that holds when there are no violations; the first few are kept."""
+    """Build a verdict that holds if there are no violations. Only the first few violations are kept."""
     more = len(violations) - VIOLATIONS_SHOWN
     shown = violations[:VIOLATIONS_SHOWN] + ([f"and {more} more"] if more > 0 else [])
     return Verdict(name=name, held=not violations, detail=detail, violations=tuple(shown))

@@ -1,6 +1,6 @@
-"""Counters: unconditional increments whose sums are returned. Not idempotent, so a write applied twice shows.
+"""Counters with unconditional increments. An increment is not idempotent, so one that is applied twice is detected.
 
-The history of each key is judged for linearizability (a sum may come once only) and for its bounds
+Each key's history is checked for linearizability (no sum may be returned twice) and for its bounds
 (testbed.histories.totals).
 """
 
@@ -16,14 +16,12 @@ from testbed.histories.records import Action, Call
 
 
 class Counters(RandomClients):
-    """Clients that add one."""
-
     def __init__(self, session: Session, *, seed: int, clients: int, think_ms: float) -> None:
         super().__init__(session, seed, "counters", clients, think_ms)
         self.keys = session.choose_keys("counter", 1)
 
     async def setup(self) -> None:
-        """Keys begin without a value, which counts as 0."""
+        """Do nothing, because a missing item counts as 0."""
 
     async def _run(self, number: int, rng: random.Random) -> None:
         session = self._session
@@ -48,7 +46,7 @@ class Counters(RandomClients):
             )
 
     async def check(self) -> list[Verdict]:
-        """The last read of every counter joins the history, which is judged as a whole."""
+        """Add a final read of every counter to the history, which chaos.verdicts checks."""
         for key in self.keys:
             item = await final_item(self._session, key)
             moment = self._session.now_s()

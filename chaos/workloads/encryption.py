@@ -21,12 +21,12 @@ from runtime.plurals import counted
 from testbed.histories.records import Outcome
 
 POLL_S = 0.25
-# After the load has ended; less than chaos.load allows for all checks.
+# How long to wait for changes after the load has stopped. It must be less than chaos.load.CHECK_TIMEOUT_S.
 FINISH_S_MAX = 60.0
 
 
 class _UnexpectedError(Exception):
-    """An error that no fault explains."""
+    """An error response that no fault can explain."""
 
 
 class Encryption:
@@ -42,13 +42,13 @@ class Encryption:
         self._done: Counter[str] = Counter()
 
     async def setup(self) -> None:
-        """The table starts as the cluster's settings have it."""
+        """Do nothing. The cluster's settings determine whether the table starts out encrypted."""
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
         return [self._start()]
 
     async def _start(self) -> None:
-        """A change may outlast the load, so `check` waits for it."""
+        """Run the changes in a separate task, because one may outlast the load. `check` waits for it."""
         self._task = asyncio.create_task(self._run())
 
     async def _run(self) -> None:

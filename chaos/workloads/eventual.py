@@ -1,7 +1,7 @@
-"""Readers at eventual consistency in every AZ: how stale, how often going back, and who served.
+"""Eventually consistent readers in every AZ, which measure staleness and record which node served each read.
 
-Each reads the registers' keys through the router of its own AZ, one request at a time a reader. What it saw joins the
-history as calls that are not strong; histories judges them as sessions.
+Each reader reads the registers through its own AZ's router, one request at a time. The reads are added to the history,
+where testbed.histories.sessions checks them.
 """
 
 from __future__ import annotations
@@ -17,21 +17,21 @@ from testbed.histories.records import Action, Call
 
 
 class EventualReaders(RandomClients):
-    """Readers bound to an AZ's router as long as that one accepts connections."""
+    """Readers that each use one router, for as long as it accepts connections."""
 
     def __init__(
         self, session: Session, keys: Sequence[str], zones: dict[str, str], *, seed: int, each: int, think_ms: float
     ) -> None:
-        """`zones`: AZ of each node; `each`: readers a router."""
+        """`zones` maps node names to AZs, and `each` is the number of readers per router."""
         super().__init__(session, seed, "eventual", each * len(session.pools), think_ms)
         self._keys = keys
         self._zones = zones
 
     async def setup(self) -> None:
-        """Reads what others write."""
+        """Do nothing, because the `registers` workload writes the items."""
 
     async def check(self) -> list[Verdict]:
-        """Judged as sessions, from the history."""
+        """Return no verdicts, because chaos.verdicts checks the reads as part of the history."""
         return []
 
     async def _run(self, number: int, rng: random.Random) -> None:

@@ -1,8 +1,7 @@
-"""The features of testbed.histories.features on the clients' table: a stream, indexes, a function, time to live,
-restores.
+"""Runs testbed.histories.features on the test table: a stream, indexes, a function, time to live and restores.
 
-Runs beside the workloads `regions`, `transfers` and `backups`, which add the replicas, the transactions and the
-restores to the same table. Its requests are not in the charts.
+The workloads `regions`, `transfers` and `backups` run concurrently, and add replicas, transactions and restores to the
+same table. This workload's requests do not appear in the charts.
 """
 
 from __future__ import annotations
@@ -41,8 +40,6 @@ CATCH_UP_TIMEOUT_S = 45.0
 
 
 class Everything:
-    """Clients and checks of all features."""
-
     def __init__(
         self, sessions: Sequence[Session], backups: Backups, data: Path, *, seed: int, think_ms: float
     ) -> None:
@@ -72,7 +69,7 @@ class Everything:
         return await session.send(operation, request, client=next(self._turns))
 
     async def setup(self) -> None:
-        """Enable the features. The replicas are there by now."""
+        """Enable the features. The `regions` workload has already created the replicas."""
         try:
             await self._features.enable()
         except GaveUp as error:
@@ -97,7 +94,7 @@ class Everything:
 
 
 def verdict_of(finding: FeatureFinding) -> Verdict:
-    """Undecided if the run gave the check nothing to look at."""
+    """Convert a finding to a verdict, which is undecided if there was nothing to check."""
     found = verdict(finding.name, finding.problems, counted(finding.checked, finding.unit))
     return found if finding.checked or finding.problems else replace(found, held=False, decided=False)
 

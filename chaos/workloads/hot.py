@@ -18,7 +18,7 @@ KEYS = 32
 
 
 class HotPartition:
-    """One open loop of PutItem requests, which take the keys in turn."""
+    """An open loop of PutItem requests that cycles through the keys."""
 
     def __init__(self, session: Session, *, partition: int, writes: float, item_bytes: int) -> None:
         self._session = session
@@ -38,5 +38,5 @@ class HotPartition:
         await self._session.call("PutItem", key, request, kind=HOT, client=number, due_s=due_s)
 
     async def check(self) -> list[Verdict]:
-        """The scenario's expectations judge the throttling, and other workloads check the items."""
+        """Return no verdicts. The scenario's expectations cover the throttling, and other checks cover the items."""
         return []

@@ -1,7 +1,7 @@
-"""Open-loop probes: requests at a fixed rate whatever became of those before, to keys in every partition.
+"""Open-loop probes, which measure each partition's gaps by sending requests at a fixed rate.
 
-From them comes the time without a success of each partition. Invariant: no coordinated omission: a request that hangs
-delays no later one, and a request that could not be sent in time counts from when it was due.
+They avoid coordinated omission: a hanging request delays no later one, and a request that is sent late is timed from
+when it was due.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from chaos.clients.session import Session
 from chaos.result import Verdict
 from chaos.workloads.base import put, put_with_retries, read
 
-# Requests of one stream that may be under way: what is due within the longest answer of a router. More would only make
-# the clients too slow to see anything: on a busy machine an open loop without this limit never recovers.
+# Each open loop may have this many seconds' worth of requests in flight, which covers a router's slowest response.
+# Without a limit, the clients would fall ever further behind on a busy machine.
 IN_FLIGHT_S = 4.0
 IN_FLIGHT_MIN = 10
 
@@ -26,7 +26,7 @@ Send = Callable[[str, int, float], Coroutine[Any, Any, None]]
 
 
 class Probes:
-    """Writes, strong reads and eventual reads of every partition, each kind at `rate` a second and key."""
+    """Writes, strong reads and eventual reads on every partition. Rates are in requests per second and key."""
 
     def __init__(self, session: Session, *, writes: float, reads: float, eventual: float, keys_each: int = 1) -> None:
         self._session = session
@@ -34,12 +34,11 @@ class Probes:
         self.keys = session.choose_keys("probe", keys_each)
 
     async def setup(self) -> None:
-        """Readers must find something."""
         for key in self.keys:
             await put_with_retries(self._session, key, {"v": {"N": "0"}})
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """One stream for each kind and key. They take turns instead of sending in bursts."""
+        """Return one open loop per kind and key. Their start times are staggered to avoid bursts."""
         return [
             open_loop(
                 self._session,
@@ -56,11 +55,11 @@ class Probes:
         ]
 
     async def check(self) -> list[Verdict]:
-        """Probes measure; registers and the others judge."""
+        """Return no verdicts, because probes only measure availability."""
         return []
 
     async def _send_probe(self, kind: str, key: str, number: int, due_s: float) -> None:
-        # Each request takes the next router: what one of them cannot do must not look like the partition's state.
+        # Rotate through the routers, so that one router's failure does not look like an outage of the partition.
         if kind == "write":
             await put(self._session, key, {"v": {"N": str(number)}}, client=number, due_s=due_s, is_probe=True)
         else:
@@ -77,7 +76,7 @@ async def open_loop(
     number: int = 0,
     delay_s: float = 0,
 ) -> None:
-    """Start one request in each interval until the load ends. Their numbers count up from `number`."""
+    """Start one request per interval until the load stops. Requests are numbered from `number` + 1."""
     in_flight: set[asyncio.Task[None]] = set()
     due_s = session.now_s() + delay_s
     while not session.stopping.is_set():

@@ -12,7 +12,7 @@ FAILURE_PROBABILITY = 0.05
 
 
 def handler(event: dict[str, Any], _context: object) -> None:
-    """Append the event's records to a file beside this one, or fail so that the trigger has to retry."""
+    """Append the event's records to a file in this directory, or fail at random so that the trigger must retry."""
     if random.SystemRandom().random() < FAILURE_PROBABILITY:
         raise RuntimeError("intentional random failure, to test retries")
     # One write, because several processes append. It starts a new line, in case the last writer was killed halfway.

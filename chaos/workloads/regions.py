@@ -1,7 +1,7 @@
-"""The clients' table as a global one: every region puts and deletes the same items, and watches the others' beats.
+"""Makes the test table global. Every region puts and deletes the same items, and reads the others' heartbeats.
 
-Judged by testbed.histories.regions and chaos.region_lag. Invariant: an item is written for a few seconds and then never
-again, so that no later write covers what a region brings back from before its loss.
+testbed.histories.regions and chaos.region_lag check the results. Each item is written for only a few seconds, so that
+no later write hides a stale value that a region brings back after an outage.
 """
 
 from __future__ import annotations
@@ -30,14 +30,12 @@ NEW_KEYS_PER_S = 10
 KEYS_IN_USE = 30
 DELETE_SHARE = 0.4
 BEAT_S = 0.1
-POLL_S = 0.23  # No multiple of BEAT_S: looks would all fall on the same moment between two beats.
+POLL_S = 0.23  # not a multiple of BEAT_S, so that reads fall at varying points between heartbeats
 
 
 class Regions:
-    """Writers, beats and watchers in each region."""
-
     def __init__(self, sessions: Sequence[Session], target: RegionsTarget, spec: RegionsSpec, seed: int) -> None:
-        """The table is in the region of the first session."""
+        """The table must already exist in the region of the first session."""
         self._sessions = sessions
         self._target = target
         self._spec = spec
@@ -47,7 +45,7 @@ class Regions:
         self._final: dict[str, dict[str, Json]] = {}
 
     async def setup(self) -> None:
-        """Add the replicas, and put the regions as far apart as the scenario says."""
+        """Create the replicas, and set the scenario's delay between regions."""
         for session in self._sessions[1:]:
             await until(partial(self._join, session), f"the replica in {session.region} did not become active")
         if self._spec.delay_ms:
@@ -112,11 +110,11 @@ class Regions:
             await session.pause(POLL_S)
 
     async def check(self) -> list[Verdict]:
-        """Whole tables are compared, with the items of other workloads too."""
+        """Compare the whole table across regions, including other workloads' items, and check the write history."""
         try:
             await until(self._are_equal, "cannot read from a region after all faults were healed")
         except WorkloadError:
-            # That they differ is a verdict.
+            # Differences between regions become a failed verdict. Only an unreadable region aborts the run.
             if len(self._final) < len(self._sessions):
                 raise
         first = self._sessions[0]
@@ -144,7 +142,7 @@ class Regions:
 
 
 def differences(tables: dict[str, dict[str, Json]]) -> list[str]:
-    """A text for each key whose item is not the same in all regions."""
+    """Describe each key whose item differs between regions."""
     first, *others = tables.values()
     return [
         f"{key}: " + ", ".join(f"{region} has {items.get(key, 'nothing')}" for region, items in tables.items())

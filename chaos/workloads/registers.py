@@ -1,6 +1,6 @@
-"""Registers with compare-and-set: few keys, several clients on each, every value written once.
+"""Compare-and-set registers. Several clients share a few keys, and every written value is unique.
 
-The history of each key is judged for linearizability (testbed.histories.linearizability) by chaos.verdicts.
+chaos.verdicts checks each key's history for linearizability (testbed.histories.linearizability).
 """
 
 from __future__ import annotations
@@ -15,26 +15,26 @@ from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, RandomClients, final_item, key_of, read
 from testbed.histories.records import Action, Call
 
-# Share of each operation; the rest are strong reads.
+# The fraction of requests of each type. The rest are strongly consistent reads.
 PUT_SHARE = 0.25
 SWAP_SHARE = 0.25
 DELETE_SHARE = 0.05
 
 
 class Registers(RandomClients):
-    """Clients that read, put, swap and delete at random."""
+    """Clients that randomly read, put, compare-and-set and delete."""
 
     def __init__(self, session: Session, *, seed: int, keys_each: int, clients: int, think_ms: float) -> None:
         super().__init__(session, seed, "registers", clients, think_ms)
         self.keys = session.choose_keys("register", keys_each)
-        # The value a client last heard of, by key: makes swaps succeed often, whoever wrote it.
+        # The last value that any client saw for each key. Expecting it makes compare-and-set succeed often.
         self._known: dict[str, str | None] = dict.fromkeys(self.keys)
 
     async def setup(self) -> None:
-        """Keys begin without a value."""
+        """Do nothing, because registers start out empty."""
 
     async def check(self) -> list[Verdict]:
-        """A last read of every key joins the history."""
+        """Add a final read of every key to the history, which chaos.verdicts checks."""
         for key in self.keys:
             item = await final_item(self._session, key)
             moment = self._session.now_s()
@@ -88,7 +88,7 @@ class Registers(RandomClients):
         return await session.call("UpdateItem", key, request, kind="write", client=client)
 
     def _settle(self, call: Call, result: CallResult) -> None:
-        """Put what the client was told into the history."""
+        """Add the call to the history with its result, unless it definitely had no effect and observed nothing."""
         if result.outcome is CallOutcome.FAILED:
             return
         if result.outcome is CallOutcome.OK:

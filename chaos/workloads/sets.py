@@ -1,6 +1,6 @@
-"""Sets that only grow: every element is added once, by one client, and must be there at the end.
+"""Grow-only sets. Every element is added once, and must be present at the end if it was acknowledged.
 
-A lost acknowledged write is seen whatever was read in between. The history is judged by testbed.histories.sets.
+This detects any lost write, even if no read observed it. testbed.histories.sets checks the history.
 """
 
 from __future__ import annotations
@@ -13,21 +13,21 @@ from chaos.result import Verdict
 from chaos.workloads.base import BACKOFF_S, RandomClients, final_item, key_of
 from testbed.histories.records import Action, Call, list_text
 
-# Then a new item is begun: an item may hold 400 KB, and every addition writes the whole item again.
+# A new item is started after this many, because items are limited to 400 KB and each addition rewrites the item.
 ELEMENTS_PER_ITEM = 300
 
 
 class Sets(RandomClients):
-    """Clients that add elements of their own."""
+    """Clients that each add their own unique elements."""
 
     def __init__(self, session: Session, *, seed: int, clients: int, think_ms: float) -> None:
         super().__init__(session, seed, "sets", clients, think_ms)
         self._keys = session.choose_keys("set", clients)
-        # Keys to which something was, or may have been, added.
+        # The keys to which an element was, or may have been, added.
         self._used: set[str] = set()
 
     async def setup(self) -> None:
-        """Items begin with their first element."""
+        """Do nothing, because the first addition creates each item."""
 
     async def _run(self, number: int, rng: random.Random) -> None:
         session = self._session
@@ -57,7 +57,7 @@ class Sets(RandomClients):
             )
 
     async def check(self) -> list[Verdict]:
-        """The last read of every set joins the history, which is judged as a whole."""
+        """Add a final read of every set to the history, which chaos.verdicts checks."""
         for key in sorted(self._used):
             item = await final_item(self._session, key)
             found = item.get("elements", {}).get("SS", ()) if item else ()

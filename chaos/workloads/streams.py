@@ -1,7 +1,8 @@
-"""A stream of both images on the clients' table, writes of every kind, and a consumer that reads through the faults.
+"""Enables a stream with old and new images, sends every kind of write, and consumes the stream during the faults.
 
-The chain of images is judged for every item, also those of other workloads; the items of this one are also compared
-with what its clients were told and with the table (testbed.histories.streams). Its requests are not in the charts.
+Every item's records must form a chain of images, including the items of other workloads. This workload's own records
+are also compared with its clients' responses and with the table (testbed.histories.streams). Its requests do not appear
+in the charts.
 """
 
 from __future__ import annotations
@@ -29,8 +30,6 @@ LIMITS = (5, 100, 1000)
 
 
 class Streams:
-    """Clients that write, and one that reads the stream."""
-
     def __init__(self, session: Session, *, seed: int, clients: int, think_ms: float) -> None:
         self._session = session
         self._keys = session.choose_keys("streamed", KEYS_EACH)
@@ -40,15 +39,14 @@ class Streams:
         self._draw, *self._randoms = randoms(seed, "streams", clients + 1)
         self._think_s = think_ms / 1000
         self._turns = itertools.count()
-        # Of the stream, once it has a name.
+        # `setup` fills in the stream's ARN.
         self._consumer = StreamConsumer("", self._send, asyncio.gather, self._draw)
 
     async def _send(self, operation: str, request: Json) -> Reply:
-        # Routers take turns, and with them the replicas that a shard is read from.
+        # Rotate through the routers, so that a shard is read from different replicas.
         return await self._session.send(operation, request, client=next(self._turns))
 
     async def setup(self) -> None:
-        """Enable the stream."""
         await until(self._enable, "cannot enable the stream during setup")
         self._session.log.stream_records = self._consumer.records
 
@@ -63,7 +61,6 @@ class Streams:
         return self._consumer.status == "ENABLED"
 
     def clients(self) -> list[Coroutine[Any, Any, None]]:
-        """The writers and the consumer."""
         return [*map(self._write, self._randoms), self._consume()]
 
     async def _write(self, rng: random.Random) -> None:
@@ -77,7 +74,7 @@ class Streams:
             await self._session.pause(POLL_S)
 
     async def check(self) -> list[Verdict]:
-        """Disable the stream, so that its shards have an end; read up to there, and all once more."""
+        """Disable the stream to close its shards, read it to the end, read it again from the start, and check it."""
         live, writes = self._consumer, self._writer.writes
         under_load = len(live.records)
         await until(self._disable, "cannot disable the stream after all faults were healed")

@@ -1,8 +1,8 @@
-"""Banks whose accounts lie in all partitions: money moves between two of them in one transaction.
+"""Banks with an account in every partition. Each transfer between two accounts is one transaction.
 
-TransactGetItems of a whole bank must always show its total: every one is judged by testbed.histories.totals. A transfer
-has a token. When nobody knows what became of it, it is sent again under this token through the next router, until that
-says that it has happened: each account counts its transfers, so that one which happened twice, or never, is found.
+TransactGetItems on a whole bank must always show the same total (testbed.histories.totals). A transfer with an unknown
+outcome is retried on the next router with the same token. Each account counts its transfers, which reveals any that
+were lost or applied twice.
 """
 
 from __future__ import annotations
@@ -33,24 +33,24 @@ from testbed.histories.records import Action, Call, totals_text
 OPENING_BALANCE = 100
 AMOUNT_MAX = 20
 READ_SHARE = 0.3
-# A router or a node that is away comes back, or another takes over, long before.
+# How long to retry a transfer. A failed router or node is back or replaced well within this time.
 RETRY_TIMEOUT_S = 12.0
 
 
 @dataclass(slots=True)
 class Ledger:
-    """What clients know of one account."""
+    """The state of one account according to the clients' responses."""
 
     transfers: int = 0
     balance: int = OPENING_BALANCE
-    # Transfers of which nobody could say whether they had happened.
+    # Transfers whose outcome was still unknown after all retries.
     unknown: int = 0
     in_flight: int = 0
 
 
 @dataclass(slots=True)
 class Transfer:
-    """One, from its first request to the last."""
+    """One transfer, across all of its attempts."""
 
     source: str
     destination: str
@@ -70,21 +70,20 @@ class Transfer:
 
 
 class Transfers(RandomClients):
-    """Clients that move money and look at whole banks."""
+    """Clients that transfer money and read whole banks."""
 
     def __init__(self, session: Session, *, seed: int, banks: int, clients: int, think_ms: float) -> None:
         super().__init__(session, seed, "transfers", clients, think_ms)
         accounts: dict[int, list[str]] = {}
         for key in session.choose_keys("account", banks):
             accounts.setdefault(session.partition(key), []).append(key)
-        # One account of each bank in each partition.
+        # Each bank has one account in every partition.
         self.banks = list(zip(*accounts.values(), strict=True))
         self._ledgers = {key: Ledger() for bank in self.banks for key in bank}
         self._seed = seed
         self._counts: Counter[str] = Counter()
 
     async def setup(self) -> None:
-        """Open the accounts."""
         for number, bank in enumerate(self.banks):
             self._session.log.totals[f"bank {number}"] = len(bank) * OPENING_BALANCE
             for key in bank:
@@ -93,11 +92,11 @@ class Transfers(RandomClients):
                 )
 
     def acknowledged(self) -> dict[str, int]:
-        """How many transfers each account has had by now at least."""
+        """Return a lower bound on the number of transfers that each account has had so far."""
         return {key: known.transfers for key, known in self._ledgers.items()}
 
     def possible(self) -> dict[str, int]:
-        """And how many at most."""
+        """Return an upper bound on the number of transfers that each account has had so far."""
         return {key: known.transfers + known.unknown + known.in_flight for key, known in self._ledgers.items()}
 
     async def _run(self, number: int, rng: random.Random) -> None:
@@ -118,10 +117,10 @@ class Transfers(RandomClients):
             await session.pause(rng.uniform(0.5, 1.5) * self._think_s if result.ok else BACKOFF_S)
 
     async def _perform(self, transfer: Transfer, client: int) -> CallResult:
-        """Until it is known what became of it, or RETRY_TIMEOUT_S have passed."""
+        """Send a transfer, and retry until its outcome is known or RETRY_TIMEOUT_S has passed."""
         session, began_s, attempt = self._session, self._session.now_s(), 0
         while True:
-            # Each attempt goes through another router.
+            # Each attempt uses the next router.
             result = await session.call(
                 "TransactWriteItems", transfer.source, transfer.request, kind="transfer", client=client + attempt
             )
@@ -130,7 +129,7 @@ class Transfers(RandomClients):
                 self._settle(transfer)
                 return result
             transfer.is_in_doubt = transfer.is_in_doubt or result.outcome is CallOutcome.UNKNOWN
-            # A refusal says nothing of an attempt before it that may be under way still.
+            # A refusal is final only if no earlier attempt can still be in flight.
             if not transfer.is_in_doubt:
                 return result
             if session.now_s() - began_s > RETRY_TIMEOUT_S:
@@ -148,7 +147,7 @@ class Transfers(RandomClients):
             self._ledgers[key].balance += amount
 
     async def _read_bank(self, bank: int, client: int) -> CallResult:
-        """All accounts of a bank as of one moment."""
+        """Read all accounts of a bank in one transaction, and add the result to the history."""
         keys = self.banks[bank]
         request = {"TransactItems": [{"Get": {"TableName": TABLE, "Key": key_of(key)}} for key in keys]}
         result = await self._session.call("TransactGetItems", keys[0], request, kind="total", client=client)
@@ -166,7 +165,7 @@ class Transfers(RandomClients):
         return result
 
     async def check(self) -> list[Verdict]:
-        """The last state of every bank joins the history; every account is compared with what clients were told."""
+        """Add a final read of every bank to the history, and compare each account with its ledger."""
         problems = []
         for number in range(len(self.banks)):
             for key, (balance, transfers) in (await self._final(number)).items():
@@ -181,13 +180,13 @@ class Transfers(RandomClients):
             result = await self._read_bank(bank, attempt)
             if result.ok:
                 return _accounts(self.banks[bank], result)
-            # Stopping: `Session.pause` would return at once.
+            # `Session.pause` would return immediately, because the session has stopped.
             await asyncio.sleep(FINAL_READ_PAUSE_S)
         raise WorkloadError(f"cannot read bank {bank} after all faults were healed")
 
 
 def account_problems(key: str, known: Ledger, balance: int, transfers: int) -> list[str]:
-    """What is wrong with one account at the end. Pure."""
+    """Compare an account's final balance and transfer count with its ledger, and describe any mismatch."""
     if transfers < known.transfers:
         return [f"{key} has {transfers} transfers, but {known.transfers} were acknowledged"]
     if transfers > known.transfers + known.unknown:
@@ -210,7 +209,7 @@ def _update(key: str, sign: str, amount: int, condition: str) -> dict[str, Any]:
 
 
 def _accounts(keys: Sequence[str], result: CallResult) -> dict[str, tuple[int, int]]:
-    """Balance and number of transfers by account; one that is gone has neither."""
+    """Return each account's balance and transfer count. Both are 0 for a missing account."""
     found = {}
     for key, response in zip(keys, result.document["Responses"], strict=True):
         item = response.get("Item", {})
