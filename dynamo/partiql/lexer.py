@@ -95,7 +95,7 @@ def _check_number(raw: str) -> None:
     digits = exponent_text.lstrip("+-0")
     if len(digits) > len(str(_INT32_MAX)):
         raise malformed("")
-    exponent = int(exponent_text) if exponent_text else 0
+    exponent = int(digits or "0") * (-1 if exponent_text.startswith("-") else 1)
     scale = len(mantissa.partition(".")[2]) - exponent
     if abs(exponent) > _INT32_MAX or abs(scale) > _INT32_MAX:
         raise malformed("")

@@ -348,6 +348,11 @@ def test_an_exponent_of_any_length_is_refused() -> None:
     assert refusal(f"SELECT * FROM tab WHERE a = 1e{'9' * 5000}") == NOT_WELL_FORMED
 
 
+def test_leading_zeros_in_an_exponent_are_ignored() -> None:
+    assert refusal(f"SELECT * FROM tab WHERE a = 1e{'0' * 5000}126") == f"{OVERFLOW} under root"
+    assert refusal(f"SELECT * FROM tab WHERE a = 1e-{'0' * 5000}131") == f"{UNDERFLOW} under root"
+
+
 @given(
     st.text(alphabet=st.sampled_from("SELECT FROM tab WHERE INSERT VALUE pk=?'\"()[]{}<>,.:;*-+/1e5 AND OR NOT IS a"))
 )
