@@ -22,7 +22,7 @@ from local.data_dir.folder import read_settings
 
 PROFILE: Final = "dax"
 PROFILES_VARIABLE: Final = "COMPOSE_PROFILES"
-# By service and id.
+# The AZ of each cache node. A cache node's id is also its service name.
 ZONES: Final = {"d1": "az-a", "d2": "az-b", "d3": "az-c"}
 
 
@@ -58,12 +58,11 @@ def initialize(text: bytes, *options: str) -> int:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Returns the exit status."""
     parser = argparse.ArgumentParser(prog="python -m deploy.dax", description="Prepare settings with cache nodes.")
     parser.add_argument("--config", type=Path, required=True, help="settings file")
     config = parser.parse_args(arguments).config
     try:
-        # Mistakes are reported with the lines of the user's own file.
+        # Validate the user's own file first, so that errors have its line numbers.
         read_settings(config)
         return initialize(with_cache_nodes(config.read_bytes(), os.environ))
     except (CommandError, OSError) as error:

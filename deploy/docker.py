@@ -1,7 +1,6 @@
-"""The docker command of this machine, and docker compose of either generation, as functions that raise one error.
+"""Runs `docker` and either version of Docker Compose, on the engine that DOCKER_HOST selects.
 
-Used by the other modules of deploy and by chaos.targets.compose. Invariant: the engine is the one that the environment
-names (DOCKER_HOST); an error carries what the command itself said.
+Every failure raises EngineError, which includes the command's own output.
 """
 
 from __future__ import annotations
@@ -14,16 +13,16 @@ from collections.abc import Callable, Mapping, Sequence
 CALL_TIMEOUT_S = 60.0
 PROBE_TIMEOUT_S = 15.0
 PULL_TIMEOUT_S = 300.0
-# 0: never contact an image registry. The container tests set it, unless they are asked to pull.
+# If this variable is 0, no image registry is contacted. That is the default for the container tests.
 PULL_VARIABLE = "TRIZONE_PULL"
-# Of a command's complaint, its last lines: docker says first what it did and last what went wrong.
+# How many final lines of a failed command's output to show. Docker prints its progress first and the error last.
 LINES_SHOWN = 15
 
 Which = Callable[[str], str | None]
 
 
 class EngineError(Exception):
-    """Docker could not do what it was asked; the text says why, for a person."""
+    """A Docker command or image build failed. The message explains why to the user."""
 
 
 def run(
@@ -33,7 +32,7 @@ def run(
     environment: Mapping[str, str] | None = None,
     merged: bool = False,
 ) -> str:
-    """Standard output of a command, `merged` with standard error or not. Raises EngineError when it fails or hangs."""
+    """Run a command and return its stdout, plus stderr if `merged`. Raises EngineError if it fails or times out."""
     try:
         done = subprocess.run(
             command,
@@ -57,12 +56,12 @@ def run(
 
 
 def docker(*arguments: str, timeout_s: float = CALL_TIMEOUT_S, merged: bool = False) -> str:
-    """Output of `docker ARGUMENTS`. Raises EngineError."""
+    """Run `docker` with these arguments and return its output. Raises EngineError."""
     return run(["docker", *arguments], timeout_s=timeout_s, merged=merged)
 
 
 def reason_without_engine(which: Which = shutil.which) -> str:
-    """Why no docker engine can be used now; empty when one answers."""
+    """Return the reason why no Docker engine is available, or "" if one responds."""
     if which("docker") is None:
         return "the `docker` command is not installed (Debian: apt-get install docker.io docker-compose)"
     try:
@@ -73,7 +72,9 @@ def reason_without_engine(which: Which = shutil.which) -> str:
 
 
 def compose_command(which: Which = shutil.which) -> tuple[str, ...]:
-    """`docker compose` where docker has that plugin, else `docker-compose`. Raises EngineError without either."""
+    """Return `docker compose` if that plugin is installed, or else `docker-compose`. Raises EngineError if neither
+    is.
+    """
     try:
         docker("compose", "version", timeout_s=PROBE_TIMEOUT_S)
     except EngineError as error:
@@ -93,5 +94,4 @@ def pull(name: str) -> None:
 
 
 def has_image(name: str) -> bool:
-    """Does the engine have an image of this name?"""
     return bool(docker("image", "ls", "--quiet", name).strip())

@@ -1,7 +1,7 @@
-"""Builds the image from this source tree, also where neither an image registry nor, inside a build, PyPI is reachable.
+"""Builds the image from this source tree, even if no registry is reachable and the build cannot reach PyPI.
 
-Called by chaos.targets.compose and scripts.compose.prove. Invariants: an image is named by a digest of what it is built
-from, so a test never runs old code; what is fetched is kept in the cache folder, and only whole files lie there.
+An image is tagged with a digest of its sources, so a test never runs stale code. Downloads are kept in the cache
+directory, where they appear only once they are complete.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from deploy.docker import PULL_TIMEOUT_S, EngineError, docker, has_image, pull, 
 
 ROOT = Path(__file__).parents[1]
 REGISTRY_BASE = "python:3.11-slim-bookworm"
-# Made here from Debian packages; Debian bookworm has Python 3.11.
+# These images are built locally from Debian bookworm, which has Python 3.11.
 OWN_BASE = "trizone-base:bookworm"
 OWN_BUILDER = "trizone-builder:bookworm"
 OWN_BASE_PYTHON = (3, 11)
@@ -30,23 +30,23 @@ DEBIAN_MIRROR = "http://deb.debian.org/debian"
 SINGLE = "single"
 LABEL = "org.trizone.source"
 BUILD_TIMEOUT_S = 1800.0
-# On a busy machine with slow packages a quarter of an hour was not enough.
+# Fifteen minutes was not enough on a busy machine with a slow mirror.
 DEBOOTSTRAP_TIMEOUT_S = 2400.0
-# Of Debian, what no container reads: it halves the image.
+# Parts of Debian that no container reads. Omitting them halves the image.
 EXCLUDED_PATHS = ("var/cache/apt/*", "var/lib/apt/lists/*", "usr/share/doc/*", "usr/share/man/*", "usr/share/locale/*")
 
 Say = Callable[[str], None]
 
 
 def cache_folder(environment: Mapping[str, str] = os.environ) -> Path:
-    """Where what was fetched is kept: TRIZONE_CACHE, or a folder of the user's own cache."""
+    """Return the directory for downloads: TRIZONE_CACHE, or else `trizone` in the user's cache directory."""
     if chosen := environment.get("TRIZONE_CACHE"):
         return Path(chosen)
     return Path(environment.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "trizone"
 
 
 def source_files(root: Path = ROOT) -> list[Path]:
-    """What an image is built from, relative to `root`. Raises EngineError where this is no source tree."""
+    """Return the image's source files, relative to `root`. Raises EngineError if `root` is not a source tree."""
     try:
         project = tomllib.loads((root / "pyproject.toml").read_text(encoding="utf-8"))
     except OSError as error:
@@ -62,7 +62,7 @@ def source_files(root: Path = ROOT) -> list[Path]:
 
 
 def source_digest(root: Path = ROOT) -> str:
-    """A name for this state of the source tree."""
+    """Return a short hash of the paths and contents of the image's source files."""
     digest = sha256()
     for path in source_files(root):
         content = (root / path).read_bytes()
@@ -72,7 +72,7 @@ def source_digest(root: Path = ROOT) -> str:
 
 
 def ensure_image(say: Say, cache: Path | None = None, target: str = "") -> str:
-    """The name of an image of this source tree, built now unless the engine has it. Raises EngineError.
+    """Return the name of this source tree's image, building it first if necessary. Raises EngineError.
 
     `target` selects a stage of the Dockerfile other than the last.
     """
@@ -105,11 +105,12 @@ def _build(name: str, digest: str, base: str, wheels: Path | None, target: str) 
         for path in source_files():
             copy = context / path
             copy.parent.mkdir(parents=True, exist_ok=True)
-            # Modes of a checkout depend on its owner's umask; in the image everybody reads.
+            # Do not copy file modes, which depend on the checkout's umask. Every user in the image must be able to
+            # read.
             shutil.copyfile(ROOT / path, copy)
         for wheel in sorted(wheels.glob("*.whl")) if wheels is not None else ():
             shutil.copyfile(wheel, context / "deploy" / "wheelhouse" / wheel.name)
-        # With wheels and a compiler nothing is fetched, and the build shows that it needs no network.
+        # With wheels and a compiler, the build downloads nothing. Disabling its network proves that.
         offline = ["--network", "none", "--build-arg", f"BUILDER={OWN_BUILDER}"] if base == OWN_BASE else []
         docker(
             "build",
@@ -130,7 +131,7 @@ def _build(name: str, digest: str, base: str, wheels: Path | None, target: str) 
 
 
 def _drop_old_images(repository: str, digest: str) -> None:
-    """Forget images of earlier states of the source tree; one that a container uses stays."""
+    """Remove the images of earlier versions of the source tree, except those that a container is using."""
     listed = docker("image", "ls", "--filter", f"label={LABEL}", "--format", "{{.Repository}}:{{.Tag}}")
     for name in listed.split():
         if name.startswith(f"{repository}:") and name != f"{repository}:{digest}" and "<none>" not in name:
@@ -138,7 +139,7 @@ def _drop_old_images(repository: str, digest: str) -> None:
 
 
 def ensure_base(say: Say, cache: Path) -> str:
-    """A base image that the engine has: TRIZONE_BASE, the registry's, or one made from Debian packages."""
+    """Return the base image: TRIZONE_BASE, the official Python image, or else one built from Debian packages."""
     if chosen := os.environ.get("TRIZONE_BASE"):
         return chosen
     for known in (REGISTRY_BASE, OWN_BASE):
@@ -156,16 +157,16 @@ def ensure_base(say: Say, cache: Path) -> str:
 
 
 def archive_of(name: str, cache: Path) -> Path:
-    """Where an image made from Debian packages is kept."""
+    """Return the cache path of an image that is built from Debian packages."""
     return cache / f"{name.replace(':', '-')}.tar"
 
 
 def import_debian(
     name: str, packages: Sequence[str], say: Say, cache: Path, prepare: Callable[[Path], None] = lambda _root: None
 ) -> None:
-    """Give the engine an image of Debian with these packages, made by debootstrap unless the cache has it.
+    """Import a Debian image with these packages into the engine. Unless it is cached, debootstrap builds it.
 
-    `prepare` may change its root folder before it is packed. Raises EngineError.
+    `prepare` may modify the image's root directory before it is archived. Raises EngineError.
     """
     archive = archive_of(name, cache)
     if not archive.exists():
@@ -201,7 +202,7 @@ def _python_of(base: str) -> tuple[int, ...]:
 
 
 def _wheelhouse(say: Say, cache: Path) -> Path:
-    """A folder with every wheel the image needs, fetched with this machine's pip and its settings."""
+    """Return a directory with all the wheels that the image needs, downloaded with the host's pip and its settings."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     needed: list[str] = project["project"]["dependencies"] + project["project"]["optional-dependencies"]["build"]
     lock = (ROOT / "requirements.lock").read_bytes()
@@ -213,7 +214,7 @@ def _wheelhouse(say: Say, cache: Path) -> Path:
     cache.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="wheels-", dir=cache) as work:
         staged = Path(work) / "wheels"
-        # PEP 517: a package of the old kind is built with a `wheel` of its own, which a new venv lacks.
+        # Without --use-pep517, legacy packages would need `wheel`, which a new virtual environment lacks.
         pip = [sys.executable, "-m", "pip", "wheel", "--quiet", "--disable-pip-version-check", "--use-pep517"]
         lock_options = ["--constraint", str(ROOT / "requirements.lock"), "--wheel-dir", str(staged)]
         run([*pip, *lock_options, *needed], timeout_s=BUILD_TIMEOUT_S, merged=True)

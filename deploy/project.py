@@ -1,7 +1,6 @@
-"""One compose project: a cluster of containers with a name of its own, its networks, volumes and containers.
+"""Manages the containers, networks and volumes of one Compose project.
 
-Used by chaos.targets.compose and scripts.compose.prove. Invariants: what belongs to the project is found by the labels
-that compose sets, whichever version made it; `remove` leaves nothing of it and says so when it cannot.
+They are found by the labels that both versions of Compose set.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ SCALE_TIMEOUT_S = 900.0
 # The service that adds nodes to each AZ.
 EXTRA_SERVICES = {"az-a": "extra-a", "az-b": "extra-b", "az-c": "extra-c"}
 NODE_PORT = 7101
-# Networks by which an AZ is reached from the others, see compose.yaml.
+# The name prefix of the networks that carry traffic into an AZ. See compose.yaml.
 INBOUND_PREFIX = "into-"
 CALLS_MAX = 8
 REMOVE_ROUNDS = 2
@@ -34,11 +33,11 @@ REMOVE_ROUNDS = 2
 
 @dataclass(frozen=True, slots=True)
 class Ports:
-    """Where this machine reaches the containers, on 127.0.0.1, by name of node and router."""
+    """The ports on 127.0.0.1 at which the containers are published, by node or router name."""
 
     nodes: Mapping[str, int]
     routers: Mapping[str, int]
-    # Of the services beside Trizone, the balancer's for HTTP; `grpc` is its other one, `r1_console` that of r1.
+    # The ports of supporting services. `balancer` and `grpc` are the load balancer's, and `r1_console` is r1's console.
     support: Mapping[str, int] = field(default_factory=dict)
 
     def environment(self) -> dict[str, str]:
@@ -48,7 +47,7 @@ class Ports:
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """A container's place in one network."""
+    """The connection of a container to one network."""
 
     service: str
     network: str
@@ -78,8 +77,6 @@ _Command = Callable[[Attachment, str], list[str]]
 
 
 class Project:
-    """Containers, networks and volumes of one name."""
-
     def __init__(
         self,
         name: str,
@@ -90,7 +87,7 @@ class Project:
         fault_token: str = "",
         support: Mapping[str, str] | None = None,
     ) -> None:
-        """Nothing exists yet. `settings`: the cluster.yaml to run with; `support`: image by further service."""
+        """Define the project without creating it. `settings` is its cluster.yaml. `support` maps services to images."""
         self.name = name
         support = support or {}
         self._services = [*ports.nodes, *ports.routers, *support]
@@ -101,13 +98,13 @@ class Project:
             **ports.environment(),
             **{f"TRIZONE_{service.upper()}_IMAGE": name for service, name in support.items()},
         }
-        # Every attachment that compose made, to be made again after a cut.
+        # The network connections that Compose created, so that `join` can restore them.
         self._attachments: list[Attachment] = []
 
-    # --- life
+    # --- lifecycle
 
     def up(self) -> None:
-        """Create and start everything. Raises EngineError; what was created until then stays for `remove`."""
+        """Create and start the project. Raises EngineError, after which `remove` must still be called."""
         self.compose("up", "--detach", "--no-build", *self._services)
         self._attachments = self._attached()
 
@@ -133,7 +130,7 @@ class Project:
         self._attachments += [one for one in self._attached() if one.service not in kept]
 
     def remove(self) -> None:
-        """Remove every container, network and volume of the project. Raises EngineError when something is left."""
+        """Remove every container, network and volume of the project. Raises EngineError if any is left."""
         for _ in range(REMOVE_ROUNDS):
             containers = self._listed("container", "ls", "--all")
             if containers:
@@ -147,7 +144,7 @@ class Project:
         raise EngineError(f"left behind by {self.name}: {', '.join(left)}")
 
     def left(self) -> list[str]:
-        """What exists of the project, in words."""
+        """List the project's remaining containers, networks and volumes."""
         return [
             f"{kind} {name}"
             for kind, options in (("container", ["--all"]), ("network", []), ("volume", []))
@@ -156,7 +153,7 @@ class Project:
 
     @staticmethod
     def _try_docker(*arguments: str) -> None:
-        # What could not be removed is seen by looking, not by the complaint.
+        # Ignore errors, because `remove` checks afterwards what is left.
         try:
             docker(*arguments)
         except EngineError:
@@ -201,26 +198,26 @@ class Project:
         return dict(zip(containers, documents, strict=True))
 
     def container(self, service: str) -> str:
-        """The container's id. Raises EngineError when there is none."""
+        """Return the id of a service's container. Raises EngineError if there is none."""
         found = self.containers().get(service)
         if found is None:
             raise EngineError(f"{service} has no container in project {self.name}")
         return found
 
     def inspect(self, service: str, template: str) -> str:
-        """`docker inspect --format TEMPLATE` of a service's container."""
+        """Return the output of `docker inspect --format TEMPLATE` for a service's container."""
         return docker("container", "inspect", "--format", template, self.container(service)).strip()
 
     def read_file(self, service: str, path: str) -> str:
-        """A text file inside a running container."""
+        """Read a text file inside a running container."""
         return docker("exec", self.container(service), "cat", path)
 
     def log_text(self, service: str) -> str:
-        """Everything the service wrote since its container was made."""
+        """Return all output of a service since its container was created."""
         return docker("logs", self.container(service), merged=True)
 
     def volume_folder(self, volume: str) -> Path:
-        """Where the engine keeps a volume, if it is on this machine."""
+        """Return a volume's directory on the engine's host."""
         return Path(docker("volume", "inspect", "--format", "{{.Mountpoint}}", f"{self.name}_{volume}").strip())
 
     # --- networks
@@ -229,20 +226,20 @@ class Project:
         found = []
         for service, document in self._documents().items():
             for network, place in document["NetworkSettings"]["Networks"].items():
-                # The engine adds the short id as an alias by itself.
+                # Skip the container's short id, which the engine adds as an alias automatically.
                 aliases = [name for name in place["Aliases"] or () if not document["Id"].startswith(name)]
                 found.append(Attachment(service, network, tuple(aliases)))
         return found
 
     def cut(self, services: Sequence[str]) -> None:
-        """Disconnect these from every way into an AZ: only what is in their own AZ still reaches them."""
+        """Disconnect the services from all `into-*` networks, so that only their own AZ can reach them."""
         self._run_in_parallel(
             [one for one in self._inbound_attachments(services) if one.network in self._networks_of(one.service)],
             lambda one, container: ["network", "disconnect", one.network, container],
         )
 
     def join(self, services: Sequence[str]) -> None:
-        """Connect them again, under their names."""
+        """Reconnect the services to their `into-*` networks, with their original aliases."""
         self._run_in_parallel(
             [one for one in self._inbound_attachments(services) if one.network not in self._networks_of(one.service)],
             lambda one, container: [
@@ -262,7 +259,7 @@ class Project:
         return frozenset(json.loads(self.inspect(service, "{{json .NetworkSettings.Networks}}")))
 
     def _run_in_parallel(self, attachments: Sequence[Attachment], command: _Command) -> None:
-        """All at once: a cut that takes half a second for each container is no cut."""
+        """Run the commands concurrently. At half a second each, sequential commands would make a cut gradual."""
         containers = self.containers()
         with ThreadPoolExecutor(CALLS_MAX) as pool:
             calls = [pool.submit(docker, *command(one, containers[one.service])) for one in attachments]

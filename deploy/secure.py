@@ -47,7 +47,6 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Returns the exit status."""
     options = _parser().parse_args(arguments)
     certificates = options.directory / "certificates"
     try:

@@ -88,7 +88,7 @@ services:
       - operator-tls:/var/lib/trizone-security/certificates/operator:ro
       - *access
 
-  # It forwards TLS connections without decrypting them, so it needs no key.
+  # The load balancer forwards TLS connections without decrypting them, so it needs no key.
   balancer:
     environment: {TRIZONE_TLS: "1"}
 

@@ -1,8 +1,7 @@
-"""Images of what runs beside Trizone in compose.yaml: the balancer, Prometheus, Grafana.
+"""Provides the images of the supporting services in compose.yaml: the load balancer, Prometheus and Grafana.
 
-Called by scripts.compose.up and tests/compose: `docker compose up` pulls them itself. Where no registry answers,
-HAProxy and Prometheus come from Debian's packages, as the base image does; Grafana has none there. Invariant: a service
-whose image cannot be had is named with the reason, never left out silently.
+If no registry is reachable, HAProxy and Prometheus are installed from Debian packages. Debian has no Grafana package. A
+service whose image is unavailable is always reported with the reason.
 """
 
 from __future__ import annotations
@@ -19,23 +18,23 @@ from deploy.image import Say, import_debian
 from deploy.project import FILE
 
 OWN_IMAGE = "trizone-beside:bookworm"
-# Service -> the Debian package that has it.
+# The Debian package of each service.
 PACKAGES = {"balancer": "haproxy", "prometheus": "prometheus"}
 SERVICES = (*PACKAGES, "grafana")
-# As in Prometheus' own image: a new volume takes over the owner of the folder that it covers.
+# As in the official Prometheus image. A new volume inherits the owner of the directory that it is mounted on.
 PROMETHEUS_FOLDER, PROMETHEUS_USER = "prometheus", 65534
 
 
 @dataclass(frozen=True, slots=True)
 class SupportImages:
-    """What was found: the image of each service, and why the others have none."""
+    """The image of each available service, and the reason why each of the others is missing."""
 
     images: dict[str, str]
     missing: dict[str, str]
 
 
 def published_image(service: str) -> str:
-    """The image that compose.yaml names for a service."""
+    """Return the default image of a service in compose.yaml."""
     text: str = yaml.safe_load(FILE.read_text(encoding="utf-8"))["services"][service]["image"]
     found = re.fullmatch(r"\$\{\w+:-(.+)\}", text)
     if found is None:
@@ -44,7 +43,7 @@ def published_image(service: str) -> str:
 
 
 def ensure_support_images(say: Say, cache: Path) -> SupportImages:
-    """An image for every service that can have one, and why the others have none."""
+    """Find, pull or build the image of each supporting service."""
     found = SupportImages({}, {})
     packaged = []
     for service in SERVICES:

@@ -49,7 +49,7 @@ _VECTOR_INDEX: Final = {
     "Dimensions": 8,
     "DistanceFunction": "COSINE",
 }
-# Members that ask for a missing feature, each with a value that causes the rejection.
+# Request members that need an unsupported feature, each with a value that causes the rejection.
 _REJECTED_EVERYWHERE: Final[Mapping[str, Any]] = {
     "VectorIndexes": [_VECTOR_INDEX],
     "VectorIndexOverride": [_VECTOR_INDEX],
@@ -100,5 +100,5 @@ def _rejected_in(shape: Shape, path: str = "") -> Iterator[tuple[str, Any]]:
 
 
 def all_operations() -> frozenset[str]:
-    """Every operation of the service model and of that of its streams."""
+    """Return the names of all operations of DynamoDB and DynamoDB Streams."""
     return operation_names() | operation_names("dynamodbstreams")

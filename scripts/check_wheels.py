@@ -22,7 +22,7 @@ LOCK: Final = Path(__file__).parents[1] / "requirements.lock"
 MINORS: Final = (11, 12, 13, 14)
 # glibc 2.28 and earlier.
 _LINUX: Final = ["manylinux1", "manylinux2010", "manylinux2014", *(f"manylinux_2_{minor}" for minor in range(5, 29))]
-# By sys_platform and platform_machine, the platform tags that the oldest supported system accepts.
+# The platform tags that the oldest supported system accepts, by sys_platform and platform_machine.
 PLATFORMS: Final = {
     ("darwin", "arm64"): list(tags.mac_platforms((13, 0), "arm64")),
     ("darwin", "x86_64"): list(tags.mac_platforms((13, 0), "x86_64")),

@@ -1,7 +1,7 @@
-"""Write docs/reference/api_support.md from the registry of operations, the service model and scripts.api_remarks.
+"""Write docs/reference/api_support.md from the operation registry, the service model and scripts.api_remarks.
 
-Run by `make api-support`. Invariant: what the page calls supported is what a router dispatches; a test compares the
-page with `page()` and each state with the answer to a real request.
+Run by `make api-support`. The page lists an operation as supported only if routers dispatch it. Tests compare the page
+with `page()`, and each row with the response to a real request.
 """
 
 from __future__ import annotations
@@ -83,14 +83,14 @@ _DAX_REMARKS = {
 
 
 def state_of(operation: str) -> State:
-    """What the page says of an operation."""
+    """Return the value of an operation's Supported column."""
     if operation not in OPERATIONS.runs:
         return "not yet"
     return "partly" if _missing(operation) else "yes"
 
 
 def page() -> str:
-    """The whole page. Raises ValueError for an operation that is in no group, or in one and not in the API."""
+    """Return the page's text. Raises ValueError unless GROUPS lists every operation of the API exactly once."""
     grouped = [name for names in GROUPS.values() for name in names]
     if sorted(grouped) != sorted(all_operations()):
         raise ValueError(f"list each operation once in scripts.api_remarks.GROUPS: {all_operations() ^ set(grouped)}")

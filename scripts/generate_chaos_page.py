@@ -1,7 +1,7 @@
-"""What the manual shows of chaos runs: the README's picture, and the table of docs/reference/operating_under_fault.md.
+"""Update the table in docs/reference/operating_under_fault.md, and the README's chart and row, from chaos runs.
 
-Run by people, by `make chaos-page`, with the folders of the runs. Invariants: everything shown is taken from
-result.json; a run that is not given keeps its row.
+Run by `make chaos-page` with the runs' directories. All values come from result.json. The rows of other scenarios are
+left unchanged.
 """
 
 from __future__ import annotations
@@ -21,12 +21,11 @@ from testbed.histories.percentiles import percentile
 ROOT = Path(__file__).resolve().parents[1]
 PAGE, PICTURE = ROOT / "docs" / "reference" / "operating_under_fault.md", ROOT / "docs" / "images" / "az_lost.svg"
 README = ROOT / "README.md"
-# How the row of README.md begins that repeats figures of the page, and whose.
+# The start of the README row that repeats values from the table, and the scenarios that they come from.
 README_ROW_START = "| Longest write outage in 50 AZ crashes, and in 50 AZ network partitions |"
 README_SCENARIOS = ("failover-killed-50", "failover-silent-50")
-# The column of the longest time without writes.
+# The table column with the longest period without a successful write.
 WRITE_GAP_COLUMN = 6
-# Whose run is drawn.
 PICTURE_SCENARIO = "az-lost-and-back"
 HEADING = "Client requests per second while an availability zone fails and recovers"
 TITLES = {"write": "writes", "read": "strong reads", "eventual": "eventual reads"}
@@ -35,7 +34,7 @@ _STEP_S = 1.0
 
 
 def row(result: RunResult) -> str:
-    """Its line of the table."""
+    """Return the table row for a run."""
     ok, refused, not_sent, unknown = (
         sum(getattr(total, name) for total in result.totals) for name in ("ok", "failed", "not_sent", "unknown")
     )
@@ -47,7 +46,7 @@ def row(result: RunResult) -> str:
 
 
 def with_rows(page: str, results: Iterable[RunResult]) -> str:
-    """The page's text with the lines of these runs in place of those that it has."""
+    """Return the page with the rows of these runs replaced."""
     for result in results:
         line = row(result)
         found = re.compile(rf"^\| `{re.escape(result.scenario)}` \|.*$", re.MULTILINE)
@@ -58,7 +57,7 @@ def with_rows(page: str, results: Iterable[RunResult]) -> str:
 
 
 def readme_row(page: str) -> str:
-    """The row of README.md, from the page's text."""
+    """Build the README's row from the table in `page`."""
     rows = {
         cells[1].strip(" `"): cells for line in page.splitlines() if len(cells := line.split("|")) > WRITE_GAP_COLUMN
     }
@@ -67,7 +66,7 @@ def readme_row(page: str) -> str:
 
 
 def picture(result: RunResult) -> str:
-    """What clients were answered each second, as an SVG on a ground of its own: readable on light and dark pages."""
+    """Return an SVG chart of responses per second. It has its own background, to suit both light and dark pages."""
     ends = max(sample.at_s + sample.width_s for sample in result.samples)
     counts: dict[str, list[float]] = {kind: [0.0] * (int(ends / _STEP_S) + 1) for kind in (*TITLES, "errors")}
     for sample in result.samples:
@@ -75,7 +74,7 @@ def picture(result: RunResult) -> str:
             place = int(sample.at_s / _STEP_S)
             counts[sample.kind][place] += sample.ok / _STEP_S
             counts["errors"][place] += (sample.failed + sample.unknown + sample.not_sent) / _STEP_S
-    # The last slice is not whole.
+    # Ignore the last interval, which is incomplete.
     most = max(max(values[:-1]) for values in counts.values()) * 1.05
     scale_x, scale_y = (_WIDTH - _LEFT - _RIGHT) / ends, (_HEIGHT - _TOP - _BOTTOM) / most
 
@@ -117,20 +116,19 @@ def picture(result: RunResult) -> str:
 
 
 def _fault_label(result: RunResult, fault: FaultSpan) -> str:
-    """`az-c is down (n3, r3)`."""
+    """Return a label such as `az-c is down (n3, r3)`."""
     zones = result.node_zones | result.cluster.routers
     hit = sorted({zones[victim] for victim in fault.victims if victim in zones})
     return f"{' and '.join(hit)} is down ({', '.join(fault.victims)})"
 
 
 def _grid(most: float) -> int:
-    """A round distance between lines, of which there are two to five."""
+    """Return a round spacing for grid lines that divides `most` into two to five intervals."""
     steps = (factor * 10**power for power in range(9) for factor in (1, 2, 5))
     return next(int(step) for step in steps if most / step <= 5)
 
 
 def main(folders: list[str]) -> None:
-    """Write the page and the picture."""
     results = [load(Path(folder) / "result.json") for folder in folders]
     page = with_rows(PAGE.read_text(encoding="utf-8"), results)
     PAGE.write_text(page, encoding="utf-8")

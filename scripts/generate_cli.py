@@ -23,7 +23,7 @@ LINE_CHARACTERS_MAX = 120
 # The notes begin with the page's introduction. Each such heading then starts the notes of one command.
 _NOTES_HEADING = re.compile(r"^## `trizone (.+)`\n", re.MULTILINE)
 _EXAMPLE = "Example: "
-# Options that the introduction describes once, by their help text. The usage line says which commands have them.
+# Options that the introduction describes once, keyed by help text. Each command lists them only in its usage line.
 _COMMON = {"Data directory of the cluster.": "[--data DIR]", "Print the output as JSON.": "[--json]"}
 
 

@@ -1,7 +1,7 @@
-"""Grafana's dashboards, from the tables of deploy/monitoring/dashboards.yaml.
+"""Generate the Grafana dashboards in deploy/monitoring/dashboards from deploy/monitoring/dashboards.yaml.
 
-`python -m scripts.generate_dashboards` writes the files that Grafana reads (deploy/monitoring/dashboards/*.json). Tests
-hold them against the tables and run every query against a real cluster. Pure but for `main`.
+Run `python -m scripts.generate_dashboards`. Tests check that the files are up to date, and run every query against a
+real cluster.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ FOLDER = Path(__file__).parents[1] / "deploy" / "monitoring"
 SOURCE = FOLDER / "dashboards.yaml"
 OUTPUT = FOLDER / "dashboards"
 DATA_SOURCE = {"type": "prometheus", "uid": "trizone"}
-# Grafana's grid has 24 columns.
+# The width of Grafana's grid.
 COLUMNS = 24
-# Kind of panel -> its width and height.
+# The width and height of each kind of panel.
 SIZES = {"timeseries": (8, 8), "stat": (4, 4), "table": (8, 8)}
 SCHEMA_VERSION = 39
 
 
 def render(name: str, document: Mapping[str, Any]) -> Json:
-    """One dashboard as Grafana reads it. `document`: the whole of dashboards.yaml."""
+    """Return Grafana's JSON for one dashboard. `document` is the parsed dashboards.yaml."""
     table = document["dashboards"][name]
     return {
         "uid": f"trizone-{name}",
@@ -40,7 +40,7 @@ def render(name: str, document: Mapping[str, Any]) -> Json:
         "refresh": "5s",
         "time": {"from": "now-15m", "to": "now"},
         "timezone": "browser",
-        # One crosshair in all panels: what a fault did is seen in each at the same place.
+        # Share the crosshair between panels, to make a fault's effects easy to line up.
         "graphTooltip": 1,
         "links": [_link_to_the_others()],
         "annotations": {"list": [_annotation(one) for one in document["annotations"]]},
@@ -80,7 +80,7 @@ def _annotation(table: Mapping[str, str]) -> Json:
 
 
 def _panels(tables: Sequence[Mapping[str, Any]]) -> Iterator[Json]:
-    """Side by side as long as they fit, then in the next row."""
+    """Lay out the panels from left to right, and start a new row when one is full."""
     left = top = row_height = 0
     for number, table in enumerate(tables, start=1):
         kind = table.get("kind", "timeseries")
@@ -147,13 +147,12 @@ def _target(letter: str, kind: str, legend: str, query: str) -> Json:
 
 
 def render_all() -> dict[str, str]:
-    """The text of every file by its name."""
+    """Return the contents of every dashboard file, by file name."""
     document = yaml.safe_load(SOURCE.read_text(encoding="utf-8"))
     return {f"{name}.json": json.dumps(render(name, document), indent=1) + "\n" for name in document["dashboards"]}
 
 
 def main() -> None:
-    """Write the files."""
     OUTPUT.mkdir(exist_ok=True)
     for name, text in render_all().items():
         (OUTPUT / name).write_text(text, encoding="utf-8")

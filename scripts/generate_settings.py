@@ -1,8 +1,7 @@
-"""Write docs/reference/settings.md, the reference of cluster.yaml, from topology.settings.cluster and
-scripts.setting_remarks.
+"""Write docs/reference/settings.md from topology.settings.cluster and scripts.setting_remarks.
 
-Run by `make settings`. Invariant: ranges and defaults are read from the schema, and every refusal on the page is what
-the loader says to such a file; a test compares the page with `page()`.
+Run by `make settings`. Ranges and defaults come from the schema, and every example error is the loader's real message.
+A test compares the page with `page()`.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from scripts.setting_remarks import CONFLICTS, REMARKS
 from topology.settings.cluster import LISTS, ClusterSettings, SettingsError, load_settings
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "settings.md"
-# The last part of a key's name, and what it counts.
+# The unit that each suffix of a key's name stands for.
 UNITS = MappingProxyType({"ms": "milliseconds", "us": "microseconds", "bytes": "bytes", "entries": "entries"})
 HOST_LENGTH = "253"
 
@@ -42,7 +41,7 @@ file. Without a file, `trizone up` uses the defaults below, with three nodes and
 
 
 def _file(**sections: Any) -> dict[str, Any]:
-    """A whole file that is right, but for `sections`."""
+    """Return a valid settings document, with `sections` overriding its contents."""
     nodes = [{"id": f"n{n}", "az": f"az-{'abc'[n - 1]}", "port": 7100 + n, "metrics_port": 7200 + n} for n in (1, 2, 3)]
     routers = [{"id": "r1", "az": "az-a", "http_port": 8000, "metrics_port": 7211}]
     named = {section: [{"name": "a", "target": "a.py:handler"}] for section in ("functions", "failure_destinations")}
@@ -54,7 +53,9 @@ def _file(**sections: Any) -> dict[str, Any]:
 
 
 def _errors(document: Mapping[str, Any]) -> list[str]:
-    """`key: reason` of each problem that the loader finds. Raises ValueError when there is none."""
+    """Return each of the loader's errors for `document` as `key: reason`. Raises ValueError if the document is
+    valid.
+    """
     try:
         load_settings(json.dumps(document), "cluster.yaml")
     except SettingsError as error:
@@ -69,7 +70,7 @@ def _limits(field: FieldInfo) -> tuple[int | None, int | None]:
 
 
 def _kind(name: str, field: FieldInfo) -> str:
-    """Type, unit and range."""
+    """Describe a key's type, unit and range."""
     if get_origin(field.annotation) is Literal:
         return ", ".join(f"`{word}`" for word in get_args(field.annotation))
     if get_origin(field.annotation) is tuple:
@@ -91,7 +92,6 @@ def _kind(name: str, field: FieldInfo) -> str:
 
 
 def _invalid_value(name: str, field: FieldInfo) -> object:
-    """A value that the key cannot have."""
     least, most = _limits(field)
     if field.annotation is int:
         return 1 if least is None or most is None else most + 1
@@ -125,7 +125,7 @@ def _row(section: str, name: str, field: FieldInfo) -> str:
 
 
 def _sections() -> Iterator[tuple[str, Mapping[str, FieldInfo]]]:
-    """The file's sections in its order; those without one first, as the section "" has them."""
+    """Yield each section's name and keys in file order. Top-level keys come first, as the section ""."""
     fields = ClusterSettings.model_fields
     kinds = {name: LISTS.get(name, field.annotation) for name, field in fields.items()}
     sections = {

@@ -1,7 +1,6 @@
-"""Compile proto/*.proto into wire/*_pb2.py and .pyi, the client's copy too, or check that they are up to date.
+"""Compile proto/*.proto into stubs for `wire` and the SDK, or check that the committed stubs are up to date.
 
-Run by `make stubs` (write) and `make check` (`--check`). Invariant: the committed stubs are always what the .proto
-files say.
+Run by `make stubs` and, with `--check`, by `make check`.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from pathlib import Path
 from grpc_tools import protoc
 
 ROOT = Path(__file__).resolve().parent.parent
-# The SDK imports no server code, so it has stubs of its own. Both are made of one file: a process may load both.
+# The SDK imports no server code, so it has its own stubs. They are identical copies, as a process may load both.
 CLIENT_STUBS = ROOT / "client" / "trizone" / "stubs"
 CLIENT_PROTO = "api"
 
@@ -27,13 +26,13 @@ def generate(target: Path) -> None:
         raise SystemExit("protoc failed")
     for path in target.glob("*_pb2.py*"):
         text = path.read_text()
-        # protoc writes flat imports; the stubs live inside the package `wire`.
+        # protoc writes top-level imports, but the stubs are in the package `wire`.
         text = re.sub(r"^import (\w+_pb2) as", r"from wire import \1 as", text, flags=re.MULTILINE)
         path.write_text(text)
 
 
 def main() -> None:
-    """Write the stubs into wire/, or with `--check` exit with status 1 when those there are not what proto/ says."""
+    """Write the stubs or, with `--check`, exit with status 1 if they are out of date."""
     if "--check" not in sys.argv:
         generate(ROOT / "wire")
         for path in (ROOT / "wire").glob(f"{CLIENT_PROTO}_pb2.py*"):

@@ -1,8 +1,7 @@
 """Measure how long a node takes to catch up after it was down: `python -m scripts.measure_catch_up --writes 10000`.
 
-Run by hand for docs/reference/operating_under_fault.md. A cluster of its own; one node is killed, so many items are
-written without it, it is started again, and the time is taken until every replica of it lags by nothing. Invariant:
-what is reported was seen on every replica, not assumed from the last one.
+The script starts a cluster, kills one node, writes items, and restarts the node. It stops the clock when every replica
+on that node has no lag. The results are in docs/reference/operating_under_fault.md.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from testbed.harness.connection import Lost, Pool, Unsent
 from testbed.harness.http import request_bytes
 from testbed.harness.waiting import NeverHappened, wait_until
 
-# One BatchWriteItem takes so many.
+# The most items that BatchWriteItem accepts.
 BATCH_ITEMS = 25
 CONNECTIONS = 16
 VALUE = "x" * 100
@@ -45,7 +44,7 @@ app = typer.Typer(add_completion=False, pretty_exceptions_enable=False)
 
 
 class Writer:
-    """Writes numbered items in batches until each was acknowledged."""
+    """Writes numbered items in batches, and retries until each is acknowledged."""
 
     def __init__(self, pool: Pool, first: int, count: int) -> None:
         self._pool = pool
@@ -53,7 +52,6 @@ class Writer:
         self._end = first + count
 
     async def run(self) -> None:
-        """All of them, on CONNECTIONS connections."""
         async with asyncio.TaskGroup() as tasks:
             for _ in range(CONNECTIONS):
                 tasks.create_task(self._write())
@@ -69,7 +67,7 @@ class Writer:
                 left = await self._batch(left)
 
     async def _batch(self, puts: list[object]) -> list[object]:
-        """Those that must be sent again. The same item twice does no harm."""
+        """Send a batch and return the puts that must be retried. Writing an item twice is harmless."""
         body = json.dumps({"RequestItems": {TABLE: puts}}).encode()
         try:
             reply = await self._pool.call(request_bytes("BatchWriteItem", body), CALL_TIMEOUT_S)
@@ -84,7 +82,7 @@ class Writer:
 
 
 def catch_up(target: LocalTarget, writes: int) -> tuple[float, float, float, bool]:
-    """(seconds of writing, seconds until the node answered, seconds until it had caught up, a snapshot was needed)."""
+    """Return the seconds spent writing, until the node responded and until it caught up, and if it used a snapshot."""
     make_table(target)
     target.wait_healthy(HEALTHY_TIMEOUT_S)
     target.kill([VICTIM])
@@ -108,7 +106,7 @@ def catch_up(target: LocalTarget, writes: int) -> tuple[float, float, float, boo
 
 
 def measured(writes: int) -> tuple[float, float, float, bool]:
-    """`catch_up` on a cluster of its own, which is gone afterwards whatever happened."""
+    """Run `catch_up` on a temporary cluster, which is always removed afterwards."""
     folder = Path(tempfile.mkdtemp(prefix="trizone-catch-up-"))
     try:
         target = LocalTarget(folder)
@@ -131,7 +129,7 @@ def main(
 
     Example: python -m scripts.measure_catch_up --writes 1000000
     """
-    # Else nothing below is cleaned up.
+    # Without this, a signal would skip the cleanup below.
     raise_on_interrupt()
     signal.signal(signal.SIGTERM, interrupt)
     try:

@@ -1,8 +1,7 @@
-"""`pip install`, and one line that says how far it is: `python -P scripts/setup_packages.py PIP-ARGUMENTS...`.
+"""Run `pip install` with a one-line progress display: `python -P scripts/setup_packages.py PIP-ARGUMENTS...`.
 
-Called by the Makefile in an environment that is still empty, so it uses nothing but Python. Pip alone says a hundred
-lines or, told to be quiet, nothing for minutes. Invariant: errors are pip's own, on standard error, and so is the exit
-status.
+pip alone prints a hundred lines or, with --quiet, nothing for minutes. The Makefile runs this script in an empty
+environment, so it uses only the standard library. pip's errors and exit status are passed through.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ import subprocess
 import sys
 from collections.abc import Iterable, Iterator
 
-# With the size behind it, a package itself; what pip asks first are its `.metadata`.
+# Matches the download of a package and its size, but not that of the `.metadata` file which pip fetches first.
 _FETCHED = re.compile(r"\s*(?:Downloading|Using cached) (?:\S*/)?([^/\s]+?)-\d\S*\.(?:whl|tar\.gz) (\(.*\))")
 _CHOSEN = re.compile(r"Collecting ([A-Za-z0-9._-]+)")
 _INSTALLED = re.compile(r"Installing collected packages: (.*)")
@@ -21,7 +20,7 @@ _CLEAR = "\r\x1b[K"
 
 
 def steps(lines: Iterable[str]) -> Iterator[str]:
-    """What pip is doing, in few words, as its lines come."""
+    """Translate pip's output into short progress messages."""
     chosen: set[str] = set()
     fetched = 0
     for line in lines:
@@ -38,7 +37,7 @@ def steps(lines: Iterable[str]) -> Iterator[str]:
 
 
 def main(arguments: list[str]) -> int:
-    """Run pip; its exit status."""
+    """Run pip and return its exit status."""
     options = ["--disable-pip-version-check", "--no-color", "--progress-bar", "off"]
     command = [sys.executable, "-m", "pip", "install", *options, *arguments]
     is_terminal = sys.stdout.isatty()
@@ -50,7 +49,7 @@ def main(arguments: list[str]) -> int:
             if is_terminal:
                 sys.stdout.write(_CLEAR + f"  {step}"[:width])
             elif (stage := step.partition(":")[0]) not in printed:
-                # In a file, a line for each stage: pip goes to and fro between them.
+                # Without a terminal, print each stage only once, because pip alternates between them.
                 printed.add(stage)
                 sys.stdout.write(f"  {stage}\n")
             sys.stdout.flush()

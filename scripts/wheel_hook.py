@@ -1,7 +1,6 @@
-"""What the build of a wheel adds to the packages: a few top-level files, and the extensions if they are current.
+"""A hatchling build hook that adds a few top-level files and any up-to-date compiled extensions to the wheel.
 
-Called by hatchling (pyproject.toml). A hook, because a file that pyproject.toml itself maps would be copied by an
-editable installation too, and the copy would not follow the one in the repository.
+Files mapped in pyproject.toml would also be copied by an editable install, and those copies would become stale.
 """
 
 from __future__ import annotations
@@ -14,17 +13,17 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 
 class WheelHook(BuildHookInterface):  # type: ignore[type-arg]
-    """Found by hatchling, for it is the only one in this file."""
+    """hatchling finds this class because it is the only hook in the file."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Before a build; `version` tells an editable one apart."""
+        """Add the files to `build_data`, unless the build is for an editable install."""
         if version == "editable":
             return
         root = Path(self.root)
         # `trizone compile` needs the last two.
         for name in ("cluster.yaml", "requirements.lock", "typings"):
             build_data["force_include"][name] = f"trizone_server/{name}"
-        # By its path: nothing of ours is installed where a wheel is built.
+        # Load the module by path, because Trizone is not installed in the build environment.
         compiled = runpy.run_path(str(root / "runtime" / "compiled.py"))
         if compiled["current_modules"](root):
             folder = compiled["folder_of"](root).relative_to(root)

@@ -40,7 +40,7 @@ def _run() -> None:
 
 
 def main() -> int:
-    """Returns the exit status, which is 0 after a stop signal."""
+    """Run the container's command and return the exit status, which is 0 after a stop signal."""
     if os.getpid() == 1:
         fork_init()
     try:

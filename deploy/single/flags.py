@@ -16,7 +16,7 @@ from local.base.errors import EXIT_USAGE, CommandError
 from local.start.options import StartOptions
 from runtime.spelling import did_you_mean
 
-# More arguments, for CI services, which cannot be given a command.
+# This variable holds additional arguments. CI service containers need it because they cannot be given a command.
 OPTIONS_VARIABLE: Final = "TRIZONE_OPTIONS"
 JAR: Final = "DynamoDBLocal.jar"
 CONTROL_PORT: Final = 8999
@@ -29,7 +29,7 @@ _JVM_OPTION: Final = re.compile(r"-D[^=]*\..*|-X.+|-(server|ea|da)|-(verbose|jav
 @dataclass(frozen=True, slots=True)
 class _Flag:
     name: str
-    # What its value is called in the help. Empty if it takes none.
+    # The placeholder for the flag's value in the help. Empty if the flag takes no value.
     value: str
     help: str
 
@@ -65,14 +65,14 @@ _WITHOUT_EFFECT: Final = (
     _Flag("-disableTelemetry", "", "Trizone sends no telemetry"),
     _Flag("-optimizeDbBeforeStartup", "", "Trizone compacts its data in the background"),
 )
-# By name without dashes, because DynamoDB Local accepts one or two.
+# Keyed by name without dashes, because DynamoDB Local accepts one or two.
 _FLAGS: Final = {flag.name.lstrip("-"): flag for flag in (*_EFFECTIVE, *_WITHOUT_EFFECT)}
 _ALIASES: Final = {"h": "help", "http-port": "port"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Launch:
-    """What the container is asked to do. `notes` has a line for each argument that has no effect."""
+    """The container's parsed command line. `notes` has a line for each argument that has no effect."""
 
     action: Literal["serve", "help", "version"]
     options: StartOptions
@@ -91,7 +91,7 @@ def usage() -> str:
 
 
 def parse(arguments: Sequence[str], variable: str = "") -> Launch:
-    """`variable` is the value of OPTIONS_VARIABLE. `arguments` override it. Raises CommandError."""
+    """Parse the command line, which overrides `variable`, the value of OPTIONS_VARIABLE. Raises CommandError."""
     try:
         from_variable = shlex.split(variable)
     except ValueError as error:
@@ -127,7 +127,7 @@ def parse(arguments: Sequence[str], variable: str = "") -> Launch:
 
 
 def _pairs(arguments: Sequence[str]) -> Iterator[tuple[str, str]]:
-    """The flags by their usual names, each with its value."""
+    """Yield each flag's canonical name and its value."""
     rest = iter(arguments)
     for argument in rest:
         if _JVM_OPTION.fullmatch(argument):
@@ -170,7 +170,7 @@ def _durability(text: str | None) -> Literal["sync", "os"] | None:
 
 
 def _switch(name: str, pairs: Sequence[tuple[str, str]]) -> bool | None:
-    """Whether the last of --NAME and --no-NAME turns it on. None if neither is given."""
+    """Whether the last of --NAME and --no-NAME is --NAME. None if neither is given."""
     return next((flag == f"--{name}" for flag, _ in reversed(pairs) if flag in (f"--{name}", f"--no-{name}")), None)
 
 

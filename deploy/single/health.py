@@ -18,7 +18,7 @@ def ready_file(link: str) -> str:
 
 
 def problem(link: str) -> str:
-    """Why the cluster is not healthy. Empty if it is."""
+    """Return the reason why the cluster is unhealthy, or "" if it is healthy."""
     try:
         with open(ready_file(link), encoding="utf-8") as file:
             routers = [line.split() for line in file]

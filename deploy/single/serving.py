@@ -58,7 +58,7 @@ def serve(launch: Launch, link: Path, say: Echo) -> None:
     with _start(launch, settings, link.with_name(f"{link.name}.yaml"), say) as cluster, ExitStack() as stack:
         link.unlink(missing_ok=True)
         link.symlink_to(cluster.folder.path)
-        # Before the routers' ports, so that a client that has waited for those finds this one open too.
+        # Open this before the routers' ports, so that a client that waited for those finds it open too.
         control = None if launch.db_path else stack.enter_context(_control_port(cluster.folder, launch, first))
         say("moving the routers to their public ports")
         clusters = _open(cluster, first, launch.options, say)
@@ -83,7 +83,7 @@ def _control_port(folder: ClusterFolder, launch: Launch, first: RouterSettings) 
 
 
 def _start(launch: Launch, settings: ClusterSettings, config: Path, say: Echo) -> AbstractContextManager[Running]:
-    """`config` is where the settings are written."""
+    """Write the settings to `config`, and return a context manager that runs the cluster on private ports."""
     options = replace(with_file_values(launch.options, settings), config=config, http_port=FREE_PORT)
     if options.dax or settings.dax.nodes:
         # Cache nodes must get their usual ports, but an HTTP port other than the file's makes all ports random.

@@ -41,7 +41,7 @@ def with_root_key(settings: ClusterSettings, default: Path) -> ClusterSettings:
 
 
 def default_control_port(first: RouterSettings, router_count: int, is_unused: bool) -> int:
-    """CONTROL_PORT, unless it is in use or `opened` will move a router to it."""
+    """Return CONTROL_PORT, or FREE_PORT if that is in use or `opened` will move a router to it."""
     starts = first.http_port, first.grpc_port, first.metrics_port
     is_needed = any(start <= CONTROL_PORT < start + router_count for start in starts)
     return CONTROL_PORT if is_unused and not is_needed else FREE_PORT

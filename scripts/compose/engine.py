@@ -1,8 +1,7 @@
-"""A docker engine of our own, where none runs: started, waited for, and taken away with what it changed on the machine.
+"""Starts and stops a private Docker engine on a machine where none is running.
 
-Called by scripts.compose.prove. Invariants: an engine that answers already is used and never touched; ours keeps to its
-own socket and folders; after `stop` the machine's firewall and forwarding are as they were. What it has pulled and
-built stays in the cache folder for the next time.
+The engine has its own socket and directories. Stopping it restores the machine's firewall rules and IP forwarding. Its
+images stay in the cache directory for the next run.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 40.0
 POLL_INTERVAL_S = 0.2
 LOG_LINES_SHOWN = 8
-# vfs copies whole layers, but needs nothing of the kernel.
+# vfs is the fallback. It copies whole layers, but needs no kernel support.
 STORAGE_DRIVERS = ("overlay2", "vfs")
 PROGRAMS = ("docker", "dockerd", "iptables-save", "iptables-restore")
 FORWARDING = Path("/proc/sys/net/ipv4/ip_forward")
@@ -31,7 +30,7 @@ BRIDGE_PREFIX = "br-"
 
 
 def reason_not_to_start(which: Which = shutil.which, user: int | None = None) -> str:
-    """Why no engine can be started here; empty when it can be tried."""
+    """Return the reason why no engine can be started on this machine, or "" if it is worth trying."""
     missing = [program for program in PROGRAMS if which(program) is None]
     if missing:
         packages = "apt-get install docker.io docker-compose iptables"
@@ -42,9 +41,9 @@ def reason_not_to_start(which: Which = shutil.which, user: int | None = None) ->
 
 
 def without_docker(rules: str, before: str) -> str:
-    """The firewall `rules` (iptables-save's text) without what dockerd added; policies as they were `before`.
+    """Remove dockerd's additions from the iptables-save output `rules`, and restore the policies in `before`.
 
-    What was there before is kept, also what another engine has made.
+    Rules that appear in `before` are kept, even if another engine created them.
     """
     known = set(before.splitlines())
     policies = {
@@ -59,7 +58,7 @@ def without_docker(rules: str, before: str) -> str:
             word.lstrip(":").startswith("DOCKER") or word.startswith(BRIDGE_PREFIX) for word in words
         ):
             continue
-        # Masquerading of networks that the engine made names them by their addresses only: it is new, and of its chain.
+        # The engine's masquerading rules name its networks only by address, so remove every new one.
         if words[:2] == ["-A", "POSTROUTING"] and "MASQUERADE" in words and line not in known:
             continue
         if line.startswith(":") and words[1] != "-":
@@ -69,10 +68,10 @@ def without_docker(rules: str, before: str) -> str:
 
 
 class PrivateEngine:
-    """dockerd and its containerd, for one run of a command."""
+    """A dockerd and its containerd that run for the duration of one command."""
 
     def __init__(self, cache: Path, runtime: Path) -> None:
-        """`cache` keeps images from run to run; `runtime` is this run's."""
+        """`cache` keeps images between runs. `runtime` holds this run's socket, pid file and log."""
         self._data = cache / "docker"
         self._runtime = runtime
         self._log = runtime / "dockerd.log"
@@ -82,9 +81,9 @@ class PrivateEngine:
         self._forwarding = ""
 
     def start(self) -> None:
-        """Start it and wait until it answers; afterwards `docker` of this process means this engine.
+        """Start the engine, wait until it responds, and point this process's DOCKER_HOST at it.
 
-        Raises EngineError with the last lines of its log.
+        Raises EngineError with the last lines of the engine's log.
         """
         self._firewall = {table: run(["iptables-save", "--table", table]) for table in FIREWALL_TABLES}
         self._forwarding = FORWARDING.read_text()
@@ -111,7 +110,7 @@ class PrivateEngine:
             *("--pidfile", str(self._runtime / "dockerd.pid")),
             *("--host", self.host),
             *("--storage-driver", driver),
-            # Every project brings its networks: without docker0 there is one thing less to take away.
+            # Every project creates its own networks, so docker0 would only be one more thing to clean up.
             *("--bridge", "none"),
         ]
         self._process = start(command, self._log, die_with_parent=False)
@@ -120,11 +119,11 @@ class PrivateEngine:
             if self._process.poll() is not None or time.monotonic() > deadline:
                 lines = "\n".join(last_lines(self._log, LOG_LINES_SHOWN))
                 raise EngineError(f"{reason}; last lines of its log:\n{lines}")
-            # It tells nobody when it is ready.
+            # dockerd does not signal that it is ready, so poll.
             time.sleep(POLL_INTERVAL_S)
 
     def stop(self) -> None:
-        """Stop it, and undo what it changed. Raises EngineError when it does not end."""
+        """Stop the engine and undo its changes to the machine. Raises EngineError if it has to be killed."""
         process, self._process = self._process, None
         if process is not None and process.poll() is None:
             process.send_signal(signal.SIGTERM)
@@ -139,7 +138,7 @@ class PrivateEngine:
                 self._restore_machine()
 
     def _end_containerd(self) -> None:
-        """dockerd ends its containerd itself, unless it was killed."""
+        """Stop containerd, which is left running if dockerd was killed."""
         try:
             pid = int((self._runtime / "exec" / "containerd" / "containerd.pid").read_text())
         except (OSError, ValueError):
@@ -158,7 +157,7 @@ class PrivateEngine:
             FORWARDING.write_text(self._forwarding)
 
     def remove_leftovers(self) -> list[str]:
-        """Containers, networks and volumes that an earlier run left in this engine (it was killed), by id; removed."""
+        """Remove the containers, networks and volumes that a killed earlier run left in this engine, and list them."""
         listed: Mapping[str, list[str]] = {
             "container": docker("container", "ls", "--all", "--quiet").split(),
             "network": docker("network", "ls", "--quiet", "--filter", "type=custom").split(),
@@ -166,6 +165,6 @@ class PrivateEngine:
         }
         for kind, names in listed.items():
             if names:
-                # `docker network rm` of old clients knows no --force.
+                # Old clients do not support `docker network rm --force`.
                 docker(kind, "rm", *(["--force"] if kind != "network" else []), *names)
         return [f"{kind} {name}" for kind, names in listed.items() for name in names]

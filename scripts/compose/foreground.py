@@ -1,8 +1,7 @@
-"""`make engine`: a docker engine of our own in the foreground, for `make up-compose` where none runs.
+"""`make engine`: runs a private Docker engine in the foreground, for use with `make up-compose`. Requires root.
 
-Run by people, as root. Invariant: it ends with Ctrl-C or SIGTERM, and with it its containers and what it changed on the
-machine.
-Exit status: 0 after it was asked to end, 3 when this machine cannot run one.
+Ctrl-C or SIGTERM stops the engine and its containers, undoes its changes to the machine, and exits with status 0. The
+status is 3 if this machine cannot run an engine.
 """
 
 from __future__ import annotations
@@ -19,13 +18,13 @@ STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
 def main() -> int:
-    """Until somebody ends it; the exit status."""
+    """Run the engine until a stop signal arrives, and return the exit status."""
     if not reason_without_engine():
         say("a Docker engine is already running; nothing to do")
         return 0
     try:
         with engine(cache_folder()):
-            # Blocked from here on: a signal is waited for, and none interrupts the tidying up.
+            # Block the signals, so that `sigwait` receives them and none interrupts the cleanup.
             signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
             say(f"the engine is ready. In another terminal, run: export DOCKER_HOST={os.environ['DOCKER_HOST']}")
             say("Ctrl-C stops the engine and its containers; their data is deleted at the next start")
@@ -40,6 +39,6 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    # Asked to end while it starts, it ends what it has begun.
+    # Turn SIGTERM during startup into an exception, so that the engine is stopped.
     signal.signal(signal.SIGTERM, lambda _number, _frame: sys.exit(EXIT_FAILED))
     sys.exit(main())

@@ -1,8 +1,7 @@
-"""`make test-compose`: the containers shown to work with a real engine, and nothing left behind.
+"""`make test-compose`: runs tests/compose and chaos scenarios against real containers, and checks for leftovers.
 
-Run by hand, as root where no engine runs. Starts an engine where none answers and it can, builds the image, runs
-tests/compose and chaos scenarios against containers. Pulls images only with TRIZONE_PULL=1. Exit status: 0 all passed,
-1 something failed, 3 this machine cannot run it, with the reason.
+If no Docker engine is running, it starts one, which requires root. It pulls images only with TRIZONE_PULL=1. The exit
+status is 0 on success, 1 on failure, and 3 if this machine cannot run containers.
 """
 
 from __future__ import annotations
@@ -25,26 +24,26 @@ from scripts.compose.engine import PrivateEngine, reason_not_to_start
 
 EXIT_FAILED = 1
 EXIT_CANNOT = 3
-# Projects of chaos.targets.compose and of the tests are called so.
+# The name prefix of the projects that chaos.targets.compose and the tests create.
 PROJECT_PREFIX = "trizone-"
-# tests/compose is collected only where this is set: it needs an engine.
+# pytest collects tests/compose only if this variable is set, because those tests need an engine.
 SWITCH = "TRIZONE_COMPOSE_TESTS"
 SCENARIOS = ("container-kill", "disconnect-az", "container-pause", "grow-and-shrink")
 
 
 class CannotRun(Exception):
-    """This machine lacks something that no code can bring; the text says what."""
+    """This machine lacks a prerequisite, which the message names."""
 
 
 def say(text: str) -> None:
-    """A line of progress."""
+    """Print a progress message."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
 @contextmanager
 def engine(cache: Path) -> Iterator[None]:
-    """An engine that answers: the one there is, or one of our own for the time inside. Raises CannotRun."""
+    """Use the running Docker engine, or run a private one for the duration of the block. Raises CannotRun."""
     missing = reason_without_engine()
     if not missing:
         say("using the running Docker engine")
@@ -54,7 +53,7 @@ def engine(cache: Path) -> Iterator[None]:
         raise CannotRun(f"{missing}; {reason}")
     cache.mkdir(parents=True, exist_ok=True)
     with (cache / "engine.lock").open("w") as lock, tempfile.TemporaryDirectory(prefix="trizone-engine-") as runtime:
-        # Two engines on one data folder would destroy it.
+        # Two engines that shared a data directory would corrupt it.
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -67,7 +66,7 @@ def engine(cache: Path) -> Iterator[None]:
         except EngineError as error:
             raise CannotRun(str(error)) from error
         except BaseException:
-            # Ctrl-C while it starts: nobody else would end it.
+            # Stop a half-started engine on Ctrl-C, because nothing else would.
             own.stop()
             raise
         try:
@@ -80,7 +79,7 @@ def engine(cache: Path) -> Iterator[None]:
 
 
 def left_behind() -> list[str]:
-    """Containers, networks and volumes of our projects that still exist, in words."""
+    """List the containers, networks and volumes of Trizone test projects that still exist."""
     found = []
     for kind, options in (("container", ["--all"]), ("network", []), ("volume", [])):
         shown = f'{{{{.Label "{PROJECT_LABEL}"}}}}'
@@ -99,14 +98,14 @@ def _run(title: str, command: Sequence[str]) -> bool:
 
 
 def prove(scenarios: Sequence[str] = SCENARIOS) -> int:
-    """Everything; the exit status."""
-    # Tests and scenarios inherit it.
+    """Build the images, run the tests and scenarios, and return the exit status."""
+    # The tests and scenarios inherit this setting.
     os.environ.setdefault(PULL_VARIABLE, "0")
     try:
         with engine(cache_folder()):
             say(f"docker {docker('version', '--format', '{{.Server.Version}}').strip()}, {_compose_version()}")
             before = left_behind()
-            # Whatever has to be downloaded is downloaded here, before the tests.
+            # Do all downloads here, before the tests start.
             ensure_image(say)
             ensure_image(say, target=SINGLE)
             ensure_support_images(say, cache_folder())
@@ -137,6 +136,6 @@ def _compose_version() -> str:
 
 
 if __name__ == "__main__":
-    # Asked to end, it ends its engine too.
+    # Turn SIGTERM into an exception, so that a private engine is stopped too.
     signal.signal(signal.SIGTERM, lambda _number, _frame: sys.exit(EXIT_FAILED))
     sys.exit(prove())

@@ -1,8 +1,7 @@
-"""`make up-compose`: the cluster in containers, also where no image registry can be reached.
+"""`make up-compose`: builds the images and runs `docker compose up`, even if no image registry is reachable.
 
-Run by people. Builds the image of this source tree on a base that is at hand, finds or makes those of what stands
-beside, and hands over to `docker compose up`. Invariant: what cannot be had is left out and named, and the database
-never is. Exit status: that of compose; 1 when an image cannot be built, 3 when this machine has no engine.
+A supporting service whose image is unavailable is reported and skipped. The exit status is that of Compose, or 1 if the
+Trizone image cannot be built, or 3 if this machine has no Docker engine.
 """
 
 from __future__ import annotations
@@ -26,10 +25,10 @@ from deploy.support import SupportImages, ensure_support_images
 from scripts.compose.prove import EXIT_CANNOT, EXIT_FAILED, say
 from wire.http_client import HttpClient, HttpError
 
-# Gives the balancer's ports to a router.
+# This overlay gives the load balancer's ports to a router.
 WITHOUT_BALANCER = FILE.with_name("without-balancer.yaml")
 SECURE = FILE.with_name("secure.yaml")
-# These add that overlay and enable the profile. All other options are passed to Compose.
+# These options add secure.yaml and enable the `dax` profile. All other options are passed to Compose.
 SECURE_OPTION = "--secure"
 DAX_OPTION = "--dax"
 # The image that the Compose files use unless TRIZONE_IMAGE is set.
@@ -43,7 +42,7 @@ POLL_INTERVAL_S = 0.5
 def call(
     compose: Sequence[str], options: Sequence[str], image: str, support: SupportImages, profiles: str = ""
 ) -> tuple[list[str], Mapping[str, str]]:
-    """The command, and what it needs in its environment: every service but those without an image.
+    """Return the Compose command that starts every service with an image, and its environment variables.
 
     `profiles` are the Compose profiles that the user has enabled, separated by commas.
     """
@@ -72,7 +71,7 @@ def build_image(cache: Path) -> str:
 
 
 def main(options: Sequence[str], cache: Path | None = None) -> int:
-    """In the foreground it ends in compose, which takes the place of this process; else the exit status."""
+    """Start the cluster. With --detach, return the exit status. Otherwise, replace this process with Compose."""
     if reason := reason_without_engine():
         say(f"{reason}; start one (as root: make engine), or run the cluster without containers: make up")
         return EXIT_CANNOT
@@ -97,7 +96,7 @@ def main(options: Sequence[str], cache: Path | None = None) -> int:
 
 
 def wait_until_served(compose: Sequence[str], environment: Mapping[str, str], support: SupportImages) -> int:
-    """Whoever started it in the background asks it next: return when the clients' port answers; the exit status."""
+    """Wait until the client port accepts writes, so that a detached cluster is usable on return. Return a status."""
     entry_service = "balancer" if "balancer" not in support.missing else "r1"
     try:
         address = run([*compose, "port", entry_service, "8000"], environment=environment).split()[0]
