@@ -41,7 +41,7 @@ def find_gap(folder: Path) -> str:
     if not has_gap:
         return ""
     return (
-        f"a log file or the manifest in {folder} is missing or incomplete, but later writes exist, so"
+        f"a log file or the manifest in {folder} is missing or incomplete, but later writes exist, so "
         "the store is inconsistent"
     )
 
