@@ -1,6 +1,6 @@
-"""`python -m services DATA_FOLDER ROUTER_ID`.
+"""The worker's entry point: `python -m services DATA_FOLDER ROUTER_ID`.
 
-Routers start their worker under this name, also those of older versions during an upgrade.
+This name must stay, because during an upgrade the routers of older releases start their worker with it.
 """
 
 import sys

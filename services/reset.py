@@ -1,7 +1,7 @@
 """Empties a cluster for `trizone reset` and the pytest fixture: its tables, streams, jobs and run-time settings.
 
-Called by server.admin.reset. Invariants: jobs are stopped before their tables disappear; every step can be repeated;
-no worker is started unless there is a job to stop; a backup that another cluster made is never deleted.
+Invariants: jobs are stopped before their tables disappear. Every step is idempotent. No worker is started unless there
+is a job to stop. A backup that another cluster made is never deleted.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ from topology.catalog.tables import SYSTEM_REGION, TableInfo
 from wire import catalog_pb2 as pb
 from wire.levels import EMPTYING_LEVEL, is_command_allowed, needs_finished_upgrade
 
-# How long a job gets to stop, such as a function in the middle of a batch. Then it loses its lease.
+# How long a job, such as a function in the middle of a batch, gets to stop before it loses its lease.
 STOP_S_MAX: Final = 3.0
 STOP_POLL_S: Final = 0.01
 # Deleting a table with point-in-time recovery takes a last backup first.
 DELETE_MS_MAX: Final = 60_000
 
 _ALWAYS_DELETED: Final = (MAPPING, KINESIS, REPLICATION, kinds.SCHEDULE, kinds.RESTORE, kinds.IMPORT, kinds.BULK_PUT)
-# Backups, and what writes, reads or decrypts them.
+# Backups, and the jobs and keys that write, read or decrypt them.
 _KEPT_WITH_BACKUPS: Final = (
     *(kinds.TAKE_BACKUP, kinds.RECOVERY, kinds.BACKUP, kinds.UPKEEP, kinds.EXPORT),
     *(kinds.KMS_KEY, kinds.KMS_ALIAS, kinds.KMS_DELETION, kinds.KMS_DELETED_KEY),
@@ -51,18 +51,18 @@ class ResetRequest:
     keeps_backups: bool
     # The regions of the other clusters that are reset together with this one.
     regions: Collection[str] = ()
-    # By id, the revisions at which tables are emptied instead of deleted.
+    # The tables to empty instead of deleting, as a map from table id to expected revision.
     kept: Mapping[int, int] = field(default_factory=dict)
-    # No other router and no cache node serves clients.
+    # Whether this router is the only router or cache node that serves clients.
     has_one_router: bool = False
 
 
 async def reset(cluster: Cluster, request: ResetRequest, authorize: Callable[[], None]) -> list[TableInfo]:
-    """Returns the former tables, once each is gone or is empty and ACTIVE.
+    """Reset the cluster. Returns the former tables, once each is either gone or empty and ACTIVE.
 
-    Raises DynamoError, StoreUnavailable and what `authorize` does.
+    Raises DynamoError, StoreUnavailable, or any error from `authorize`.
     """
-    # With one router, a copy that has the tables of the previous reset has everything that clients did since.
+    # With one router, a catalog copy that has the previous reset's tables also has all client changes since then.
     if not (request.has_one_router and request.kept and request.kept.keys() <= cluster.copy.tables.by_id.keys()):
         await cluster.confirm()
     authorize()
@@ -86,7 +86,7 @@ def user_tables(cluster: Cluster) -> list[TableInfo]:
 
 
 async def _has_user_errors(cluster: Cluster) -> bool:
-    """That metric belongs to no table, and starts again only with a reset of the catalog."""
+    """Whether the UserErrors metric has data. It belongs to no table, so only a catalog reset clears it."""
     return bool(await read_minutes(cluster, account_table(cluster.copy.catalog), None, 0, cluster.clock.wall_ms() + 1))
 
 
@@ -137,7 +137,7 @@ async def _close_witnesses(cluster: Cluster, tables: list[TableInfo]) -> None:
 
 
 async def _list_jobs(cluster: Cluster, request: ResetRequest) -> list[Job]:
-    """The jobs and records that this reset deletes."""
+    """Return the jobs and records that this reset deletes."""
     if cluster.copy.tables.find(SYSTEM_REGION, TABLE) is None:
         return []
     wanted = _ALWAYS_DELETED if request.keeps_backups else _ALWAYS_DELETED + _KEPT_WITH_BACKUPS
@@ -147,13 +147,13 @@ async def _list_jobs(cluster: Cluster, request: ResetRequest) -> list[Job]:
 
 def _is_kept(job: Job) -> bool:
     if job.kind == REPLICATION:
-        # It ends by itself, after it has told the other regions and closed its journal.
+        # An active replication job ends automatically, after notifying the other regions and closing its journal.
         return job.is_active
     return bool(job.spec.get("is_adopted") or job.spec.get("is_aws_managed"))
 
 
 async def _stop_jobs(cluster: Cluster, request: ResetRequest) -> list[Job]:
-    """Returns the jobs to delete, once no worker runs any of them or the time is up."""
+    """Stop the jobs to be deleted, waiting up to STOP_S_MAX for their workers, and return them."""
     deadline_s = cluster.clock.monotonic() + STOP_S_MAX
     while True:
         jobs = await _list_jobs(cluster, request)
@@ -170,7 +170,7 @@ async def _delete_jobs(cluster: Cluster, jobs: list[Job]) -> None:
         states = WindowStates(cluster.client)
         await states.remove(await states.names())
     for job in jobs:
-        # The objects go first: a manifest without a record would be listed as another cluster's backup.
+        # Delete the objects first: a manifest without a record would be listed as another cluster's backup.
         await _delete_from_archive(cluster, job)
         await cluster.jobs.discard(job)
 

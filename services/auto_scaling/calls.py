@@ -1,4 +1,4 @@
-"""One request to the Application Auto Scaling API: how it finds and changes targets, and what it must be allowed."""
+"""The context of one Application Auto Scaling request: target lookup, authorization and table changes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from wire.levels import CAPACITY_LEVEL, needs_finished_upgrade
 
 @dataclass(frozen=True, slots=True)
 class ScalingCall:
-    """The catalog has been read strongly. Its methods raise DynamoError."""
+    """One request, created after the catalog was confirmed to be current. Its methods raise DynamoError."""
 
     cluster: Cluster
     caller: Caller
@@ -30,7 +30,7 @@ class ScalingCall:
     request: Json
 
     def address(self) -> Address:
-        """What the request names."""
+        """Parse the request's ResourceId and ScalableDimension."""
         address = parse_address(self.request["ResourceId"], self.request["ScalableDimension"])
         if address is None:
             raise validation("Unsupported service namespace, resource type or scalable dimension")
@@ -41,16 +41,16 @@ class ScalingCall:
         return None if table is None else target_of(table, address)
 
     def targets(self) -> list[Target]:
-        """The region's targets that are registered or have activities."""
+        """Return the region's targets that are registered or have activities."""
         tables = self.cluster.copy.tables.by_id.values()
         return [target for table in tables if table.region == self.region for target in targets_of(table)]
 
     def require(self, resource: str, target: Target | None = None) -> None:
-        """The operation's own action."""
+        """Require permission to run this operation on `resource`."""
         self._require([self._need(self.operation, resource, target)])
 
     def require_change(self, address: Address, target: Target | None) -> None:
-        """The permissions to change a target or its policy, whether or not it exists."""
+        """Require the permissions to change a target or its policy, whether or not the target exists."""
         arn = target.arn if target is not None and target.stored else target_arn(self.region, "*")
         needs = [self._need(self.operation, arn, target)]
         if self.request.get("Tags"):
@@ -78,7 +78,7 @@ class ScalingCall:
     async def change(
         self, target: Target | None, plan: Callable[[Target], TableChange | None], missing: DynamoError
     ) -> None:
-        """Carry out a plan on the target as it is then. Raises `missing` if its table or index is gone."""
+        """Apply `plan` to the target's latest state. Raises `missing` if its table or index is gone."""
         if target is None:
             raise missing
         if self.cluster.copy.level < CAPACITY_LEVEL:

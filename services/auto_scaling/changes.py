@@ -20,14 +20,14 @@ from services.auto_scaling.targets import Activity, Target
 from services.auto_scaling.tracking import Decision
 from services.global_tables.membership import group_of
 
-# For each target. They are part of the catalog, which every process holds.
+# The limit per target. Activities are stored in the catalog, which every process holds in memory.
 ACTIVITIES_MAX: Final = 20
 
 
 def plan_target(target: Target, stored: Json, now_ms: int, decision: Decision | None = None) -> TableChange | None:
-    """Store a target, or remove it if `stored` is empty, and carry out a decision.
+    """Return the change that stores a target (or removes it, if `stored` is empty) and applies `decision`.
 
-    A decrease beyond the daily limit becomes a failed activity. Raises UpdateTable's other errors.
+    A decrease beyond the daily limit becomes a failed activity. UpdateTable's other errors are raised.
     """
     table, index, kind = target.table, target.index, target.address.kind
     before = table.settings if index is None else index_settings(index)
@@ -62,7 +62,7 @@ def _with_capacity(target: Target, settings: Json, capacity: int, now_ms: int) -
 
 
 def _shared_values(target: Target, member_id: int, before: Json, after: Json) -> dict[Key, Any]:
-    """Unlike UpdateTable, auto scaling changes the read capacity of its own replica only."""
+    """Return the shared settings that changed. Unlike UpdateTable, this sets read capacity for one replica only."""
     index_name, kind = target.address.index_name, target.address.kind
 
     def values(settings: Json) -> dict[Key, Any]:

@@ -19,7 +19,7 @@ _DEMAND: Final = "scaling_demand"
 
 
 async def read_demand(cluster: Cluster, target: Target, window: Window) -> tuple[list[float], bool]:
-    """The units per second in each period, and whether every region has responded. Raises DynamoError."""
+    """Return the units per second in each period, and whether every region responded. Raises DynamoError."""
     own, group = await _own_demand(cluster, target, window), target.table.global_table
     if group is None or not target.is_write:
         return own, True

@@ -54,7 +54,7 @@ def _of_resource(call: ScalingCall) -> list[Target]:
 
 
 def _matching(call: ScalingCall, resource_ids: list[str], filter_name: str) -> list[Target]:
-    """Authorizes the call, and applies the filters that all these operations have."""
+    """Authorize the call, and return the targets that match its resource ids and dimension."""
     call.require("*")
     dimension = call.request.get("ScalableDimension")
     if dimension and not resource_ids:
@@ -72,7 +72,7 @@ def _position(target: Target) -> str:
 
 
 def _page(request: Json, member: str, entries: Mapping[str, Callable[[], Json]]) -> Json:
-    """`entries` maps positions to functions that describe the entries, so that only one page is described."""
+    """Return one page. `entries` maps sort keys to callbacks, so that only the entries on the page are built."""
     size = min(request.get("MaxResults", PAGE_ENTRIES_MAX), PAGE_ENTRIES_MAX)
     if size < 1:
         raise validation("MaxResults cannot be less than 1")

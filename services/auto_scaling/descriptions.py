@@ -1,4 +1,4 @@
-"""Targets, policies and activities as the Application Auto Scaling API describes them. Pure."""
+"""Formats targets, policies and activities for Application Auto Scaling responses. Pure."""
 
 from __future__ import annotations
 

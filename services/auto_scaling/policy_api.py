@@ -40,7 +40,7 @@ async def put_scaling_policy(call: ScalingCall) -> Json:
 
 
 def _configuration(request: Json, address: Address) -> Json:
-    """The configuration without its metric, which follows from the dimension. Raises ValidationException."""
+    """Validate the policy's configuration, and return it without the metric, which the dimension implies."""
     if request.get("PolicyType", POLICY_TYPE) != POLICY_TYPE or any(name in request for name in _OTHER_CONFIGURATIONS):
         raise validation(f"Scalable dimension {address.dimension} only supports the policy type {POLICY_TYPE}")
     if CONFIGURATION not in request:

@@ -1,7 +1,7 @@
-"""Evaluates scaling policies in every process that counts consumption, and changes capacity.
+"""Evaluates scaling policies and changes capacity, in every process that counts consumption.
 
-There is no leader and no lease: a change is conditional on the table's revision, and is decided again after a conflict.
-Invariant: there is a task only while a target has had recent requests in this process, or may still scale in.
+There is no leader or lease: a change is conditional on the table's revision, and is decided again after a conflict.
+Invariant: a task runs only while a target has had recent requests in this process, or may still scale in.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from wire.levels import CAPACITY_LEVEL
 log = get_logger()
 
 EVALUATIONS_IN_FLIGHT_MAX: Final = 8
-# Beyond `capacity.save_interval_ms`: the time for another process to count a second and to save it.
+# The time that another process needs to count and save a second, in addition to `capacity.save_interval_ms`.
 _SAVE_DELAY_MS: Final = 1500
 
 
@@ -42,7 +42,7 @@ class Scaler:
         self._lag_ms = self._settings.save_interval_ms + _SAVE_DELAY_MS
         self._scales_idle_targets = False
         self._catalog_version = 0
-        # The targets with a policy, by the id of their table or index and by whether they are for writes.
+        # The targets that have a policy, keyed by (table or index id, is_write).
         self._targets: dict[tuple[int, bool], Target] = {}
         self._last_used_ms: dict[tuple[int, bool], int] = {}
         self._evaluated_until_ms = 0
@@ -51,13 +51,13 @@ class Scaler:
         cluster.part(Recorder).listeners.append(self._note_usage)
 
     def follow_catalog(self) -> None:
-        """Also watch the targets that this process does not use, in order to scale them in. Routers do."""
+        """Also watch targets without requests in this process, so that they can scale in. Called by routers."""
         self._scales_idle_targets = True
         self._cluster.copy.listeners.append(self._wake)
         self._wake()
 
     def _note_usage(self, usages: Sequence[Usage]) -> None:
-        """Called with what this process has counted, about once a second while there are requests."""
+        """Wake the scaler if a target was used. Called about once a second while there are requests."""
         targets = self._current_targets()
         if used := [key for usage in usages if (key := (usage.resource_id, usage.is_write)) in targets]:
             self._last_used_ms |= dict.fromkeys(used, self._cluster.clock.wall_ms())
@@ -79,7 +79,7 @@ class Scaler:
             self._task = self._tasks.start("auto-scaling", self._run())
 
     def _schedule(self) -> list[tuple[int, Target]]:
-        """The targets that can change, each with the end of the next window to evaluate for it."""
+        """Return the targets whose capacity can change, each with the end of its next evaluation window."""
         next_end_ms = self._evaluated_until_ms + self._period_ms
         schedule = []
         for key, target in self._current_targets().items():

@@ -47,7 +47,7 @@ async def register_scalable_target(call: ScalingCall) -> Json:
 
 
 def _registered(target: Target, request: Json, now_ms: int) -> Json:
-    """What is stored after a request. Members that it leaves out stay as they are."""
+    """Return the target's stored form after a RegisterScalableTarget request. Omitted fields are unchanged."""
     if not target.capacity:
         raise validation("Validation failed for scalable target. Reason: PAY_PER_REQUEST table mode is not scalable.")
     stored = dict(target.stored or {"CreatedMs": now_ms, "ScalingPolicies": []})

@@ -27,12 +27,12 @@ _DIMENSION: Final = re.compile(r"dynamodb:(table|index):(Read|Write)CapacityUnit
 
 
 class Address(NamedTuple):
-    """What a ResourceId and a ScalableDimension name."""
+    """Identifies a target by its parsed ResourceId and ScalableDimension."""
 
     table_name: str
     # Empty for the table itself.
     index_name: str
-    # Read or Write.
+    # "Read" or "Write".
     kind: str
 
     @property
@@ -66,11 +66,11 @@ class Target:
     table: TableInfo
     index: IndexDefinition | None
     address: Address
-    # Empty if it is not registered. Do not modify it.
+    # Empty if the target is not registered. Must not be modified.
     stored: Json
-    # Oldest first. They outlive the registration.
+    # Oldest first. Activities are kept after the target is deregistered.
     activities: tuple[Activity, ...]
-    # 0: on-demand.
+    # 0 for an on-demand table.
     capacity: int
 
     @property
@@ -79,7 +79,7 @@ class Target:
 
     @property
     def resource_number(self) -> int:
-        """The id under which its consumption is counted."""
+        """The id of the table or index, under which its consumption is counted."""
         return self.table.table_id if self.index is None else self.index.index_id
 
     @property
@@ -96,7 +96,7 @@ class Target:
         return target_arn(self.table.region, self.uuid_of(self.created_ms).hex)
 
     def uuid_of(self, *parts: object) -> UUID:
-        """A stable id for something that belongs to this target."""
+        """Return a deterministic UUID derived from this target and `parts`."""
         return uuid5(NAMESPACE_URL, "/".join(map(str, (self.table.uuid, *self.address, *parts))))
 
     def within_range(self, units: int) -> int:
@@ -108,7 +108,7 @@ def target_arn(region: str, target_id: str) -> str:
 
 
 def parse_address(resource_id: str, dimension: str) -> Address | None:
-    """None unless both belong to DynamoDB, and agree on whether they mean an index."""
+    """Parse a ResourceId and a ScalableDimension. Returns None if either is malformed or only one names an index."""
     resource, scaled = _RESOURCE_ID.fullmatch(resource_id), _DIMENSION.fullmatch(dimension)
     if resource is None or scaled is None or bool(resource[2]) != (scaled[1] == "index"):
         return None
@@ -116,7 +116,7 @@ def parse_address(resource_id: str, dimension: str) -> Address | None:
 
 
 def target_of(table: TableInfo, address: Address) -> Target | None:
-    """None if the table or global index is missing or is being deleted."""
+    """Return the target at `address`, or None if its table or global index is missing or being deleted."""
     index = next((one for one in table.global_indexes if one.name == address.index_name), None)
     if table.state == DELETING or (address.index_name and (index is None or index.state is IndexState.DELETING)):
         return None
@@ -127,7 +127,7 @@ def target_of(table: TableInfo, address: Address) -> Target | None:
 
 
 def targets_of(table: TableInfo) -> Iterator[Target]:
-    """Those that are registered or have activities. It is fast for a table without any."""
+    """Yield the table's targets that are registered or have activities. Fast for a table that has none."""
     for name, encoded in (("", table.settings_json), *((one.name, one.settings_json) for one in table.indexes)):
         for kind in SCALING if b"Scaling" in encoded else ():
             target = target_of(table, Address(table.name, name, kind))

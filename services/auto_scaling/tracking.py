@@ -1,7 +1,7 @@
-"""Target tracking: which capacity the recent demand calls for, and when that can next change. Pure.
+"""Target tracking: computes the capacity that recent demand requires, and when it can next change. Pure.
 
-Invariant: a decision needs a period that began after the last activity. Processes that evaluate the same periods
-therefore act only once between them.
+Invariant: a decision needs a period that began after the last activity. If several processes evaluate the same periods,
+only one of them acts.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ SCALE_IN_MARGIN_PERCENT: Final = 20
 
 
 class Window(NamedTuple):
-    """Consecutive periods."""
+    """A run of consecutive evaluation periods that ends at `end_ms`."""
 
     end_ms: int
     period_s: int
@@ -40,16 +40,16 @@ class Decision(NamedTuple):
 
 
 def window_until(time_ms: int, settings: CapacitySettings) -> Window:
-    """The last whole periods before a time, as many as a decision needs."""
+    """Return the last complete periods before `time_ms`, as many as a decision needs."""
     periods = max(settings.scale_out_periods, settings.scale_in_periods)
     return Window(time_ms - time_ms % (settings.scaling_period_s * 1000), settings.scaling_period_s, periods)
 
 
 def demand_in(window: Window, minutes: Sequence[Minute], *, is_write: bool) -> list[float]:
-    """The units per second in each period, oldest first.
+    """Return the demand in units per second for each period, oldest first.
 
-    Throttling caps consumption, so refused units count too. Clients retry them many times, so they count only up to
-    the capacity: enough for each step to double it.
+    Throttling caps consumption, so rejected units count too. Clients retry them many times, so they count only up to
+    the capacity, which is enough for each step to double it.
     """
     consumed, refused, capacity = ([0.0] * window.periods for _ in range(3))
     for minute in minutes:
@@ -71,7 +71,7 @@ def can_scale_out(target: Target) -> bool:
 
 
 def scale_in_from_ms(target: Target, settings: CapacitySettings) -> int | None:
-    """The earliest end of a window that can lower the capacity. None if nothing can, until the target changes."""
+    """Return the earliest window end at which the target can scale in, or None if it cannot as configured."""
     policy = target.policy
     if (
         policy is None
@@ -86,14 +86,14 @@ def scale_in_from_ms(target: Target, settings: CapacitySettings) -> int | None:
         cooldown_s = policy[CONFIGURATION].get("ScaleInCooldown", 0) if last.after < last.before else 0
         times.append(last.at_ms + max(quiet_ms, cooldown_s * 1000))
     if target.activities and target.activities[-1].failure:
-        # One failed activity tells the user about the limit on decreases. Then wait until it allows another.
+        # One failed activity shows the user the limit on decreases. After that, wait until the limit allows another.
         resource = target.table.settings if target.index is None else index_settings(target.index)
         times += [target.activities[-1].at_ms + quiet_ms, next_decrease_ms(resource.get(HISTORY, {}))]
     return int(max(times))
 
 
 def decide(target: Target, window: Window, demand: Sequence[float], settings: CapacitySettings) -> Decision | None:
-    """The new capacity for the demand in a window; None if it stays."""
+    """Return the new capacity for the demand in a window, or None to leave it unchanged."""
     if target.policy is None:
         return None
     name, percent = target.policy["PolicyName"], target.policy[CONFIGURATION]["TargetValue"]
@@ -116,7 +116,7 @@ def _last_change(target: Target) -> Activity | None:
 
 
 def _may_raise(target: Target, wanted: int, window: Window) -> bool:
-    """As on AWS, only a larger step than the last one interrupts the scale-out cooldown."""
+    """Whether scaling out is allowed now. As on AWS, only a larger step than the last one interrupts the cooldown."""
     last = _last_change(target)
     if last is None or target.policy is None:
         return True

@@ -30,12 +30,12 @@ HANDLERS: Final[dict[str, Callable[[Cluster, Caller, str, Json], Awaitable[Json]
 # Enough for the 500 queries of GetMetricData with the longest names.
 BODY_BYTES_MAX: Final = 512 * 1024
 CALLS_MAX: Final = 64
-# The others wait, because each can hold a long history and occupy a thread for seconds.
+# Further requests wait, because each one can hold a long history in memory and occupy a thread for seconds.
 RUNNING_MAX: Final = 2
 
 
 class CloudWatchEndpoint(JsonEndpoint):
-    """Serves JSON 1.0 and CBOR instead of JSON 1.1."""
+    """The CloudWatch endpoint, which speaks JSON 1.0 and CBOR instead of JSON 1.1."""
 
     def __init__(self, cluster: Cluster, tasks: TaskOwner) -> None:
         service = JsonService(
@@ -67,7 +67,7 @@ class CloudWatchEndpoint(JsonEndpoint):
 
 
 def parse_request(operation: str, body: bytes) -> Json:
-    """A request that satisfies the service model. The first call reads that from the disk. Raises DynamoError."""
+    """Parse a request and validate it against the service model, which is loaded on first use. Raises DynamoError."""
     shape = service_input_shape("cloudwatch", operation)
     request = read_body(shape, body)
     for member in shape.members:

@@ -1,7 +1,7 @@
 """DynamoDB's operations on contributor insights.
 
-Invariant: a change takes effect at once, because keys are always recorded. Only its response says ENABLING or
-DISABLING.
+Invariant: a change takes effect immediately, because keys are always recorded. ENABLING and DISABLING appear only in
+the response to the change.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def describe_contributor_insights(services: Services, call: Call, request: Json)
 
 
 def list_contributor_insights(services: Services, call: Call, request: Json) -> None:
-    """Lists only the tables and indexes for which they are enabled."""
+    """List the tables and indexes that have contributor insights enabled."""
     _require_current_catalog(call)
     after = position_of(request.get("NextToken"), ("", ""), validation("Invalid NextToken"))
     if "TableName" in request:
@@ -73,7 +73,7 @@ def list_contributor_insights(services: Services, call: Call, request: Json) -> 
 
 
 def _require_current_catalog(call: Call) -> None:
-    """The client may just have changed the state through another router."""
+    """Raise NeedsCatalog unless the catalog is confirmed. The client may just have changed it via another router."""
     if not call.catalog_confirmed:
         raise NeedsCatalog
 

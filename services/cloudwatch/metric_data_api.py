@@ -27,7 +27,7 @@ _EXTENDED_STATISTIC: Final = re.compile(r"IQM|(p|tm|wm|tc|ts)\d.*|(TM|WM|TC|TS|P
 
 
 async def get_metric_data(cluster: Cluster, _caller: Caller, region: str, request: Json) -> Json:
-    """A page takes datapoints from the queries in turn. The token names a query and its next datapoint."""
+    """Return a page of datapoints, query by query. NextToken holds a query's number and its next timestamp."""
     start_ms, end_ms = time_ms_of(request, "StartTime"), time_ms_of(request, "EndTime")
     _check_request(request, start_ms, end_ms)
     queries = [query for query in request["MetricDataQueries"] if query.get("ReturnData", True)]
@@ -67,7 +67,7 @@ async def get_metric_data(cluster: Cluster, _caller: Caller, region: str, reques
 
 
 def _messages_about(query: Json, level: int) -> list[Json]:
-    """What Trizone cannot do for a query. An error would also fail the other queries of a dashboard."""
+    """Return warnings about a query's unsupported features. An error would fail a dashboard's other queries too."""
     reasons = {"MetricNotAvailable": why_unavailable(query["MetricStat"]["Metric"], level)}
     if query.get("AccountId", own_account()) != own_account():
         reasons["MetricNotAvailable"] = f"Trizone has only one account, {own_account()}."
@@ -77,7 +77,7 @@ def _messages_about(query: Json, level: int) -> list[Json]:
 
 
 def _invalid(message: str) -> DynamoError:
-    """This operation ends its messages with a line break."""
+    """Return a validation error. In CloudWatch, this operation's messages end with a line break."""
     return validation(f"{message}\n")
 
 

@@ -17,7 +17,7 @@ from services.cloudwatch.resources import Resource
 from topology.catalog.capacity import Capacity, capacity_of
 
 AWS_NAMESPACE: Final = "AWS/DynamoDB"
-# What would have been throttled while throttling was off.
+# Holds the estimates of what would have been throttled while throttling was off.
 TRIZONE_NAMESPACE: Final = "Trizone/DynamoDB"
 STATISTICS: Final = ("SampleCount", "Average", "Sum", "Minimum", "Maximum")
 _KINDS: Final = ("Read", "Write")
@@ -29,11 +29,11 @@ class Metric(NamedTuple):
 
     namespace: str
     name: str
-    # The dimension Operation, and perhaps a further one as in router.counts.Subject.
+    # The Operation dimension, optionally followed by " Name=Value" for one more (see router.counts.Subject).
     operation: str = ""
 
 
-# By the start of the minute or period.
+# Keyed by the start time of the minute or period.
 Series = dict[int, Samples]
 
 
@@ -42,13 +42,13 @@ def unit_of(name: str) -> str:
 
 
 def statistic(samples: Samples, name: str) -> float:
-    """One of STATISTICS."""
+    """Compute the statistic called `name`, which must be in STATISTICS."""
     number, total, minimum, maximum = samples
     return float((number, total / number, total, minimum, maximum)[STATISTICS.index(name)])
 
 
 def requested(minutes: Sequence[Minute], region: str) -> dict[Metric, Series]:
-    """The request metrics. One with a dimension besides its operation also counts without that dimension."""
+    """Return the request metrics. A metric with an extra dimension is also counted without that dimension."""
     metrics: dict[Metric, Series] = {}
     for minute in minutes:
         for (name, operation), samples in minute.requests.items():
@@ -61,7 +61,7 @@ def requested(minutes: Sequence[Minute], region: str) -> dict[Metric, Series]:
 
 
 def recorded(minutes: Sequence[Minute]) -> dict[Metric, Series]:
-    """Consumption, and the throttling that really happened."""
+    """Return the metrics for consumed capacity and actual throttling."""
     metrics: dict[Metric, Series] = {}
     for minute in minutes:
         counts: dict[Metric, int] = {}
@@ -78,7 +78,7 @@ def recorded(minutes: Sequence[Minute]) -> dict[Metric, Series]:
 
 
 def estimated(events: Mapping[int, Sequence[Mapping[Limit, int]]]) -> dict[Metric, Series]:
-    """The metrics for the result of services.capacity.replay.would_throttle."""
+    """Convert the result of services.capacity.replay.would_throttle to metrics."""
     metrics: dict[Metric, Series] = {}
     for start_ms, flows in events.items():
         for kind, by_limit in zip(_KINDS, flows, strict=True):
@@ -87,7 +87,7 @@ def estimated(events: Mapping[int, Sequence[Mapping[Limit, int]]]) -> dict[Metri
 
 
 def provisioned(resource: Resource, minutes: Sequence[Minute], start_ms: int, now_ms: int) -> dict[Metric, Series]:
-    """The provisioned capacity at the end of each minute from `start_ms` until now."""
+    """Return the provisioned capacity at the end of each minute from `start_ms` until now."""
     known_ms = _dated_since_ms(resource)
     first_ms = max(start_ms, resource.table.created_at_ms) // MINUTE_MS * MINUTE_MS
     starts = range(now_ms // MINUTE_MS * MINUTE_MS, first_ms - 1, -MINUTE_MS)
@@ -101,7 +101,7 @@ def provisioned(resource: Resource, minutes: Sequence[Minute], start_ms: int, no
 
 
 def standing(resource: Resource) -> set[Metric]:
-    """The metrics that are listed even for an idle table."""
+    """Return the metrics that are listed even for an idle table."""
     if not resource.table.name:
         return set()
     is_provisioned = capacity_of(*resource, is_write=False).provisioned
@@ -109,7 +109,7 @@ def standing(resource: Resource) -> set[Metric]:
 
 
 def by_period(series: Series, window: Window) -> Series:
-    """The periods of the window that have samples, oldest first."""
+    """Aggregate a series into the window's periods, oldest first. Periods without samples are omitted."""
     periods: Series = {}
     for time_ms in sorted(series):
         if window.start_ms <= time_ms < window.end_ms:
@@ -137,7 +137,7 @@ def _add_counts(metrics: dict[Metric, Series], start_ms: int, counts: Mapping[Me
 
 
 def _dated_since_ms(resource: Resource) -> int:
-    """From this time on, the resource existed and every change of its capacity has set `Capacity.changed_at_ms`."""
+    """Return the time since which the resource has existed and all capacity changes have set `changed_at_ms`."""
     table, index = resource
     settings = [table.settings] if index is None else [table.settings, index_settings(index)]
     times_ms: list[int] = [one.get(PROVISIONED_SINCE_MS, 0) for one in settings]
@@ -150,7 +150,7 @@ def _dated_since_ms(resource: Resource) -> int:
 def _capacities(
     current: Capacity, flows: Mapping[int, Flow], starts: range, known_ms: int
 ) -> Iterator[tuple[int, int]]:
-    """Walks back from the present. A capacity applies to the idle minutes before it, back to its last change."""
+    """Yield (minute, capacity) pairs, newest first. An idle minute gets a later capacity if that was set before it."""
     known = current
     for start_ms in starts:
         since_ms = max(known.changed_at_ms, known_ms)

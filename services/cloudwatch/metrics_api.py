@@ -21,7 +21,7 @@ from services.jobs.cluster import Cluster
 
 DATAPOINTS_MAX: Final = 1440
 METRICS_PER_PAGE_MAX: Final = 500
-# Each of them takes one read of the history.
+# Each resource costs one read of the history.
 RESOURCES_PER_PAGE_MAX: Final = 250
 NO_PERCENTILES: Final = "Trizone does not support percentiles or other extended statistics."
 _RECENT_MS: Final = 3 * HOUR_MS
@@ -52,9 +52,9 @@ async def get_metric_statistics(cluster: Cluster, _caller: Caller, region: str, 
 
 
 async def list_metrics(cluster: Cluster, _caller: Caller, region: str, request: Json) -> Json:
-    """Metrics come in the order of their tables and indexes. A page can be short, or even empty, before the last."""
+    """List metrics, ordered by table and index. Any page before the last may be short or even empty."""
     invalid = invalid_value("The parameter NextToken is not valid for this request.")
-    # The names of a resource, followed by the last metric of it that was listed.
+    # The token holds a resource's table and index names, and the last metric listed for it.
     after = position_of(request.get("NextToken"), ("",) * 5, invalid)
     now_ms = cluster.clock.wall_ms()
     start_ms = now_ms - (_RECENT_MS if "RecentlyActive" in request else _LISTED_MS)

@@ -15,7 +15,7 @@ def token_of(position: tuple[str | int, ...]) -> str:
 
 
 def position_of(token: str | None, first: tuple[Any, ...], invalid: DynamoError) -> tuple[Any, ...]:
-    """The position in a token, or `first` without a token. Raises `invalid` unless it has the types of `first`."""
+    """Decode a token, or return `first` if there is none. Raises `invalid` unless its types match those of `first`."""
     if not token:
         return first
     try:

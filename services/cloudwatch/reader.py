@@ -20,13 +20,13 @@ from services.jobs.cluster import Cluster
 from topology.catalog.tables import DELETING
 
 NAMESPACES: Final = (AWS_NAMESPACE, TRIZONE_NAMESPACE)
-# A page of results ends once it has read so many minutes of history.
+# A page of results ends once this many minutes of history have been read.
 MINUTES_PER_PAGE_MAX: Final = 5000
 RESOURCE_DIMENSIONS: Final = ("TableName", "GlobalSecondaryIndexName")
 
 
 def dimensions_of(resource: Resource, operation: str = "") -> dict[str, str]:
-    """`operation` is that of a Metric."""
+    """Return the CloudWatch dimensions of a resource's metric. `operation` has the form of `Metric.operation`."""
     operation, _, further = operation.partition(" ")
     further_name, _, further_value = further.partition("=")
     names, values = (*RESOURCE_DIMENSIONS, "Operation", further_name), (*resource.names, operation, further_value)
@@ -34,7 +34,7 @@ def dimensions_of(resource: Resource, operation: str = "") -> dict[str, str]:
 
 
 class MetricReader:
-    """Reads the metrics of one request, which cover one time range."""
+    """Reads the metrics for one request and time range, caching the history of the last resource."""
 
     def __init__(self, cluster: Cluster, region: str, start_ms: int, end_ms: int) -> None:
         self._cluster = cluster
@@ -53,7 +53,9 @@ class MetricReader:
         return self._minutes_read >= MINUTES_PER_PAGE_MAX
 
     async def periods(self, wanted: Json, unit: str | None, window: Window) -> Series:
-        """`wanted` has the members of CloudWatch's Metric. All of its dimensions must match, as in CloudWatch."""
+        """Return the samples by period for `wanted`, a CloudWatch Metric. As in CloudWatch, all dimensions must
+        match.
+        """
         dimensions = {one["Name"]: one["Value"] for one in wanted.get("Dimensions", ())}
         further = [f" {name}={dimensions[name]}" for name in dimensions.keys() - {*RESOURCE_DIMENSIONS, "Operation"}]
         operation = "".join([dimensions.get("Operation", ""), *further])
@@ -72,7 +74,7 @@ class MetricReader:
         return {}
 
     async def metrics_of(self, resource: Resource, namespace: str) -> dict[Metric, Series]:
-        """The series can include minutes outside the time range."""
+        """Return a resource's metrics in one namespace. The series can include minutes outside the time range."""
         cluster = self._cluster
         if self._start_ms >= self._end_ms:
             return {}

@@ -1,7 +1,7 @@
 """Builds the response of GetInsightRuleReport from the hot keys of each minute. Pure.
 
 An observation is the total of one key in one minute. Only the heaviest keys of a minute are recorded, so all statistics
-but the sums describe only those keys.
+except the sums cover only those keys.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from services.cloudwatch.rules import Rule
 
 # DynamoDB counts a write unit as three read units.
 _WRITE_WEIGHT: Final = 3
-# By whether a rule has the sort key and whether it counts throttled events: what it adds up, with the weights.
+# Maps a rule's (has_sort_key, is_throttled) to the rankings that it sums and their weights.
 _RANKINGS: Final[dict[tuple[bool, bool], dict[Ranking, int]]] = {
     (False, False): {"reads": 1, "writes": _WRITE_WEIGHT},
     (True, False): {"item_reads": 1, "item_writes": _WRITE_WEIGHT},
@@ -32,7 +32,7 @@ _Key = tuple[str, ...]
 
 @dataclass(slots=True)
 class _Period:
-    # Of all keys, including those that were not recorded.
+    # The total of all keys, including those that were not recorded.
     total: float = 0.0
     observations: dict[_Key, list[float]] = field(default_factory=dict)
 
@@ -55,7 +55,7 @@ METRICS: Final[dict[str, Callable[[_Period], float]]] = {
 def report(
     rule: Rule, minutes: Sequence[KeyMinute], window: Window, order: str, count: int, metrics: Sequence[str]
 ) -> Json:
-    """`minutes` are those of the window, oldest first."""
+    """Build the report for a rule. `minutes` must lie within the window, oldest first."""
     periods, aggregate = _periods(rule, minutes, window), ORDERS[order]
     series: dict[_Key, dict[int, float]] = {}
     for start_ms, period in periods.items():

@@ -1,7 +1,7 @@
 """The contributor insights rules of tables and global indexes, and how they are stored. Pure.
 
-Invariant: the state is one setting of the table, by resource id. Backups and replicas copy only the settings that they
-know, and an index that is created again has a new id, so none of them inherits it.
+Invariant: the state is one table setting, keyed by resource id. Backups and replicas copy only a fixed list of
+settings, and a recreated index has a new id, so none of them inherits the state.
 """
 
 from __future__ import annotations
@@ -24,25 +24,25 @@ _PART_CHARACTERS_MAX: Final = 40
 
 @dataclass(frozen=True, slots=True)
 class Insights:
-    """The state of one table or index."""
+    """The contributor insights state of one table or index."""
 
-    # 0: it was never changed.
+    # 0 if the state has never changed.
     updated_ms: int = 0
-    # When the rules for accessed keys and those for throttled keys were created; 0: they do not exist.
+    # When the rules for accessed keys and for throttled keys were created, or 0 if they do not exist.
     accessed_ms: int = 0
     throttled_ms: int = 0
 
     @property
     def mode(self) -> str | None:
-        """None while it is disabled."""
+        """The ContributorInsightsMode, or None while insights are disabled."""
         return ALL_KEYS if self.accessed_ms else THROTTLED_KEYS if self.throttled_ms else None
 
 
 class Rule(NamedTuple):
     resource: Resource
-    # It ranks whole primary keys, not partition keys.
+    # Whether the rule ranks full primary keys rather than partition keys.
     has_sort_key: bool
-    # It counts throttled events, not consumed units.
+    # Whether the rule counts throttled events rather than consumed units.
     is_throttled: bool
     created_ms: int
 
@@ -57,7 +57,7 @@ class Rule(NamedTuple):
 
     @property
     def keys(self) -> dict[str, str]:
-        """The names of the attributes that identify a contributor, by their labels."""
+        """The names of the attributes that identify a contributor, keyed by their labels in a report."""
         partition, sort = key_names(*self.resource)
         roles = (("PartitionKey", partition), ("SortKey", sort if self.has_sort_key else ()))
         # The key of a global index can have several attributes in each role.
@@ -73,7 +73,7 @@ def insights_of(resource: Resource) -> Insights:
 
 
 def settings_with(resource: Resource, mode: str | None, now_ms: int) -> dict[str, Any]:
-    """The table's settings with a new mode for the resource; None disables it. Rules of both modes are kept."""
+    """Return the table's settings with the resource in `mode` (None disables). Rules common to both modes are kept."""
     states = {one.resource_id: insights_of(one) for one in resources_of(resource.table)}
     # The time is part of a rule's name, which must be unique even if it was shortened.
     now_ms = max(now_ms, *(state.updated_ms + 1 for state in states.values()))
@@ -98,12 +98,11 @@ def rules_of(resource: Resource) -> list[Rule]:
 
 
 def enabled_in(tables: TablesByName, region: str) -> Iterator[Resource]:
-    """The region's resources that have rules, by name."""
+    """Yield the region's resources that have contributor insights enabled, in name order."""
     for table in tables_in(tables, region):
         if SETTING in table.settings:
             yield from (resource for resource in resources_of(table) if insights_of(resource).mode)
 
 
 def rules_in(tables: TablesByName, region: str) -> dict[str, Rule]:
-    """The region's rules by name."""
     return {rule.name: rule for resource in enabled_in(tables, region) for rule in rules_of(resource)}

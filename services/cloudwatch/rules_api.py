@@ -1,7 +1,7 @@
 """CloudWatch's operations on the rules of contributor insights.
 
-Invariant: a report has no minute before the one in which its rule was created, and no key that the caller could not
-read from the table.
+Invariant: a report starts no earlier than the minute in which its rule was created, and contains no key that the caller
+could not read from the table.
 """
 
 from __future__ import annotations

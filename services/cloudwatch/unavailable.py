@@ -1,4 +1,4 @@
-"""The metrics of AWS/DynamoDB that a cluster does not have, and the reason that a request for one gets. Pure."""
+"""Lists the AWS/DynamoDB metrics that a cluster does not keep, and explains why when one is requested. Pure."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ REQUEST_METRICS: Final = (
 
 
 def why_unavailable(wanted: Json, level: int) -> str:
-    """Empty if a cluster at this level keeps the metric, or if AWS does not have it either."""
+    """Return why a metric is unavailable at this cluster level, or "" if it is kept or AWS does not have it either."""
     if wanted.get("Namespace") != AWS_NAMESPACE:
         return ""
     name = wanted["MetricName"]

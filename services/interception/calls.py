@@ -1,4 +1,4 @@
-"""The call that operations see on a router that logs requests."""
+"""The wrapper for client calls on a router that logs requests."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _INVOCATION_ID: Final = re.compile(rb"\namz-sdk-invocation-id: *([!-~]{1,128})",
 _ATTEMPT: Final = re.compile(rb"\namz-sdk-request:[^\n]*?attempt=([0-9]{1,6})", re.IGNORECASE)
 _CALLER: Final = re.compile(rb"\nx-trizone-caller: *([^\r\n]*)", re.IGNORECASE)
 
-# Takes the call, its outcome, and the response or the error.
+# Called with the call, its outcome, and the response or the error.
 Ended = Callable[["LoggedCall", str, bytes, DynamoError | None], None]
 
 
@@ -41,7 +41,7 @@ class LoggedCall:
         self.invocation_id, self.attempt, self.calling_line = "", 1, ""
         # The kind of fault that was injected.
         self.fault = ""
-        # Whether a repeated write changed its items. None if that was not measured.
+        # Whether a retried write changed its items, or None if that was not measured.
         self.changed: bool | None = None
         if isinstance(inner, Exchange):
             self._read_head(inner.head)

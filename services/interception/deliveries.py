@@ -1,6 +1,6 @@
-"""The router's end of services.jobs.delivery_reports: logs deliveries to stream functions, and orders duplicates.
+"""The router's side of services.jobs.delivery_reports: logs deliveries to stream functions and requests duplicates.
 
-Invariant: each duplicate that is ordered counts in `Injector.redeliveries` until it is reported or the worker is gone.
+Invariant: each requested duplicate counts in `Injector.redeliveries` until it is reported or the worker exits.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Stands between one request's operation and the partitions, to refuse or redirect what it sends.
+"""Ports that sit between one request's operation and the partitions, and reject or redirect what it submits.
 
-Invariant: the operation validates and authorizes the whole request and renders its own response, so a bad request
-keeps its error, and a fault looks exactly like the real event.
+Invariant: the operation still validates and authorizes the whole request and renders its own response. A bad request
+therefore keeps its error, and a fault looks exactly like the real event.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from wire import data_pb2
 
 
 class Detour:
-    """A SubmitPort for one request. `was_taken` says whether the request got far enough to meet the fault."""
+    """A SubmitPort that injects a fault into one request. `was_taken` is set if the request reached the fault."""
 
     def __init__(self, services: Services) -> None:
         self._port = services.port
@@ -33,11 +33,11 @@ class Detour:
         self.was_taken = False
 
     def change(self, services: Services) -> Services:
-        """The services that lead through this detour."""
+        """Return a copy of `services` that submits through this detour."""
         return replace(services, port=self, capacity=services.capacity.through(self))
 
     def submit(self, pending: Pending) -> None:
-        """Send nothing, as if the partition had no leader."""
+        """Fail the operation without sending it, as if the partition had no leader."""
         self.was_taken = pending.done = True
         pending.give_up(Failure.NOT_DONE)
 
@@ -49,7 +49,7 @@ class ToFollowers(Detour):
 
 
 class Skipping(Detour):
-    """Leaves the last `entries` of a batch unprocessed, but never the first."""
+    """A detour that leaves the last `entries` of a batch unprocessed, but never the first entry."""
 
     def __init__(self, services: Services, entries: int) -> None:
         super().__init__(services)
@@ -69,7 +69,7 @@ class Skipping(Detour):
 
 
 class Refusing(Detour):
-    """Lets nothing through. The caller replaces the response."""
+    """A detour that blocks all reads, writes and tasks. The caller replaces the response."""
 
     def change(self, services: Services) -> Services:
         return replace(
@@ -92,7 +92,7 @@ class Refusing(Detour):
 
 
 class Conflicting(Refusing):
-    """As if a transaction had locked the item, or the item of the first action."""
+    """A detour that fails a request as if a transaction had locked its item, or the item of its first action."""
 
     def submit(self, pending: Pending) -> None:
         self.was_taken = pending.done = True
@@ -103,7 +103,7 @@ class Conflicting(Refusing):
 
 
 class Throttling(Refusing):
-    """Cancels a transaction as if its first action had been throttled."""
+    """A detour that cancels a transaction as if its first action had been throttled."""
 
     def __init__(self, services: Services, facts: Facts) -> None:
         super().__init__(services)

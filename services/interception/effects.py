@@ -1,6 +1,6 @@
-"""Runs one request with one fault.
+"""Runs one request with one injected fault.
 
-Invariant: the stored data agrees with the response, and a request that fails by itself keeps its error.
+Invariant: the stored data is consistent with the response, and a request that would fail anyway keeps its own error.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Effects:
         return await self._cluster.offload(work, *arguments) if size > LIGHT_TEXTS_BYTES_MAX else work(*arguments)
 
     async def run(self, call: Call, detour: Detour | None = None, body: bytes = b"") -> Response:
-        """The response that the request gets, which is not sent yet."""
+        """Run a request, optionally with a detour or another body, and return its response without sending it."""
         relay = AwaitedCall(call.target, body or call.body, call.region)
         relay.subject, relay.caller, relay.host = call.subject, call.caller, call.host
         relay.client_write = call.client_write
@@ -57,7 +57,9 @@ class Effects:
             call.metric = relay.metric
 
     async def inject(self, rule: Rule, call: LoggedCall, request: dict[str, Any], facts: Facts) -> Result:
-        """Run a request that the rule has selected. The injector has already held the followers, or waited."""
+        """Run a request with the rule's fault. The injector has already held back the followers or applied any
+        delay.
+        """
         services = self._cluster.services
         detour: Detour
         match rule.kind:
@@ -89,7 +91,7 @@ class Effects:
     async def _shorten(self, call: LoggedCall, limit: object) -> Result:
         if limit is not None and not (type(limit) is int and 1 < limit <= _LIMIT_MAX):
             return False, await self.run(call)
-        # Of two members with the same name, the last one counts.
+        # Append the limit to the JSON body. If a field occurs twice, the last value wins.
         members = call.body.rstrip()[:-1].rstrip()
         response = await self.run(call, body=b'%b%b"Limit":1}' % (members, b"" if members.endswith(b"{") else b","))
         page = await self.computed(len(response), loads, response) if isinstance(response, bytes) else {}
@@ -101,7 +103,7 @@ class Effects:
 
     async def _throttle(self, call: LoggedCall, facts: Facts) -> Result:
         if not facts.is_write and facts.consistent is None and call.operation != "ExecuteTransaction":
-            # The operation consumes no capacity.
+            # Operations that consume no capacity get the control plane's throttling error.
             error = DynamoError("ThrottlingException", "Rate of requests exceeds the allowed throughput.")
             return await self._refuse(call, error)
         response = await self.run(call, detour := Throttling(self._cluster.services, facts))
@@ -112,7 +114,7 @@ class Effects:
         reasons = throttling_reasons(tables, facts)
         if call.operation != "BatchExecuteStatement" or not isinstance(response, bytes):
             return True, throttling_error(reasons)
-        # Each statement has an error of its own.
+        # BatchExecuteStatement reports a separate error for each statement.
         by_name = {table.name: cancellation_reason(reason) for table, reason in zip(tables, reasons, strict=True)}
         members = orjson.loads(response)
         for one in members["Responses"]:

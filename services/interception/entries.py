@@ -22,18 +22,18 @@ from services.interception.log import Record
 from services.interception.parts import TEXT_CHARACTERS_MAX, Part, as_list, as_object, as_text, parts_of
 from topology.catalog.tables import TableInfo
 
-# For values. Keys may be as long as the base64 of the longest sort or partition key.
+# The limit for values. The limit for keys fits the longest sort or partition key in base64.
 _VALUE_CHARACTERS_MAX: Final = 100
 _KEY_CHARACTERS_MAX: Final = 2732
 _MEMBERS_MAX: Final = 25
 _DEPTH_MAX: Final = 8
-# Of the middle part of `text`.
+# The limit for the part of `text` that lists tables, keys and expressions.
 _TEXT_CHARACTERS_MAX: Final = 300
 _PREFIXES: Final = {"key_condition": "WHERE ", "update": "", "condition": "IF ", "filter": "FILTER ", "statement": ""}
 
 
 def entry_of(record: Record, number: int, router: str) -> Json:
-    """The entry for the record at position `number` in the log of `router`."""
+    """Build the entry for the record at position `number` in the log of `router`."""
     operation, notes = record.operation, record.notes
     request, answer = as_object(_decoded(record.body)), _decoded(record.response)
     response, parts = as_object(answer), parts_of(operation, request)
@@ -87,7 +87,7 @@ def entry_of(record: Record, number: int, router: str) -> Json:
 
 
 def has_known_tables(record: Record) -> bool:
-    """Whether the request was for tables, and each of its parts is for one of `record.tables`."""
+    """Whether the request used tables, and all tables that it names are in `record.tables`."""
     known = {(table.region, table.name) for table in record.tables}
     parts = [] if record.body is None else parts_of(record.operation, as_object(_decoded(record.body)))
     return bool(known) and all((part.region or record.region, part.table) in known for part in parts)
@@ -136,7 +136,7 @@ def _values(parts: list[Part]) -> list[Any] | Json:
 
 
 def _items(response: Json, parts: list[Part]) -> list[tuple[str, Json]]:
-    """The items that a read has returned, each with the name of its table."""
+    """Return the items in a read's response, each with the name of its table."""
     responses, table = response.get("Responses"), parts[0].table if parts else ""
     if isinstance(responses, dict):
         return [(name.rpartition("/")[2], item) for name, items in responses.items() for item in items]
@@ -182,7 +182,7 @@ def _is_sum(value: Operand | Arithmetic) -> bool:
 
 
 def _text(entry: Json) -> str:
-    """One line for people."""
+    """Format an entry as one human-readable line."""
     keys, index, units = entry["keys"], entry["index"], entry["capacity_units"]
     about = [", ".join(entry["tables"]) + (f"/{index}" if index else "")]
     about.append(_key_text(keys[0]["key"]) if len(keys) == 1 else f"{len(keys)} keys" if keys else "")

@@ -1,4 +1,4 @@
-"""The errors with which a rule refuses a request. Pure."""
+"""The errors that fault rules inject. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from topology.catalog.tables import TableInfo
 
 
 def throttling_reasons(tables: Sequence[TableInfo], facts: Facts) -> list[Reason]:
-    """A provisioned table has used up its capacity, and an on-demand table has a hot key range."""
+    """Return a plausible reason for each table: exhausted capacity if provisioned, a hot key range if on-demand."""
     reasons = []
     for table in tables:
         is_index = any(index.name == facts.index for index in table.global_indexes)
@@ -40,7 +40,7 @@ def _account_limit(call: Call, facts: Facts) -> DynamoError:
 
 
 _TOKEN: Final = "The security token included in the request is"
-# By their codes.
+# The errors that an `error` rule can inject, by error code.
 ERRORS: Final[dict[str, Callable[[Call, Facts], DynamoError]]] = {
     "InternalServerError": lambda *_: internal_server_error(),
     "ServiceUnavailable": lambda *_: service_unavailable(),

@@ -1,4 +1,4 @@
-"""What can be said of a request without running it: its tables, keys and shape, and the faults that apply. Pure."""
+"""Derives a request's tables, keys, shape and applicable faults without running it. Pure."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PAGED: Final = ("Query", "Scan", "ExecuteStatement")
 _WRITES: Final = (*ITEM_WRITES, "BatchWriteItem", "TransactWriteItems")
 _READS: Final = frozenset(("GetItem", "BatchGetItem", "Query", "Scan", "TransactGetItems"))
 _TRANSACTIONS: Final = frozenset(("TransactGetItems", "TransactWriteItems", "ExecuteTransaction"))
-# For each kind of expression: its member, and the legacy members that it replaces.
+# For each kind of expression, its request field followed by the legacy fields that it replaces.
 _EXPRESSIONS: Final = {
     "key_condition": ("KeyConditionExpression", "KeyConditions"),
     "update": ("UpdateExpression", "AttributeUpdates"),
@@ -49,7 +49,7 @@ class Facts:
     tables: tuple[str, ...]
     index: str
     is_write: bool
-    # Equal for requests that differ only in their tables, keys, values, batch sizes or start keys.
+    # A digest that is equal for requests that differ only in their tables, keys, values, batch sizes or start keys.
     shape: str
     # The kinds of fault that can apply.
     faults: tuple[str, ...]
@@ -58,17 +58,17 @@ class Facts:
 
 
 def digest_of(data: bytes) -> str:
-    """Eight hexadecimal digits."""
+    """Return the CRC-32 of `data` as eight hexadecimal digits."""
     return f"{zlib.crc32(data):08x}"
 
 
 def delivery_shape(function: str) -> str:
-    """The shape of the deliveries to a stream function."""
+    """Return the shape digest shared by all deliveries to a stream function."""
     return digest_of(ascii((INVOKE_FUNCTION, function)).encode())
 
 
 def facts_of(operation: str, request: Json) -> Facts:
-    """Never raises, even for an invalid request."""
+    """Analyze a request. Never raises, even if the request is invalid."""
     parts = parts_of(operation, request)
     tables = tuple(dict.fromkeys(part.table for part in parts if part.table))
     index = next((part.index for part in parts if part.index), "")
@@ -94,7 +94,7 @@ def facts_of(operation: str, request: Json) -> Facts:
 
 
 def expressions_of(part: Part) -> dict[str, str]:
-    """The part's expressions by kind, with attribute names in place of their placeholders."""
+    """Return a part's expressions by kind, with attribute names in place of their placeholders."""
     names = as_object(part.members.get("ExpressionAttributeNames"))
     found = {}
     for kind, (member, *legacy) in _EXPRESSIONS.items():
@@ -102,7 +102,7 @@ def expressions_of(part: Part) -> dict[str, str]:
             found[kind] = _NAME.sub(lambda name: as_text(names.get(name[0]))[:255] or name[0], text) if names else text
         elif given := next((part.members[name] for name in legacy if part.members.get(name)), None):
             found[kind] = _legacy_text(kind, given)
-    # An attribute name can be much longer than its placeholder.
+    # Truncate again, because an attribute name can be much longer than its placeholder.
     return {kind: text[:TEXT_CHARACTERS_MAX] for kind, text in found.items()}
 
 
@@ -119,7 +119,7 @@ def _legacy_text(kind: str, given: object) -> str:
 
 
 def _words(part: Part) -> set[str]:
-    """The words and operators of the part's expressions, without values and table names."""
+    """Return the words and operators of a part's expressions, without values and table names."""
     if part.statement is not None:
         tokens = [token for token in tokenize(part.statement.text) if token.kind not in _LITERALS]
         return {token.text for token in tokens} - {part.statement.table, "true", "false", "null", "-"}
@@ -130,7 +130,7 @@ def _words(part: Part) -> set[str]:
 def keys_of(
     operation: str, request: Json, find_table: Callable[[str], TableInfo | None]
 ) -> list[tuple[TableInfo, Item]]:
-    """The primary keys that a request names. Parts whose table or key cannot be determined are left out."""
+    """Return the primary keys that a request names, skipping parts whose table or key cannot be determined."""
     found = []
     for part in parts_of(operation, request):
         if part.table and (table := find_table(part.table)) is not None:
@@ -142,7 +142,7 @@ def keys_of(
 
 
 def native_members(part: Part, table: TableInfo) -> Json:
-    """The part's members. For a statement on one item, those of the equivalent native request."""
+    """Return a part's request fields. A single-item PartiQL statement is converted to the equivalent native request."""
     statement = part.statement
     if statement is None:
         return part.members

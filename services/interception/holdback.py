@@ -1,7 +1,7 @@
-"""Holds the followers back for stale reads, by setting the replica delay to a reserved value.
+"""Holds the followers back to produce stale reads, by setting the replica delay to a reserved value.
 
-Invariants: the catalog alone says whether the followers are held, so a reset or a user's delay ends the hold. A delay
-that the user has set is left alone. Every wait is bounded, and a step that fails lets the requests through.
+Invariants: only the catalog records whether the followers are held, so a reset or a user's delay ends the hold. A delay
+that the user has set is left alone. Every wait is bounded, and requests proceed if a step fails.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from wire.services import ADMIN_STATUSES
 
 log = get_logger()
 
-# For holding or releasing. It is less than the 5 s after which the first SDKs give up on a request.
+# The timeout for holding or releasing. It is below 5 s, the shortest request timeout among the SDKs.
 STEP_S_MAX: Final = 3.0
-# After this part of a step, it continues without the replicas that are still behind.
+# After this long, a step stops waiting for replicas that are still behind.
 PATIENCE_S: Final = 1.5
 STATUS_S_MAX: Final = 0.5
 POLL_S: Final = 0.001
@@ -43,14 +43,14 @@ class Probe(Protocol):
 
 
 class NodeProbe:
-    """Asks the nodes to which the router is connected. It connects on first use."""
+    """Fetches the status of the nodes that the router is connected to. Opens its channels on first use."""
 
     def __init__(self, dispatcher: Dispatcher) -> None:
         self._dispatcher = dispatcher
         self._calls: dict[str, tuple[UnaryChannel, RepeatedCall]] = {}
 
     async def snapshot(self) -> Snapshot:
-        """Without the nodes that are silent or cut off, because those cannot catch up."""
+        """Return the nodes' statuses, omitting unresponsive or isolated nodes because they cannot catch up."""
         statuses = await asyncio.gather(*map(self._ask, self._dispatcher.live_addresses))
         found = [status for status in statuses if status is not None]
         return Snapshot(status for status in found if any(replica.leader for replica in status.replicas))
@@ -79,7 +79,7 @@ class Holdback:
         self.close = probe.close
         # Locked while the followers are being held or released. Requests wait for it in order.
         self.step = asyncio.Lock()
-        # What the catalog had before the hold.
+        # The catalog's replica delay override from before the hold, which is restored on release.
         self._before: int | None = None
         self._patient_until_s = 0.0
         self._releasing: asyncio.Task[None] | None = None
@@ -95,7 +95,7 @@ class Holdback:
         await self._run(self._hold)
 
     async def release(self) -> None:
-        """Return when the followers have caught up. If that fails, keep trying in the background."""
+        """Release the followers and wait for them to catch up. If that fails, keep trying in the background."""
         self._is_wanted = False
         # A hold that is in progress is not in the catalog yet.
         if self.is_held or self.step.locked():
@@ -113,12 +113,12 @@ class Holdback:
             await asyncio.sleep(RETRY_S)
 
     async def await_indexes(self) -> None:
-        """Return when the leaders have every change of the global indexes."""
+        """Wait until the leaders have applied all pending global index updates."""
         await self._run(self._await_indexes)
 
     async def _run(self, work: Callable[[], Awaitable[object]]) -> None:
         try:
-            # The time includes the wait for earlier steps, or a queue of writes would wait for a multiple of it.
+            # The timeout includes the wait for earlier steps. Otherwise queued writes could wait several times as long.
             async with asyncio.timeout(STEP_S_MAX), self.step:
                 self._patient_until_s = self._cluster.clock.monotonic() + PATIENCE_S
                 await work()

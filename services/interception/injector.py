@@ -35,7 +35,7 @@ from wire.levels import HELD_FOLLOWERS_LEVEL, needs_finished_upgrade
 log = get_logger()
 
 RULES_MAX: Final = 100
-# How many ended rules and lost responses are remembered. The oldest are forgotten.
+# The number of ended rules and of lost responses to keep. The oldest are evicted.
 REMEMBERED_MAX: Final = 1000
 
 
@@ -45,7 +45,7 @@ class _Active(Progress):
 
 
 class Injector:
-    """Implements router.http.server.Dispatching for logged calls. Use it on the router's event loop."""
+    """Applies fault rules to logged calls. Implements `Dispatching`, and must run on the router's event loop."""
 
     def __init__(self, cluster: Cluster, operations: Operations, holdback: Holdback, tasks: TaskOwner) -> None:
         self._cluster = cluster
@@ -53,7 +53,7 @@ class Injector:
         self._effects = Effects(cluster, operations)
         self._holdback = holdback
         self._tasks = tasks
-        # By id, oldest first. A rule that is used up stays until it ends, because repeats of its writes are measured.
+        # By id, oldest first. An exhausted rule stays until it ends, because retries of its writes are still measured.
         self._rules: dict[str, _Active] = {}
         self._ended: dict[str, _Active] = {}
         # The invocation ids and digests of writes whose responses were lost.
@@ -64,7 +64,7 @@ class Injector:
     # --- rules
 
     def add(self, rule_id: str, rule: Rule) -> None:
-        """Adding an id again changes nothing. Raises ValueError with the cause of a refusal."""
+        """Add a rule, unless its id was added before. Raises ValueError with the reason if it is rejected."""
         if rule_id in self._rules or rule_id in self._ended:
             return
         if rule.kind in LAGGING and 0 < self._cluster.copy.level < HELD_FOLLOWERS_LEVEL:
@@ -83,7 +83,7 @@ class Injector:
 
     async def remove(self, rule_id: str) -> None:
         self._end(rule_id)
-        # The followers may be held by another router, for a rule that continues.
+        # Release only after a lagging rule, because another router may be holding the followers for its own rule.
         if rule_id in self._ended and self._ended[rule_id].rule.kind in LAGGING:
             await self._release_unless_needed()
 
@@ -109,7 +109,7 @@ class Injector:
         return 0 if found is None else found.injections
 
     def describe(self) -> list[Json]:
-        """The rules that can still inject."""
+        """Describe the rules that can still inject faults."""
         now_s = self._cluster.clock.monotonic()
         return [
             {"id": key, "text": str(one.rule), "injections": one.injections}
@@ -119,7 +119,7 @@ class Injector:
         ]
 
     def match_delivery(self, table: str, shape: str, region: str) -> bool:
-        """Count a successful delivery to a stream function, and say whether the batch is to be delivered again."""
+        """Count a successful delivery to a stream function, and return whether to deliver the batch again."""
         chosen = self._choose(INVOKE_FUNCTION, Facts((table,), "", False, shape, ("duplicate",)), region)
         if chosen is not None:
             chosen.injected(shape)
@@ -154,7 +154,7 @@ class Injector:
         names = [call.invocation_id, digest_of(call.body)] if facts.is_write else []
         is_repeat = sum(self._lost.pop(name, False) for name in names) > 0
         if (is_repeat and "ClientRequestToken" in request) or (call.client_write and call.client_write.is_repeat):
-            # The retry is owed the result of its first attempt, and a conflict would say that nothing was committed.
+            # A retry must get its first attempt's result. A conflict would wrongly imply that nothing was committed.
             facts = replace(facts, faults=tuple(kind for kind in facts.faults if kind != "conflict"))
         chosen = self._choose(call.operation, facts, call.region, call.attempt)
         is_measured = facts.is_write and (is_redelivered or is_repeat)
@@ -182,7 +182,7 @@ class Injector:
             call.fail(response)
 
     async def _prepare_followers(self, facts: Facts) -> None:
-        """Wait for a hold or a release in progress, and hold the followers back before a write if a rule wants it."""
+        """Wait for a hold or release in progress, and hold the followers back before a write if a rule requires it."""
         if facts.is_write and (wanting := [one for one in self._rules.values() if one.wants_lag()]):
             for one in wanting:
                 one.is_lagging = True
@@ -195,7 +195,7 @@ class Injector:
 
     async def _inject(self, chosen: _Active, call: LoggedCall, request: Json, facts: Facts) -> Response:
         if chosen.rule.kind == "delay":
-            # A write that outlasted its rule could take effect after a reset.
+            # End the delay with the rule. A write that outlasted its rule could take effect after a reset.
             with suppress(TimeoutError):
                 await asyncio.wait_for(chosen.ended.wait(), chosen.rule.delay_ms / 1000)
         is_injected, response = await self._effects.inject(chosen.rule, call, request, facts)
@@ -208,7 +208,7 @@ class Injector:
         return response
 
     async def _read_items(self, call: LoggedCall, request: Json) -> list[bytes] | None:
-        """The items that a write names, without consuming capacity. None if they cannot be read."""
+        """Read the items that a write names, without consuming capacity. Returns None if they cannot be read."""
         cluster, tables = self._cluster, self._cluster.copy.tables
 
         def find_keys() -> list[tuple[int, bytes]]:
@@ -232,7 +232,7 @@ def _remember(remembered: dict[str, Any], key: str, value: object) -> None:
 
 
 def _parse(call: LoggedCall) -> tuple[Json, Facts] | None:
-    """None for a body that the operation will refuse without reading it."""
+    """Parse and analyze a request. Returns None if the body is malformed or too large, so the operation rejects it."""
     try:
         if has_long_text(call.target, call.body):
             return None
@@ -245,7 +245,7 @@ def _parse(call: LoggedCall) -> tuple[Json, Facts] | None:
 
 
 def _differ(before: list[bytes], after: list[bytes]) -> bool:
-    """Items are compared as JSON, because the order of their attributes does not matter."""
+    """Whether any item changed. Items are compared as JSON, because attribute order does not matter."""
 
     def items(records: list[bytes]) -> list[object]:
         return [loads(record_json(record)) if record else None for record in records]

@@ -1,7 +1,8 @@
-"""A router's recent requests, in memory.
+"""A router's in-memory log of recent requests.
 
-Invariants: every logged request adds exactly one record, when it is answered. The log keeps at most RECORDS_MAX records
-and BYTES_MAX bytes, and evicts the oldest. The event loop only stores bytes; `entries` decodes them in other threads.
+Invariants: every logged request adds exactly one record, when its response is sent. The log keeps at most RECORDS_MAX
+records and BYTES_MAX bytes, and evicts the oldest. The event loop only stores bytes; `entries` decodes them in other
+threads.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ BODY_BYTES_MAX: Final = 1 << 20
 RESPONSE_BYTES_MAX: Final = 2 << 20
 PAGE_RECORDS_MAX: Final = 1000
 PAGE_BYTES_MAX: Final = 4 << 20
-# What a record takes in memory besides its bytes.
+# A record's memory use in addition to its payload.
 _OVERHEAD_BYTES: Final = 700
 
 
@@ -47,12 +48,12 @@ class Record(NamedTuple):
     time_ms: int
     duration_ms: float
     outcome: str
-    # As they were when the request ended.
+    # The request's tables as they were when it ended.
     tables: tuple[TableInfo, ...]
     calling_line: str
     fault: str
     notes: RequestNotes
-    # None: too large to keep. The response of a cancelled transaction is the list of its reasons.
+    # None if too large to keep. For a cancelled transaction, `response` is the list of cancellation reasons.
     body: bytes | None = b""
     response: bytes | None = b""
     digest: str = ""
@@ -66,7 +67,7 @@ class Record(NamedTuple):
     def size(self) -> int:
         size = _OVERHEAD_BYTES + len(self.calling_line) + len(self.notes.stored or b"")
         size += len(self.body or b"") + len(self.response or b"")
-        # A record can be the last reference to a table's settings.
+        # Count the tables too, because a record can hold the last reference to their settings.
         return size + sum([len(table.settings_json) for table in self.tables])
 
 
@@ -79,7 +80,7 @@ class Page(NamedTuple):
 
 
 class RequestLog:
-    """Logs what it dispatches to `operations`. Trizone's own requests go to `unlogged` instead."""
+    """Logs client calls and dispatches them to `operations`. Trizone's own requests go to `unlogged` instead."""
 
     def __init__(
         self,
@@ -106,7 +107,7 @@ class RequestLog:
             self._operations(target, logged)
 
     def add_delivery(self, report: DeliveryReport, *, is_match: bool) -> None:
-        """Log the delivery of a batch to a stream function. `is_match`: a `duplicate` rule could select it."""
+        """Log a delivery to a stream function. `is_match` is true if a `duplicate` rule could select it."""
         notes, found = RequestNotes(), self._tables().find(report.region, report.table)
         notes.items_read = report.records
         tables, body = () if found is None else (found,), orjson.dumps({"TableName": report.table})
@@ -115,7 +116,7 @@ class RequestLog:
         self._add(Record(INVOKE_FUNCTION, *call, tables, report.function, fault, notes, body, may_repeat=is_match))
 
     def page(self, after: int = 0, last: int | None = None) -> Page:
-        """The records after this number, or only the newest `last` of them. For any thread."""
+        """Return the records after number `after`, or only the newest `last` of them. Thread-safe."""
         with self._lock:
             end = self._evicted + len(self._records)
             after = min(end, after if last is None else max(after, end - last))
@@ -161,7 +162,9 @@ class RequestLog:
         self._add(record)
 
     def _tables_of(self, call: LoggedCall, *, is_ok: bool) -> tuple[TableInfo, ...]:
-        """The tables that the operation has used. If it may not have looked them all up, also those that it names."""
+        """Return the tables that the operation used, plus those it names if it may have failed before looking them
+        up.
+        """
         tables, ids, body = self._tables(), call.subject.table_ids, call.body
         found = {table_id: tables.by_id[table_id] for table_id in ids if table_id in tables.by_id}
         if (not ids or (not is_ok and len(found) == len(ids))) and _is_quick_to_parse(call.target, body):
@@ -183,7 +186,7 @@ class RequestLog:
 
 
 def _compact(data: bytes | None) -> bytes | None:
-    """What orjson returns holds on to its whole buffer, however short it is."""
+    """Copy `data` to an exact-size buffer. Output from orjson retains its whole buffer, however short it is."""
     return bytes(memoryview(data)) if data else data
 
 

@@ -15,7 +15,7 @@ from dynamo.errors import DynamoError
 from dynamo.partiql import Select, Statement, parse_statement
 from runtime.json_type import Json
 
-# Of an expression or a statement. A longer one is invalid.
+# The length limit of an expression or a statement. Longer ones are invalid.
 TEXT_CHARACTERS_MAX: Final = 8192
 _PARTS_MAX: Final = 100
 _STATEMENT_LISTS: Final = {"BatchExecuteStatement": "Statements", "ExecuteTransaction": "TransactStatements"}
@@ -25,10 +25,10 @@ _TABLE_ARN: Final = re.compile(r"arn:[^:]*:dynamodb:([^:]*):[^:]*:table/([^/]+)"
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """`members` are in the form of a single operation's request. `table` is empty if the part names none."""
+    """One part of a request. `members` has the fields of a single operation, and `table` is empty if none is named."""
 
     table: str
-    # That of the table's ARN. Empty if the table is given by name.
+    # The region in the table's ARN, or empty if the table is given by name.
     region: str
     members: Json
     statement: Statement | None = None
@@ -53,13 +53,13 @@ def as_text(value: object) -> str:
 
 
 def parts_of(operation: str, request: Json) -> list[Part]:
-    """The parts in the order of the request, but no more than a valid request can have."""
+    """Return a request's parts in order, up to the number that a valid request can have."""
     return list(islice(_parts(operation, request), _PARTS_MAX))
 
 
 def _parts(operation: str, request: Json) -> Iterable[Part]:
     if operation == "BatchGetItem":
-        # Only a table's first part has its projection, or readers would process that once for each key.
+        # Only a table's first part carries its projection, so that consumers do not process it once per key.
         return (
             _part(table, ({"ConsistentRead": wanted.get("ConsistentRead")} if place else wanted) | {"Key": key})
             for table, wanted in as_object(request.get("RequestItems")).items()
@@ -78,7 +78,7 @@ def _parts(operation: str, request: Json) -> Iterable[Part]:
 
 
 def _unwrapped(entries: object) -> list[Json]:
-    """The inner objects of a list such as `[{"Put": {...}}, {"Delete": {...}}]`."""
+    """Return the inner objects of a list such as `[{"Put": {...}}, {"Delete": {...}}]`."""
     return [inner for entry in as_list(entries) for inner in as_object(entry).values() if isinstance(inner, dict)]
 
 

@@ -1,4 +1,4 @@
-"""The rules that aim faults at single requests, and how far each has got. Pure.
+"""The rules that inject faults into individual requests, and the state of each rule. Pure.
 
 Invariant: given the same requests in the same order, a rule selects the same ones.
 """
@@ -23,7 +23,7 @@ SHAPES_MAX: Final = 10_000
 LAGGING: Final = ("stale-read", "index-lag")
 
 _WRITING: Final = (*ITEM_WRITES, "TransactWriteItems", "ExecuteStatement", "ExecuteTransaction")
-# The other kinds apply to every operation of DynamoDB.
+# The operations that each kind applies to. Kinds that are not listed apply to all operations.
 _OPERATIONS: Final = {
     "lost-response": (*_WRITING, "BatchWriteItem", "BatchExecuteStatement"),
     "stale-read": ("GetItem", "BatchGetItem", *PAGED, "BatchExecuteStatement"),
@@ -34,7 +34,7 @@ _OPERATIONS: Final = {
     "conflict": (*_WRITING, "TransactGetItems"),
     "duplicate": (INVOKE_FUNCTION,),
 }
-# The options that only some kinds have.
+# Maps each kind-specific option to the kinds that accept it.
 _OPTIONS: Final = {
     "index": ("index-lag", "short-page", "throttle", "error", "delay"),
     "skip_writes": LAGGING,
@@ -48,7 +48,7 @@ _Name = Annotated[str, Field(min_length=1, max_length=255)]
 
 
 class Rule(BaseModel):
-    """See docs/guides/request_faults.md."""
+    """A rule that selects requests and injects one kind of fault. See docs/guides/request_faults.md."""
 
     model_config = ConfigDict(strict=True, extra="forbid", frozen=True)
 
@@ -80,7 +80,7 @@ class Rule(BaseModel):
 
 
 def parse_rule(members: dict[str, Any]) -> Rule:
-    """Members that are None count as missing. Raises ValueError with the cause."""
+    """Parse and validate a rule, ignoring fields that are None. Raises ValueError with the reason."""
     members = {name: value for name, value in members.items() if value is not None}
     try:
         rule = Rule.model_validate({"count": 0} | members if "probability" in members else members)
@@ -124,7 +124,7 @@ class Progress:
         self.rule = rule
         self.expires_at_s = expires_at_s
         self.injections = 0
-        # Requests that were selected and have not ended. One that fails by itself is not an injection.
+        # Selected requests that are still running. A request that fails anyway does not count as an injection.
         self.in_flight = 0
         # Whether the followers have been held back for this rule since its last injection.
         self.is_lagging = False
@@ -139,12 +139,12 @@ class Progress:
         return 0 < self.rule.count <= self.injections
 
     def wants_lag(self) -> bool:
-        """Count a write, and say whether the followers must be held back before it."""
+        """Count a write, and return whether the followers must be held back before it."""
         self._writes += 1
         return self.rule.kind in LAGGING and self._writes > self.rule.skip_writes and not self.is_used_up
 
     def selects(self, operation: str, facts: Facts, region: str = "", attempt: int = 1) -> bool:
-        """Count a request, and say whether it should get the fault."""
+        """Count a request, and return whether it should get the fault."""
         rule, is_spared = self.rule, facts.shape in self._spared
         self._spared.discard(facts.shape)
         if not self._fits(operation, facts, region):
