@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from typing import Any
 
 import orjson
@@ -11,6 +10,7 @@ from dynamo.limits import LIST_TABLES_PAGE_MAX
 from router.operations.call import Call, Counts, NeedsCatalog, Services
 from router.operations.table_description import describe
 from router.operations.tables import find_any
+from runtime.pages import page_after
 from wire import catalog_pb2 as pb
 
 
@@ -35,11 +35,8 @@ def list_tables(services: Services, call: Call, request: dict[str, Any]) -> None
         raise NeedsCatalog
     names = services.copy.tables.names(call.region)
     start = request.get("ExclusiveStartTableName")
-    # Compare as bytes, which is how TablesByName.names sorts.
-    begin = bisect_right(names, start.encode(), key=str.encode) if start is not None else 0
-    limit = request.get("Limit", LIST_TABLES_PAGE_MAX)
-    page = names[begin : begin + limit]
+    page, has_more = page_after(names, str, start, request.get("Limit", LIST_TABLES_PAGE_MAX))
     response: dict[str, Any] = {"TableNames": page}
-    if page and begin + limit < len(names):
+    if page and has_more:
         response["LastEvaluatedTableName"] = page[-1]
     call.succeed(orjson.dumps(response))
