@@ -24,7 +24,7 @@ async def read_demand(cluster: Cluster, target: Target, window: Window) -> tuple
     if group is None or not target.is_write:
         return own, True
     regions = {peer.region for peer in peers_of(group)} - {target.table.region}
-    responses = await asyncio.gather(*(_ask(cluster, target, window, region) for region in sorted(regions)))
+    responses = await asyncio.gather(*(_remote_demand(cluster, target, window, region) for region in sorted(regions)))
     known = [one for one in responses if one is not None]
     return [sum(period) for period in zip(own, *known, strict=True)], len(known) == len(responses)
 
@@ -34,7 +34,7 @@ async def _own_demand(cluster: Cluster, target: Target, window: Window) -> list[
     return demand_in(window, minutes, is_write=target.is_write)
 
 
-async def _ask(cluster: Cluster, target: Target, window: Window, region: str) -> list[float] | None:
+async def _remote_demand(cluster: Cluster, target: Target, window: Window, region: str) -> list[float] | None:
     body = orjson.dumps([list(target.address), list(window)])
     try:
         response = await cluster.regions.call(target.table.region, region, _DEMAND, body, timeout_s=REGION_WAIT_S_MAX)

@@ -48,7 +48,7 @@ class Scaler:
         self._evaluated_until_ms = 0
         self._woken = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        cluster.part(Recorder).listeners.append(self._note_usage)
+        cluster.part(Recorder).listeners.append(self._on_usage)
 
     def follow_catalog(self) -> None:
         """Also watch targets without requests in this process, so that they can scale in. Called by routers."""
@@ -56,7 +56,7 @@ class Scaler:
         self._cluster.copy.listeners.append(self._wake)
         self._wake()
 
-    def _note_usage(self, usages: Sequence[Usage]) -> None:
+    def _on_usage(self, usages: Sequence[Usage]) -> None:
         """Wake the scaler if a target was used. Called about once a second while there are requests."""
         targets = self._current_targets()
         if used := [key for usage in usages if (key := (usage.resource_id, usage.is_write)) in targets]:

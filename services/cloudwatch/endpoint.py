@@ -78,7 +78,7 @@ def parse_request(operation: str, body: bytes) -> Json:
 
 
 async def _run(
-    cluster: Cluster, turns: asyncio.Semaphore, caller: Caller, region: str, operation: str, body: bytes
+    cluster: Cluster, slots: asyncio.Semaphore, caller: Caller, region: str, operation: str, body: bytes
 ) -> Json:
     request = await cluster.offload(parse_request, operation, body)
     resource = "*"
@@ -86,5 +86,5 @@ async def _run(
         resource = f"arn:aws:cloudwatch:{region}:{own_account()}:insight-rule/{request['RuleName']}"
     cluster.authorizer.require(caller, [Need(f"cloudwatch:{operation}", resource)], region)
     await cluster.confirm()
-    async with turns:
+    async with slots:
         return await HANDLERS[operation](cluster, caller, region, request)

@@ -37,7 +37,7 @@ async def get_metric_data(cluster: Cluster, _caller: Caller, region: str, reques
     now_ms, is_descending = cluster.clock.wall_ms(), request.get("ScanBy") != "TimestampAscending"
     windows = [window_of(start_ms, end_ms, query["MetricStat"]["Period"], now_ms) for query in queries]
     reader = MetricReader(cluster, region, min((one.start_ms for one in windows), default=end_ms), end_ms)
-    room = min(request.get("MaxDatapoints", DATAPOINTS_PER_PAGE_MAX), DATAPOINTS_PER_PAGE_MAX)
+    remaining = min(request.get("MaxDatapoints", DATAPOINTS_PER_PAGE_MAX), DATAPOINTS_PER_PAGE_MAX)
     response: Json = {"MetricDataResults": [], "Messages": []}
     for number, (query, window) in enumerate(zip(queries, windows, strict=True)):
         stat, periods = query["MetricStat"], {}
@@ -48,10 +48,10 @@ async def get_metric_data(cluster: Cluster, _caller: Caller, region: str, reques
         times_ms = sorted(periods, reverse=is_descending)
         if number == first:
             times_ms = [one for one in times_ms if (one <= next_ms if is_descending else one >= next_ms)]
-        if len(times_ms) > room:
-            response["NextToken"] = token_of((number, times_ms[room]))
-            del times_ms[room:]
-        room -= len(times_ms)
+        if len(times_ms) > remaining:
+            response["NextToken"] = token_of((number, times_ms[remaining]))
+            del times_ms[remaining:]
+        remaining -= len(times_ms)
         result = {
             "Id": query["Id"],
             "Label": query.get("Label", stat["Metric"]["MetricName"]),

@@ -47,7 +47,7 @@ def statistic(samples: Samples, name: str) -> float:
     return float((number, total / number, total, minimum, maximum)[STATISTICS.index(name)])
 
 
-def requested(minutes: Sequence[Minute], region: str) -> dict[Metric, Series]:
+def request_metrics(minutes: Sequence[Minute], region: str) -> dict[Metric, Series]:
     """Return the request metrics. A metric with an extra dimension is also counted without that dimension."""
     metrics: dict[Metric, Series] = {}
     for minute in minutes:
@@ -88,7 +88,7 @@ def estimated(events: Mapping[int, Sequence[Mapping[Limit, int]]]) -> dict[Metri
 
 def provisioned(resource: Resource, minutes: Sequence[Minute], start_ms: int, now_ms: int) -> dict[Metric, Series]:
     """Return the provisioned capacity at the end of each minute from `start_ms` until now."""
-    known_ms = _dated_since_ms(resource)
+    known_ms = _tracked_since_ms(resource)
     first_ms = max(start_ms, resource.table.created_at_ms) // MINUTE_MS * MINUTE_MS
     starts = range(now_ms // MINUTE_MS * MINUTE_MS, first_ms - 1, -MINUTE_MS)
     metrics = {}
@@ -100,7 +100,7 @@ def provisioned(resource: Resource, minutes: Sequence[Minute], start_ms: int, no
     return metrics
 
 
-def standing(resource: Resource) -> set[Metric]:
+def always_listed(resource: Resource) -> set[Metric]:
     """Return the metrics that are listed even for an idle table."""
     if not resource.table.name:
         return set()
@@ -136,7 +136,7 @@ def _add_counts(metrics: dict[Metric, Series], start_ms: int, counts: Mapping[Me
             metrics.setdefault(metric, {})[start_ms] = Samples(count, count, 1, 1)
 
 
-def _dated_since_ms(resource: Resource) -> int:
+def _tracked_since_ms(resource: Resource) -> int:
     """Return the time since which the resource has existed and all capacity changes have set `changed_at_ms`."""
     table, index = resource
     settings = [table.settings] if index is None else [table.settings, index_settings(index)]

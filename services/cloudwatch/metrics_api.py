@@ -11,7 +11,7 @@ from runtime.json_type import Json
 from services.capacity.minutes import HOUR_MS
 from services.capacity.tallies import account_table
 from services.cloudwatch.errors import invalid_combination, invalid_value
-from services.cloudwatch.metrics import Metric, standing, statistic, unit_of
+from services.cloudwatch.metrics import Metric, always_listed, statistic, unit_of
 from services.cloudwatch.pages import position_of, token_of
 from services.cloudwatch.periods import checked_window, timestamp
 from services.cloudwatch.reader import NAMESPACES, RESOURCE_DIMENSIONS, MetricReader, dimensions_of
@@ -86,7 +86,7 @@ async def list_metrics(cluster: Cluster, _caller: Caller, region: str, request: 
 
 
 async def _metrics_of(reader: MetricReader, resource: Resource, namespaces: list[str], start_ms: int) -> list[Metric]:
-    found = {metric for metric in standing(resource) if metric.namespace in namespaces}
+    found = {metric for metric in always_listed(resource) if metric.namespace in namespaces}
     for namespace in namespaces:
         metrics = await reader.metrics_of(resource, namespace)
         found |= {metric for metric, series in metrics.items() if max(series, default=0) >= start_ms}

@@ -92,7 +92,7 @@ class MetricReader:
         minutes = self._minutes
         if namespace == AWS_NAMESPACE:
             provisioned = metrics.provisioned(resource, minutes, self._start_ms, self._now_ms)
-            return metrics.recorded(minutes) | metrics.requested(minutes, self._region) | provisioned
+            return metrics.recorded(minutes) | metrics.request_metrics(minutes, self._region) | provisioned
         settings, partition_map = self._cluster.settings.capacity, self._cluster.copy.partition_map
         partitions = 1 if partition_map is None else partition_map.founding_count
         return metrics.estimated(would_throttle(minutes, settings, partitions, resource.table.created_at_ms))

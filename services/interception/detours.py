@@ -19,7 +19,7 @@ from router.operations.call import Call, Services
 from router.routing.pending import Failure, Pending
 from router.transactions.outcome import Ending, TransactionOutcome
 from services.interception.errors import throttling_reasons
-from services.interception.facts import Facts
+from services.interception.facts import RequestFacts
 from wire import data_pb2
 
 
@@ -85,9 +85,9 @@ class Refusing(Detour):
 
     def _cancel(self, actions: Sequence[data_pb2.Operation], ended: Callable[[TransactionOutcome], None]) -> None:
         self.was_taken = True
-        ended(TransactionOutcome(Ending.CANCELLED, {0: self._verdict(actions[0])}))
+        ended(TransactionOutcome(Ending.CANCELLED, {0: self._action_result(actions[0])}))
 
-    def _verdict(self, _action: data_pb2.Operation) -> data_pb2.Result:
+    def _action_result(self, _action: data_pb2.Operation) -> data_pb2.Result:
         return data_pb2.Result(status=data_pb2.TRANSACTION_CONFLICT)
 
 
@@ -105,11 +105,11 @@ class Conflicting(Refusing):
 class Throttling(Refusing):
     """A detour that cancels a transaction as if its first action had been throttled."""
 
-    def __init__(self, services: Services, facts: Facts) -> None:
+    def __init__(self, services: Services, facts: RequestFacts) -> None:
         super().__init__(services)
         self._facts = facts
 
-    def _verdict(self, action: data_pb2.Operation) -> data_pb2.Result:
+    def _action_result(self, action: data_pb2.Operation) -> data_pb2.Result:
         if (table := self._copy.tables.by_id.get(action.table_id)) is None:
             return data_pb2.Result(status=data_pb2.TABLE_GONE)
         (reason,) = throttling_reasons([table], self._facts)

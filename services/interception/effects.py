@@ -20,7 +20,7 @@ from router.regions.region_check import reject_remote_regions
 from services.interception.calls import LoggedCall
 from services.interception.detours import Conflicting, Detour, Refusing, Skipping, Throttling, ToFollowers
 from services.interception.errors import ERRORS, throttling_reasons
-from services.interception.facts import Facts
+from services.interception.facts import RequestFacts
 from services.interception.rules import Rule
 from services.jobs.client import AwaitedCall
 from services.jobs.cluster import Cluster
@@ -38,7 +38,7 @@ class Effects:
         self._cluster = cluster
         self._operations = operations
 
-    async def computed(self, size: int, work: Callable[..., T], *arguments: Any) -> T:
+    async def compute(self, size: int, work: Callable[..., T], *arguments: Any) -> T:
         """Call `work`, in a thread if its input of `size` bytes would hold up the event loop."""
         return await self._cluster.offload(work, *arguments) if size > LIGHT_TEXTS_BYTES_MAX else work(*arguments)
 
@@ -56,7 +56,7 @@ class Effects:
         finally:
             call.metric = relay.metric
 
-    async def inject(self, rule: Rule, call: LoggedCall, request: dict[str, Any], facts: Facts) -> Result:
+    async def inject(self, rule: Rule, call: LoggedCall, request: dict[str, Any], facts: RequestFacts) -> Result:
         """Run a request with the rule's fault. The injector has already held back the followers or applied any
         delay.
         """
@@ -74,7 +74,7 @@ class Effects:
                 response = await self.run(call)
                 if isinstance(response, DynamoError):
                     return False, response
-                return await self.computed(len(response), _reordered, response)
+                return await self.compute(len(response), _reordered, response)
             case "error":
                 return await self._refuse(call, ERRORS[rule.error](call, facts))
             case "throttle":
@@ -94,14 +94,14 @@ class Effects:
         # Append the limit to the JSON body. If a field occurs twice, the last value wins.
         members = call.body.rstrip()[:-1].rstrip()
         response = await self.run(call, body=b'%b%b"Limit":1}' % (members, b"" if members.endswith(b"{") else b","))
-        page = await self.computed(len(response), loads, response) if isinstance(response, bytes) else {}
+        page = await self.compute(len(response), loads, response) if isinstance(response, bytes) else {}
         return "LastEvaluatedKey" in page or "NextToken" in page, response
 
     async def _refuse(self, call: LoggedCall, error: DynamoError) -> Result:
         response = await self.run(call, detour := Refusing(self._cluster.services))
         return (True, error) if detour.was_taken or isinstance(response, bytes) else (False, response)
 
-    async def _throttle(self, call: LoggedCall, facts: Facts) -> Result:
+    async def _throttle(self, call: LoggedCall, facts: RequestFacts) -> Result:
         if not facts.is_write and facts.consistent is None and call.operation != "ExecuteTransaction":
             # Operations that consume no capacity get the control plane's throttling error.
             error = DynamoError("ThrottlingException", "Rate of requests exceeds the allowed throughput.")

@@ -35,8 +35,8 @@ _PREFIXES: Final = {"key_condition": "WHERE ", "update": "", "condition": "IF ",
 def entry_of(record: Record, number: int, router: str) -> Json:
     """Build the entry for the record at position `number` in the log of `router`."""
     operation, notes = record.operation, record.notes
-    request, answer = as_object(_decoded(record.body)), _decoded(record.response)
-    response, parts = as_object(answer), parts_of(operation, request)
+    request, decoded = as_object(_decoded(record.body)), _decoded(record.response)
+    response, parts = as_object(decoded), parts_of(operation, request)
     tables = {table.name: table for table in record.tables}
     known = facts.facts_of(operation, request)
     items = _items(response, parts)
@@ -64,7 +64,7 @@ def entry_of(record: Record, number: int, router: str) -> Json:
         "start_key": _shortened(request.get("ExclusiveStartKey"), _KEY_CHARACTERS_MAX) or _token(request),
         "last_key": response.get("LastEvaluatedKey") or _token(response),
         "outcome": record.outcome,
-        "reasons": [reason["Code"] for reason in as_list(answer)],
+        "reasons": [reason["Code"] for reason in as_list(decoded)],
         "items_read": max(notes.items_read, returned),
         "items_returned": returned,
         "unprocessed": _keys(operation, unprocessed, tables),

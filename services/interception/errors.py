@@ -9,11 +9,11 @@ from dynamo.arns import root_arn, table_arn
 from dynamo.errors import DynamoError, internal_server_error, resource_not_found, service_unavailable
 from dynamo.throttling import Limit, Reason, throttling_error
 from router.operations.call import Call, operation_of
-from services.interception.facts import Facts
+from services.interception.facts import RequestFacts
 from topology.catalog.tables import TableInfo
 
 
-def throttling_reasons(tables: Sequence[TableInfo], facts: Facts) -> list[Reason]:
+def throttling_reasons(tables: Sequence[TableInfo], facts: RequestFacts) -> list[Reason]:
     """Return a plausible reason for each table: exhausted capacity if provisioned, a hot key range if on-demand."""
     reasons = []
     for table in tables:
@@ -25,23 +25,23 @@ def throttling_reasons(tables: Sequence[TableInfo], facts: Facts) -> list[Reason
     return reasons
 
 
-def _arn(call: Call, facts: Facts) -> str:
+def _arn(call: Call, facts: RequestFacts) -> str:
     return table_arn(call.region, facts.tables[0] if facts.tables else "*")
 
 
-def _access_denied(call: Call, facts: Facts) -> DynamoError:
+def _access_denied(call: Call, facts: RequestFacts) -> DynamoError:
     user, action = call.caller.principal.arn or root_arn(), f"dynamodb:{operation_of(call)}"
     text = f"User: {user} is not authorized to perform: {action} on resource: {_arn(call, facts)}"
     return DynamoError("AccessDeniedException", f"{text} because no identity-based policy allows the {action} action")
 
 
-def _account_limit(call: Call, facts: Facts) -> DynamoError:
+def _account_limit(call: Call, facts: RequestFacts) -> DynamoError:
     return throttling_error([Reason(_arn(call, facts), False, facts.is_write, True, Limit.ACCOUNT)])
 
 
 _TOKEN: Final = "The security token included in the request is"
 # The errors that an `error` rule can inject, by error code.
-ERRORS: Final[dict[str, Callable[[Call, Facts], DynamoError]]] = {
+ERRORS: Final[dict[str, Callable[[Call, RequestFacts], DynamoError]]] = {
     "InternalServerError": lambda *_: internal_server_error(),
     "ServiceUnavailable": lambda *_: service_unavailable(),
     "AccessDeniedException": _access_denied,

@@ -45,7 +45,7 @@ _LITERALS: Final = frozenset((TokenKind.STRING, TokenKind.NUMBER, TokenKind.ION,
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class RequestFacts:
     tables: tuple[str, ...]
     index: str
     is_write: bool
@@ -67,7 +67,7 @@ def delivery_shape(function: str) -> str:
     return digest_of(ascii((INVOKE_FUNCTION, function)).encode())
 
 
-def facts_of(operation: str, request: Json) -> Facts:
+def facts_of(operation: str, request: Json) -> RequestFacts:
     """Analyze a request. Never raises, even if the request is invalid."""
     parts = parts_of(operation, request)
     tables = tuple(dict.fromkeys(part.table for part in parts if part.table))
@@ -90,7 +90,9 @@ def facts_of(operation: str, request: Json) -> Facts:
     }
     words = sorted({word for part in parts for word in _words(part)})
     shape = digest_of(ascii((operation, index, consistent, request.get("Limit") is not None, words)).encode())
-    return Facts(tables, index, is_write, shape, tuple(kind for kind in KINDS if applies.get(kind, True)), consistent)
+    return RequestFacts(
+        tables, index, is_write, shape, tuple(kind for kind in KINDS if applies.get(kind, True)), consistent
+    )
 
 
 def expressions_of(part: Part) -> dict[str, str]:

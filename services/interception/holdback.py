@@ -29,7 +29,7 @@ log = get_logger()
 # The timeout for holding or releasing. It is below 5 s, the shortest request timeout among the SDKs.
 STEP_S_MAX: Final = 3.0
 # After this long, a step stops waiting for replicas that are still behind.
-PATIENCE_S: Final = 1.5
+CATCH_UP_S_MAX: Final = 1.5
 STATUS_S_MAX: Final = 0.5
 POLL_S: Final = 0.001
 POLL_S_MAX: Final = 0.02
@@ -51,11 +51,11 @@ class NodeProbe:
 
     async def snapshot(self) -> Snapshot:
         """Return the nodes' statuses, omitting unresponsive or isolated nodes because they cannot catch up."""
-        statuses = await asyncio.gather(*map(self._ask, self._dispatcher.live_addresses))
+        statuses = await asyncio.gather(*map(self._status_of, self._dispatcher.live_addresses))
         found = [status for status in statuses if status is not None]
         return Snapshot(status for status in found if any(replica.leader for replica in status.replicas))
 
-    async def _ask(self, address: str) -> NodeStatus | None:
+    async def _status_of(self, address: str) -> NodeStatus | None:
         if address not in self._calls:
             channel = UnaryChannel(address, self._dispatcher.certificates)
             call = RepeatedCall(channel, ADMIN_STATUSES, StatusRequest.SerializeToString, NodeStatus.FromString)
@@ -81,7 +81,7 @@ class Holdback:
         self.step = asyncio.Lock()
         # The catalog's replica delay override from before the hold, which is restored on release.
         self._before: int | None = None
-        self._patient_until_s = 0.0
+        self._catch_up_until_s = 0.0
         self._releasing: asyncio.Task[None] | None = None
         self._is_wanted = False
 
@@ -120,7 +120,7 @@ class Holdback:
         try:
             # The timeout includes the wait for earlier steps. Otherwise queued writes could wait several times as long.
             async with asyncio.timeout(STEP_S_MAX), self.step:
-                self._patient_until_s = self._cluster.clock.monotonic() + PATIENCE_S
+                self._catch_up_until_s = self._cluster.clock.monotonic() + CATCH_UP_S_MAX
                 await work()
         except (TimeoutError, DynamoError) as error:
             log.warning("followers_not_changed", is_held=self.is_held, reason=repr(error))
@@ -159,7 +159,7 @@ class Holdback:
 
     async def _until(self, missing: Callable[[Snapshot], str], snapshot: Snapshot) -> Snapshot:
         pause_s = POLL_S
-        while missing(snapshot) and self._cluster.clock.monotonic() < self._patient_until_s:
+        while missing(snapshot) and self._cluster.clock.monotonic() < self._catch_up_until_s:
             await asyncio.sleep(pause_s)
             snapshot, pause_s = await self._snapshot(), min(POLL_S_MAX, pause_s * 1.3)
         return snapshot

@@ -25,9 +25,9 @@ from runtime.logs import get_logger
 from runtime.tasks import TaskOwner
 from services.interception.calls import LoggedCall
 from services.interception.effects import Effects, Response
-from services.interception.facts import INVOKE_FUNCTION, Facts, digest_of, facts_of, keys_of
+from services.interception.facts import INVOKE_FUNCTION, RequestFacts, digest_of, facts_of, keys_of
 from services.interception.holdback import Holdback
-from services.interception.rules import LAGGING, Progress, Rule
+from services.interception.rules import LAGGING, Rule, RuleState
 from services.jobs.cluster import Cluster
 from wire.data_pb2 import GET_STRONG
 from wire.levels import HELD_FOLLOWERS_LEVEL, needs_finished_upgrade
@@ -36,10 +36,10 @@ log = get_logger()
 
 RULES_MAX: Final = 100
 # The number of ended rules and of lost responses to keep. The oldest are evicted.
-REMEMBERED_MAX: Final = 1000
+HISTORY_MAX: Final = 1000
 
 
-class _Active(Progress):
+class _ActiveRule(RuleState):
     timer: asyncio.TimerHandle
     ended: asyncio.Event
 
@@ -54,8 +54,8 @@ class Injector:
         self._holdback = holdback
         self._tasks = tasks
         # By id, oldest first. An exhausted rule stays until it ends, because retries of its writes are still measured.
-        self._rules: dict[str, _Active] = {}
-        self._ended: dict[str, _Active] = {}
+        self._rules: dict[str, _ActiveRule] = {}
+        self._ended: dict[str, _ActiveRule] = {}
         # The invocation ids and digests of writes whose responses were lost.
         self._lost: dict[str, bool] = {}
         # How many batches are being delivered to stream functions for the second time.
@@ -75,7 +75,7 @@ class Injector:
             self._end(used_up)
         if self._cluster.settings.shared_region:
             rule = rule.model_copy(update={"region": None})
-        active = self._rules[rule_id] = _Active(rule, self._cluster.clock.monotonic() + rule.seconds)
+        active = self._rules[rule_id] = _ActiveRule(rule, self._cluster.clock.monotonic() + rule.seconds)
         active.ended = asyncio.Event()
         active.timer = asyncio.get_running_loop().call_later(
             rule.seconds, lambda: self._tasks.start("end-rule", self.remove(rule_id))
@@ -96,7 +96,7 @@ class Injector:
         if (active := self._rules.pop(rule_id, None)) is not None:
             active.timer.cancel()
             active.ended.set()
-            _remember(self._ended, rule_id, active)
+            _put_bounded(self._ended, rule_id, active)
         if not self._rules:
             self._lost.clear()
 
@@ -120,12 +120,12 @@ class Injector:
 
     def match_delivery(self, table: str, shape: str, region: str) -> bool:
         """Count a successful delivery to a stream function, and return whether to deliver the batch again."""
-        chosen = self._choose(INVOKE_FUNCTION, Facts((table,), "", False, shape, ("duplicate",)), region)
+        chosen = self._choose(INVOKE_FUNCTION, RequestFacts((table,), "", False, shape, ("duplicate",)), region)
         if chosen is not None:
             chosen.injected(shape)
         return chosen is not None
 
-    def _choose(self, operation: str, facts: Facts, region: str = "", attempt: int = 1) -> _Active | None:
+    def _choose(self, operation: str, facts: RequestFacts, region: str = "", attempt: int = 1) -> _ActiveRule | None:
         selecting = [one for one in self._rules.values() if one.selects(operation, facts, region, attempt)]
         is_held = self._holdback.is_held
         return next((one for one in selecting if one.rule.kind not in LAGGING or (one.is_lagging and is_held)), None)
@@ -140,7 +140,7 @@ class Injector:
 
     async def _intercept(self, call: LoggedCall, *, is_redelivered: bool) -> None:
         try:
-            parsed = await self._effects.computed(len(call.body), _parse, call)
+            parsed = await self._effects.compute(len(call.body), _parse, call)
             if parsed is None:
                 self._operations.dispatch(call.target, call)
             else:
@@ -149,7 +149,7 @@ class Injector:
             log.error("fault_failed", exc_info=error)
             call.fail(internal_server_error())
 
-    async def _serve(self, call: LoggedCall, request: Json, facts: Facts, *, is_redelivered: bool) -> None:
+    async def _serve(self, call: LoggedCall, request: Json, facts: RequestFacts, *, is_redelivered: bool) -> None:
         await self._prepare_followers(facts)
         names = [call.invocation_id, digest_of(call.body)] if facts.is_write else []
         is_repeat = sum(self._lost.pop(name, False) for name in names) > 0
@@ -170,10 +170,10 @@ class Injector:
             if chosen is not None:
                 chosen.in_flight -= 1
         if before is not None and (after := await self._read_items(call, request)) is not None:
-            call.changed = await self._effects.computed(sum(map(len, before + after)), _differ, before, after)
+            call.changed = await self._effects.compute(sum(map(len, before + after)), _differ, before, after)
         if call.fault == "lost-response":
             for name in filter(None, names):
-                _remember(self._lost, name, True)
+                _put_bounded(self._lost, name, True)
         if chosen is not None and call.fault and chosen.rule.close:
             call.drop()
         elif isinstance(response, bytes):
@@ -181,7 +181,7 @@ class Injector:
         else:
             call.fail(response)
 
-    async def _prepare_followers(self, facts: Facts) -> None:
+    async def _prepare_followers(self, facts: RequestFacts) -> None:
         """Wait for a hold or release in progress, and hold the followers back before a write if a rule requires it."""
         if facts.is_write and (wanting := [one for one in self._rules.values() if one.wants_lag()]):
             for one in wanting:
@@ -193,7 +193,7 @@ class Injector:
             async with self._holdback.step:
                 pass
 
-    async def _inject(self, chosen: _Active, call: LoggedCall, request: Json, facts: Facts) -> Response:
+    async def _inject(self, chosen: _ActiveRule, call: LoggedCall, request: Json, facts: RequestFacts) -> Response:
         if chosen.rule.kind == "delay":
             # End the delay with the rule. A write that outlasted its rule could take effect after a reset.
             with suppress(TimeoutError):
@@ -216,7 +216,7 @@ class Injector:
             return [(table.table_id, table.key_schema.item_key_of_key(canonical_item(key))) for table, key in named]
 
         try:
-            keys = (await self._effects.computed(len(call.body), find_keys))[:100]
+            keys = (await self._effects.compute(len(call.body), find_keys))[:100]
             reads = [
                 cluster.submit(GET_STRONG, cluster.partition_map.locate(key[:16]), one, key=key) for one, key in keys
             ]
@@ -225,13 +225,13 @@ class Injector:
             return None
 
 
-def _remember(remembered: dict[str, Any], key: str, value: object) -> None:
-    remembered[key] = value
-    if len(remembered) > REMEMBERED_MAX:
-        del remembered[next(iter(remembered))]
+def _put_bounded(history: dict[str, Any], key: str, value: object) -> None:
+    history[key] = value
+    if len(history) > HISTORY_MAX:
+        del history[next(iter(history))]
 
 
-def _parse(call: LoggedCall) -> tuple[Json, Facts] | None:
+def _parse(call: LoggedCall) -> tuple[Json, RequestFacts] | None:
     """Parse and analyze a request. Returns None if the body is malformed or too large, so the operation rejects it."""
     try:
         if has_long_text(call.target, call.body):

@@ -14,7 +14,7 @@ from dynamo.requests import operation_names
 from runtime.spelling import did_you_mean
 from runtime.texts import printable
 from services.interception.errors import ERRORS
-from services.interception.facts import INVOKE_FUNCTION, ITEM_WRITES, KINDS, PAGED, Facts
+from services.interception.facts import INVOKE_FUNCTION, ITEM_WRITES, KINDS, PAGED, RequestFacts
 
 SECONDS_MAX: Final = 86_400
 DELAY_MS_MAX: Final = 60_000
@@ -117,7 +117,7 @@ def _contradiction(rule: Rule) -> str:
     return f"{operation} does not read an index" if rule.index and operation not in PAGED else ""
 
 
-class Progress:
+class RuleState:
     """The state of one rule on one router."""
 
     def __init__(self, rule: Rule, expires_at_s: float) -> None:
@@ -143,7 +143,7 @@ class Progress:
         self._writes += 1
         return self.rule.kind in LAGGING and self._writes > self.rule.skip_writes and not self.is_used_up
 
-    def selects(self, operation: str, facts: Facts, region: str = "", attempt: int = 1) -> bool:
+    def selects(self, operation: str, facts: RequestFacts, region: str = "", attempt: int = 1) -> bool:
         """Count a request, and return whether it should get the fault."""
         rule, is_spared = self.rule, facts.shape in self._spared
         self._spared.discard(facts.shape)
@@ -156,7 +156,7 @@ class Progress:
             return False
         return not 0 < rule.count <= self.injections + self.in_flight
 
-    def _fits(self, operation: str, facts: Facts, region: str) -> bool:
+    def _fits(self, operation: str, facts: RequestFacts, region: str) -> bool:
         rule = self.rule
         return (
             rule.kind in facts.faults

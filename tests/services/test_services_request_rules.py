@@ -11,7 +11,7 @@ from server.admin.replies import Refusal
 from server.admin.request_faults import RequestFaultBridge
 from services.interception.facts import facts_of
 from services.interception.injector import Injector
-from services.interception.rules import Progress, parse_rule
+from services.interception.rules import RuleState, parse_rule
 from topology.base.tunables import HELD_MS
 from topology.settings.cluster import REPLICA_DELAY_MS_MAX
 
@@ -23,7 +23,7 @@ GET = ("GetItem", {"TableName": "orders"})
 
 def selected(rule, requests):
     """The positions of the requests that get the fault. A request may name its region and its attempt."""
-    progress, found = Progress(parse_rule(rule), 0.0), []
+    progress, found = RuleState(parse_rule(rule), 0.0), []
     for position, (operation, request, *rest) in enumerate(requests):
         facts = facts_of(operation, request)
         if progress.selects(operation, facts, *rest):
