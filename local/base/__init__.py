@@ -1,1 +1,1 @@
-"""What all of local/ builds on: errors, hints, signals, operating system processes and text tables."""
+"""Errors, command hints, signals, operating system processes and text tables for the rest of this package."""

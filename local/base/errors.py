@@ -1,7 +1,6 @@
-"""What the trizone command says instead of a traceback.
+"""The errors that the `trizone` command prints instead of a traceback. cli.main catches them.
 
-Raised anywhere under tools, caught once in cli.main. Invariant: the text says what is wrong and, in `hint`, what to do
-next.
+Invariant: the message says what is wrong, and `hint` says what to do next.
 """
 
 from __future__ import annotations
@@ -15,23 +14,23 @@ from runtime.spelling import did_you_mean
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2
-# As a shell says it of a program that Ctrl-C has ended.
+# The status that shells report for a program that was ended by Ctrl-C.
 EXIT_INTERRUPTED = 130
 _FINISH_UPGRADE = "upgrade finish"
 
 
 class CommandError(Exception):
-    """A failure with a reader: exit code 1 (it did not work) or 2 (it was asked wrongly)."""
+    """An error to show to the user. The exit code is 1 for a failure and 2 for incorrect usage."""
 
     def __init__(self, message: str, *, hint: str = "", exit_code: int = EXIT_FAILED) -> None:
         super().__init__(message)
-        # A request that is refused during an upgrade names its own remedy. The caller's usual hint would mislead.
+        # If the message already says to finish the upgrade, the caller's usual hint would be misleading.
         self.hint = "" if _FINISH_UPGRADE in message and _FINISH_UPGRADE not in hint else hint
         self.exit_code = exit_code
 
 
 class InterruptedByUser(Exception):
-    """The user asked the command to end while it was waiting."""
+    """A stop signal arrived while the command was waiting."""
 
 
 def usage_error(message: str, hint: str) -> CommandError:
@@ -45,7 +44,7 @@ def unknown_name(kind: str, given: str, known: Collection[str]) -> CommandError:
 
 
 def failed_start(title: str, status: str, log: Path, last_lines: Sequence[str], free_bytes: int) -> CommandError:
-    """For a process that has ended while starting. `free_bytes` is of the disk with its log."""
+    """Build the error for a process that exited during startup. `free_bytes` is the free space on its log's disk."""
     lines = "".join(f"\n  {line}" for line in last_lines) or "\n  (its log is empty)"
     cause, hint = "", f"see the full log in {log}"
     # Earlier lines may be from an earlier run. On a disk without any space, nothing is logged.
@@ -56,7 +55,7 @@ def failed_start(title: str, status: str, log: Path, last_lines: Sequence[str], 
 
 
 def explain(error: OSError) -> CommandError:
-    """What the operating system refused, and what a person can do about it."""
+    """Convert an OSError to a CommandError with a hint on how to fix it."""
     path = error.filename if isinstance(error.filename, str) else ""
     if error.errno == errno.ENOENT and _is_current_directory_gone():
         return CommandError("the current directory no longer exists", hint="change to another one, then try again")

@@ -1,7 +1,6 @@
-"""How this command was called, so that a hint can be copied and pasted.
+"""Formats the commands that appear in hints.
 
-Used by every module of tools that tells a person what to type. Invariant: what is shown can be pasted into a shell in
-the folder the person is in.
+Invariant: a suggested command can be pasted into a shell in the user's current directory.
 """
 
 from __future__ import annotations
@@ -22,10 +21,10 @@ INSTALL_SDK = (
 
 
 def command_name(called_as: str, folder: Path, on_path: str | None) -> str:
-    """What to type for the command that was called as `called_as` (sys.argv[0]) by somebody in `folder`.
+    """Return the name or path with which a user in `folder` can run this command again.
 
-    `on_path` is what the bare name would run. Another program's name (`python -m cli.main`, a test) says nothing about
-    where the command is: then it is the bare name.
+    `called_as` is sys.argv[0], and `on_path` is what the bare name resolves to on PATH. If the process has another name
+    (`python -m cli.main`, a test), the command's location is unknown, so the bare name is returned.
     """
     called = folder / called_as
     if Path(called_as).name != NAME or (on_path is not None and Path(on_path) == called):
@@ -33,24 +32,24 @@ def command_name(called_as: str, folder: Path, on_path: str | None) -> str:
     if not called.is_relative_to(folder):
         return str(called)
     below = called.relative_to(folder)
-    # A shell looks for a name without a slash on the path only.
+    # A shell searches only PATH for a name without a slash.
     return str(below) if len(below.parts) > 1 else f"./{below}"
 
 
 def option(name: str, path: Path | str) -> str:
-    """` --name path` as a shell takes it."""
+    """Return ` --name path`, quoted for the shell."""
     return f" {name} {shlex.quote(str(path))}"
 
 
 def shortest(path: Path) -> Path:
-    """The same absolute path as a person would type it here."""
+    """Return an absolute path relative to the current directory if it is inside it, and otherwise unchanged."""
     here = Path.cwd()
     return path.relative_to(here) if path.is_relative_to(here) else path
 
 
 @dataclass(frozen=True, slots=True)
 class Commands:
-    """What a person types for one cluster; without more said, that of the default folder."""
+    """The command lines that hints suggest for one cluster. The defaults apply to the default data directory."""
 
     up: str = f"{NAME} up"
     down: str = f"{NAME} down"

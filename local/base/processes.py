@@ -1,7 +1,6 @@
-"""Operating system processes: start, recognise, wait for and end them.
+"""Starts, identifies, signals and waits for operating system processes.
 
-Called by the supervisor and by the commands for one process. Invariant: no signal is ever sent to a process that is not
-provably ours: a pid counts only together with the time its process started, so a recycled pid is never killed.
+Invariant: a process is signaled only if both its pid and its start time match, so a recycled pid is never killed.
 """
 
 from __future__ import annotations
@@ -29,9 +28,9 @@ from runtime.system.processes import exit_descriptor, start_time, usable_cpus
 
 # psutil computes start times from the boot time, which may shift by a second when the clock is corrected.
 START_TIME_TOLERANCE_S = 2.0
-# One old log is kept: a crash loop cannot fill the disk by itself.
+# Only one rotated log is kept, so that a crash loop cannot fill the disk.
 LOG_BYTES_MAX = 64 * 1024 * 1024
-# How often to poll where no file descriptor reports the end of a process.
+# The polling interval on systems where no file descriptor reports the exit of a process.
 POLL_INTERVAL_S = 0.05
 
 # Runs the command that follows once a line arrives on standard input, and exits if that is closed instead.
@@ -39,13 +38,13 @@ _GATE = ("/bin/sh", "-c", 'read -r line && exec "$@" </dev/null', "sh")
 
 
 def usable_cores() -> int:
-    """How many cores this process, and what it starts, may use."""
+    """Return the number of cores that this process and its children may use."""
     return len(usable_cpus())
 
 
 @dataclass(frozen=True, slots=True)
 class ProcessRecord:
-    """A process that cannot be mistaken for another: name, pid and start time (seconds since the epoch)."""
+    """Identifies a process by its pid and start time (Unix seconds), which together are unique."""
 
     name: str
     pid: int
@@ -56,7 +55,7 @@ class ProcessRecord:
 
     @staticmethod
     def from_json(text: str) -> ProcessRecord | None:
-        """The record, or None when `text` is not one."""
+        """Parse a record, or return None if `text` is malformed."""
         try:
             fields = json.loads(text)
             return ProcessRecord(str(fields["name"]), int(fields["pid"]), float(fields["started_s"]))
@@ -65,17 +64,17 @@ class ProcessRecord:
 
     @property
     def is_alive(self) -> bool:
-        """Is exactly this process still running? A zombie has ended."""
+        """Whether this process, and not another with the same pid, is still running. A zombie counts as exited."""
         current = identify(self.name, self.pid)
         return current is not None and abs(current.started_s - self.started_s) <= START_TIME_TOLERANCE_S
 
 
 def identify(name: str, pid: int) -> ProcessRecord | None:
-    """The record of the process that has `pid` now; None when there is none or it has ended."""
+    """Return the record of the process that now has `pid`, or None if there is none or it has exited."""
     try:
         process = psutil.Process(pid)
-        # A killed process whose first thread is gone may have another one that waits for the disk: it is shown as a
-        # zombie and still holds its ports and locks.
+        # A killed process shows as a zombie once its main thread is gone, but another thread may still be waiting for
+        # the disk. Until that one exits, the process holds its ports and locks.
         if process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD) and process.num_threads() <= 1:
             return None
         return ProcessRecord(name, pid, start_time(process))
@@ -85,7 +84,7 @@ def identify(name: str, pid: int) -> ProcessRecord | None:
 
 
 class ProcessTable:
-    """The pid files of a data folder."""
+    """The pid files in a data directory."""
 
     def __init__(self, run_folder: Path) -> None:
         self._folder = run_folder
@@ -94,11 +93,10 @@ class ProcessTable:
         return self._folder / f"{name}.pid"
 
     def add(self, record: ProcessRecord) -> None:
-        """Remember a started process."""
         write_atomically(self._path(record.name), record.to_json() + "\n")
 
     def remove(self, record: ProcessRecord) -> None:
-        """Forget it, unless the file already names its successor."""
+        """Delete the process's pid file, unless a newer process has overwritten it."""
         if self._read(record.name) == record:
             self._path(record.name).unlink(missing_ok=True)
 
@@ -109,12 +107,12 @@ class ProcessTable:
             return None
 
     def find(self, name: str) -> ProcessRecord | None:
-        """The live process called `name`, or None."""
+        """Return the running process with this name, or None."""
         record = self._read(name)
         return record if record is not None and record.is_alive else None
 
     def live(self, names: Iterable[str]) -> list[ProcessRecord]:
-        """Those of `names` that run, in the given order."""
+        """Return the running processes among `names`, in the given order."""
         return [record for name in names if (record := self.find(name)) is not None]
 
     def all_live(self) -> list[ProcessRecord]:
@@ -123,16 +121,16 @@ class ProcessTable:
 
 
 def module_command(module: str, *arguments: str) -> list[str]:
-    """How a module of ours is started as a process of its own.
+    """Return the command line that runs one of Trizone's modules in a new process.
 
-    Not by `-m MODULE`: installed, our modules are not on the path of every Python (trizone_server.path), and a
-    `node.py` or `router/` of the folder that the user stands in, or of PYTHONPATH, would run in place of ours.
+    Plain `-m MODULE` does not work: installed modules are not on sys.path by default (trizone_server.path), and a
+    `node.py` or `router/` in the user's directory or on PYTHONPATH would shadow them.
     """
     return [sys.executable, "-P", "-m", "trizone_server.run", module, *arguments]
 
 
 def member_command(module: str, settings_path: Path, name: str, *options: str) -> list[str]:
-    """How a node, router or cache node is started, with `options` besides the usual ones."""
+    """Return the command line of a node, router or cache node, with any extra `options` appended."""
     return module_command(module, "--config", str(settings_path), "--id", name, *options)
 
 
@@ -195,7 +193,7 @@ def release(child: subprocess.Popen[bytes]) -> None:
 
 
 def exit_text(code: int | None) -> str:
-    """How a process with this exit status has ended, to be read after its name. None stands for an unknown status."""
+    """Describe an exit status in words that follow the process's name. `code` is None if the status is unknown."""
     if code is None:
         return "exited"
     if code >= 0:
@@ -207,9 +205,9 @@ def exit_text(code: int | None) -> str:
 
 
 def send(record: ProcessRecord, number: signal.Signals) -> bool:
-    """Signal this process, or its whole session with SIGKILL; False when it has ended already.
+    """Send a signal to a process, or SIGKILL to the whole group that it leads. Returns False if it has already exited.
 
-    Raises CommandError when it is another user's.
+    Raises CommandError if the process belongs to another user.
     """
     if not record.is_alive:
         return False
@@ -231,9 +229,10 @@ def send(record: ProcessRecord, number: signal.Signals) -> bool:
 
 
 def wait_for_end(records: Sequence[ProcessRecord], timeout_s: float, wake: int | None = None) -> list[ProcessRecord]:
-    """Wait until at least one of the processes has ended, `wake` (a file descriptor) is readable, or the time is over.
+    """Wait until one of the processes exits, the file descriptor `wake` is readable, or the timeout expires.
 
-    Returns those that have ended. The processes need not be children. With no process and no `wake`, waits the time.
+    Returns the processes that have exited. They need not be children. With no processes and no `wake`, this just
+    sleeps.
     """
     ended = [record for record in records if not record.is_alive]
     if ended:
@@ -258,7 +257,7 @@ def wait_for_end(records: Sequence[ProcessRecord], timeout_s: float, wake: int |
 
 
 def wait_for_all(records: Sequence[ProcessRecord], timeout_s: float) -> None:
-    """Wait until all the processes have ended, or the time is over."""
+    """Wait until all the processes have exited or the timeout expires."""
     deadline = SystemClock.monotonic() + timeout_s
     for record in records:
         while record.is_alive and (left_s := deadline - SystemClock.monotonic()) > 0:
@@ -266,12 +265,12 @@ def wait_for_all(records: Sequence[ProcessRecord], timeout_s: float) -> None:
 
 
 def last_lines(path: Path, count: int) -> list[str]:
-    """The last `count` lines of a log, read from its end; empty when there is none."""
+    """Return the last `count` lines of a log, or an empty list if the file does not exist."""
     try:
         with path.open("rb") as file:
             file.seek(0, os.SEEK_END)
             size = file.tell()
-            # A log line is seldom longer than 1 KiB; a longer one is cut, not waited for.
+            # Log lines are rarely longer than 1 KiB. If they are, the result is truncated.
             file.seek(max(0, size - count * 1024))
             text = file.read().decode("utf-8", errors="replace")
     except FileNotFoundError:

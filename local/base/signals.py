@@ -1,7 +1,7 @@
-"""Ctrl-C, SIGTERM and SIGHUP as something a waiting command can select on.
+"""Turns Ctrl-C, SIGTERM and SIGHUP into a file descriptor that a waiting command can select on.
 
-Used by the supervisor. Invariants: a signal is never lost between a check and a wait: it makes a file descriptor
-readable; what the caller had ignored (nohup, a job in the background) stays ignored.
+Invariants: no signal is lost between a check and a wait. SIGINT and SIGHUP stay ignored if the parent process ignored
+them, as with nohup or a background job.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType, TracebackType
 
-# SIGHUP: the terminal was closed.
+# SIGHUP means that the terminal was closed.
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-# SIGTERM is not among them: it is how `trizone down` asks a foreground `up` to stop.
+# SIGTERM is always handled, because `trizone down` uses it to stop a foreground `up`.
 IGNORABLE_SIGNALS = frozenset((signal.SIGINT, signal.SIGHUP))
 
 
 class StopRequests:
-    """Counts stop signals between `with` and its end; `wake` is readable while one has not been taken."""
+    """Catches stop signals inside a `with` block. `wake` is readable from a signal's arrival until `take` is called."""
 
     def __init__(self) -> None:
         self.wake, self._write = os.pipe()
@@ -46,7 +46,7 @@ class StopRequests:
         try:
             os.write(self._write, b"x")
         except BlockingIOError:
-            # Full of requests nobody took: one more changes nothing.
+            # The pipe is full of pending requests, so one more makes no difference.
             return
 
     @contextmanager
@@ -64,7 +64,7 @@ class StopRequests:
                 signal.signal(number, self._on_signal)
 
     def take(self) -> bool:
-        """Was a stop requested since the last call?"""
+        """Return whether a stop was requested since the last call."""
         try:
             return bool(os.read(self.wake, 65536))
         except BlockingIOError:

@@ -1,7 +1,6 @@
-"""Tables that stay readable in a narrow window: whole columns go, never letters or digits of what is left.
+"""Text tables that fit a narrow terminal by dropping whole columns.
 
-Used by everything that prints a table. Invariant: a cell is shown whole or, where its column may wrap, on several
-lines.
+Invariant: a cell is never truncated. It is shown in full, on several lines if its column may wrap.
 """
 
 from __future__ import annotations
@@ -13,15 +12,15 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.measure import Measurement
 from rich.table import Column, Table
 
-# As wide as anything could want to be: what a table measures there is its natural width.
+# Wider than any table, so that measuring at this width gives a table's natural width.
 UNLIMITED_WIDTH = 100_000
 
 
 class FittedTable(Table):
-    """A table that leaves out columns when there is no room for all.
+    """A table that drops columns if the terminal is too narrow for all of them.
 
-    `wraps`: headings of columns with sentences, which may take several lines. `drops`: headings of columns that can be
-    done without, the first to go first; when these are gone, the rightmost ones go.
+    `wraps` names the columns whose text may wrap. `drops` names the optional columns, in the order in which they are
+    dropped. After those, columns are dropped from the right.
     """
 
     def __init__(
@@ -33,7 +32,7 @@ class FittedTable(Table):
         drops: Sequence[str] = (),
         lines: bool = True,
     ) -> None:
-        """`numbers`: headings of columns that are aligned right. `lines`: draw them between the columns."""
+        """`numbers` names the right-aligned columns. `lines` draws borders between the columns."""
         super().__init__(title=title, title_justify="left", header_style="bold")
         if not lines:
             self.box = None
@@ -43,12 +42,10 @@ class FittedTable(Table):
             self.add_column(heading, justify=justify, no_wrap=heading not in wraps)  # type: ignore[arg-type]
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        """The table with as many columns as fit."""
         fitting = self._fitted(console, options)
         yield from Table.__rich_console__(fitting, console, options)
 
     def __rich_measure__(self, console: Console, options: ConsoleOptions) -> Measurement:
-        """The width of what will be drawn."""
         return Table.__rich_measure__(self._fitted(console, options), console, options)
 
     def _fitted(self, console: Console, options: ConsoleOptions) -> FittedTable:
@@ -59,7 +56,7 @@ class FittedTable(Table):
         return table
 
     def _min_width(self, console: Console, unlimited: ConsoleOptions) -> int:
-        """The width below which something would be cut."""
+        """Return the smallest width at which no cell is truncated."""
         natural = Table.__rich_measure__(self, console, unlimited).maximum
         return natural - sum(_slack(column, console, unlimited) for column in self.columns if not column.no_wrap)
 
@@ -76,6 +73,6 @@ class FittedTable(Table):
 
 
 def _slack(column: Column, console: Console, unlimited: ConsoleOptions) -> int:
-    """By how much a column can shrink when its sentences are broken between words."""
+    """Return how many characters narrower a column can become by wrapping its text between words."""
     sizes = [Measurement.get(console, unlimited, cell) for cell in (column.header, *column.cells)]
     return max(size.maximum for size in sizes) - max(size.minimum for size in sizes)

@@ -1,7 +1,6 @@
-"""Asks a cluster's cache nodes for their status.
+"""Queries the status of a cluster's cache nodes.
 
-Called by `trizone status`, `health` and the supervisor. Invariant: each node yields a status or the reason why there is
-none, within the given time.
+Invariant: within the timeout, each node yields a status or the reason why it did not respond.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ class CacheNodeResponse:
 def query_cache_nodes(
     nodes: Sequence[CacheNodeSettings], cluster_id: str, certificates: Certificates | None
 ) -> list[CacheNodeResponse]:
-    """Query all of them at once. The result is in the order of `nodes`."""
+    """Query all the cache nodes concurrently. The result is in the order of `nodes`."""
     replies = call_cache_nodes(nodes, DAX_STATUS, cluster_id, certificates, PROBE_TIMEOUT_S)
     return [
         CacheNodeResponse(name, None, reply) if isinstance(reply, str) else CacheNodeResponse(name, reply)

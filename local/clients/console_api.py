@@ -1,7 +1,6 @@
-"""Calls of a router's admin port, made as the console's page makes them.
+"""The client for a router's admin port, which uses the same API as the web console.
 
-Used by `trizone status`, `backup` and `region`. Invariant: nothing is asked of another cluster's router that has the
-port.
+Invariant: the client checks the cluster id first, so it never sends a request to another cluster's router on that port.
 """
 
 from __future__ import annotations
@@ -24,15 +23,18 @@ from wire.tls_roles import NODE, ROUTER
 
 
 class NoResponse(Exception):
-    """The router, or the cluster behind it, gave no answer: what was asked for may have happened."""
+    """The router, or the cluster behind it, did not respond. The request may still have taken effect."""
 
 
 class Refused(Exception):
-    """The request was wrong or not allowed."""
+    """The request was invalid or not authorized."""
 
 
 def _identity(settings: ClusterSettings, given: Credentials | None) -> tuple[ssl.SSLContext | None, Credentials | None]:
-    """The given key, or else the operator's certificate, or else the key that commands sign with. Raises Refused."""
+    """Choose the TLS context and credentials: the given key, else the operator certificate, else the default key.
+
+    Raises Refused if none is usable.
+    """
     certificates = operator_certificates(settings)
     if given is None and certificates is not None and certificates.role != NODE:
         try:
@@ -47,7 +49,7 @@ def _identity(settings: ClusterSettings, given: Credentials | None) -> tuple[ssl
 
 
 class ConsoleApi:
-    """Good for the life of one router process. Making it and `post` raise Unanswered and Refused."""
+    """A client that is valid until the router restarts. The constructor and `post` raise NoResponse and Refused."""
 
     def __init__(
         self,
@@ -59,7 +61,7 @@ class ConsoleApi:
         *,
         keeps_connection: bool = False,
     ) -> None:
-        """With `keeps_connection`, it must be closed."""
+        """If `keeps_connection` is set, the caller must call `close`."""
         self._headers = {KEEP_ALIVE: "true"} if keeps_connection else {}
         self._router = router
         self._url = http_url(router.http_host, router.metrics_port, settings.scheme)
@@ -72,7 +74,7 @@ class ConsoleApi:
         self._token: str = greeting["token"]
 
     def post(self, path: str, request: Json | None = None, region: str = "") -> Json:
-        """The answer of /api/`path`."""
+        """Send a request to /api/`path` and return the response."""
         try:
             headers = {"X-Trizone-Console": self._token, "X-Trizone-Region": quote(region)}
             body = None if request is None else json.dumps(request, ensure_ascii=False).encode()
@@ -101,7 +103,7 @@ class ConsoleApi:
 def best_api(
     settings: ClusterSettings, cluster_id: str, timeout_s: float, *, keeps_connection: bool = False
 ) -> ConsoleApi:
-    """That of a router that takes writes, or else of one that is ready. Raises Unanswered and Refused."""
+    """Connect to a router that accepts writes, or else to any ready one. Raises NoResponse and Refused."""
     responses = query_routers(settings.routers, cluster_id, certificates=operator_certificates(settings))
     best = max(responses, key=lambda one: (one.takes_writes, one.ready))
     if not best.ready:

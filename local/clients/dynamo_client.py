@@ -1,7 +1,7 @@
-"""DynamoDB requests that commands send to the cluster's own routers, without an SDK.
+"""Sends the commands' DynamoDB requests to the cluster's routers, without an SDK.
 
-Items stay in DynamoDB JSON all the way, which an SDK would convert twice. Any failure is retried on the next router, so
-callers send only requests that do no harm when they are sent twice.
+Items stay in DynamoDB JSON, which an SDK would convert twice. Any failure is retried on the next router, so callers
+must send only idempotent requests.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ CONNECTIONS_MAX: Final = 8
 RESPONSE_S_MAX: Final = 15.0
 # How long a request is retried: longer than an election or the restart of a router.
 RETRY_S_MAX: Final = 30.0
-# How long requests wait for a throttled table that accepts none of them. One page of a Scan can cost 256 units.
+# How long to keep retrying while a throttled table accepts no request. One page of a Scan can cost 256 units.
 THROTTLED_S_MAX: Final = 600.0
 _PAUSE_S_MIN: Final = 0.005
 _PAUSE_S_MAX: Final = 1.0
@@ -47,7 +47,7 @@ class Rejected(CommandError):
 
 
 class DynamoClient:
-    """A thread-safe client for one region. Making it, and every method, raises CommandError."""
+    """A thread-safe client for one region. The constructor and all methods raise CommandError."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class DynamoClient:
         self._closed = Event()
         # Called whenever a request is refused for lack of capacity.
         self.on_throttled: Callable[[], None] = lambda: None
-        # When a request last succeeded, and when a table last was short of capacity.
+        # The times of the last successful request and of the last throttled one.
         self._served_at_s = self._throttled_at_s = self._now_s()
 
     def close(self) -> None:
@@ -76,7 +76,7 @@ class DynamoClient:
             router.close()
 
     def call(self, operation: str, service: str = "dynamodb", /, **request: object) -> Json:
-        """The response. Raises Rejected for an error that a retry would not fix."""
+        """Send a request with retries, and return the response. Raises Rejected for a non-retryable error."""
         body, reason = orjson.dumps(request), ""
         for _ in self.attempts():
             routers = self._routers
@@ -108,9 +108,9 @@ class DynamoClient:
             raise CommandError(printable(f"{operation} keeps being throttled: {reason}"), hint=hint)
 
     def attempts(self) -> Iterator[None]:
-        """Yields at once, and then after growing pauses until RETRY_S_MAX have passed or the client is closed.
+        """Yield once per attempt, with exponential backoff, until RETRY_S_MAX has passed or the client is closed.
 
-        That time starts again whenever a table is short of capacity.
+        The time limit restarts whenever a request is throttled.
         """
         if self._closed.is_set():
             return
@@ -133,7 +133,6 @@ class DynamoClient:
         return description
 
     def wait_until_active(self, table: str) -> None:
-        """Return when a new table takes writes."""
         if not any((self.describe(table) or {}).get("TableStatus") == "ACTIVE" for _ in self.attempts()):
             raise CommandError(f"the new table {table} did not become ACTIVE in time", hint=self._commands.status)
 

@@ -1,7 +1,6 @@
-"""Tells nodes what to break, and to heal: the client of the fault service.
+"""The client of the nodes' fault injection service, for `trizone fault` and chaos runs.
 
-Used by `trizone fault` (cli.faults) and by chaos runs. Invariants: every rule has an end (`for_s`), so that whoever
-set it may die; what a node refuses is an error with the node's own words.
+Invariant: every rule expires (`for_s`), so a fault ends even if the process that injected it dies.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from wire.tls import Certificates
 
 CALL_TIMEOUT_S = 5.0
 
-# In place of an id: every node, every router.
+# A wildcard for the id of a node or router.
 ANY = "*"
 
 BOTH = pb.FAULT_DIRECTION_BOTH
@@ -31,7 +30,7 @@ __all__ = ["ANY", "BOTH", "IN", "OUT", "FaultClient", "FaultError", "link_rule",
 
 
 class FaultError(CommandError):
-    """A node did not do what it was told; `code` is the gRPC status."""
+    """A call to the fault service failed. `code` is the gRPC status."""
 
     def __init__(self, message: str, *, code: grpc.StatusCode, hint: str = "") -> None:
         super().__init__(message, hint=hint)
@@ -39,7 +38,7 @@ class FaultError(CommandError):
 
 
 class FaultClient:
-    """The fault service of one node; close it. Every call raises FaultError."""
+    """A client for one node's fault service, which must be closed. All calls raise FaultError."""
 
     def __init__(self, address: str, token: str, certificates: Certificates | None = None) -> None:
         self._address = address
@@ -53,23 +52,23 @@ class FaultClient:
         self.close()
 
     def close(self) -> None:
-        """Give up the connection; rules stay until their time is over."""
+        """Close the connection. The node's rules stay active until they expire."""
         self._channel.close()
 
     def set(self, rules: Iterable[pb.FaultRule], *, keep: bool = False) -> pb.FaultsReply:
-        """Make `rules` the whole plan, or with `keep` add them to it."""
+        """Replace the node's rules with `rules`, or with `keep` add to them."""
         return self._call(FAULTS_SET, pb.SetFaultsRequest(rules=rules, keep=keep))
 
     def add(self, rule: pb.FaultRule) -> None:
-        """Put one rule in force beside the others."""
+        """Add a rule, keeping the existing ones."""
         self.set([rule], keep=True)
 
     def clear(self, ids: Iterable[str] = ()) -> pb.FaultsReply:
-        """Heal the rules of these ids, or all."""
+        """Remove the rules with these ids, or all rules if `ids` is empty."""
         return self._call(FAULTS_CLEAR, pb.ClearFaultsRequest(ids=ids))
 
     def describe(self) -> pb.FaultsReply:
-        """The rules in force."""
+        """Return the active rules."""
         return self._call(FAULTS_DESCRIBE, pb.DescribeFaultsRequest())
 
     def _call(self, path: str, request: Any) -> pb.FaultsReply:
@@ -78,8 +77,8 @@ class FaultClient:
         except FaultError as error:
             if error.code != grpc.StatusCode.UNAVAILABLE:
                 raise
-        # A connection to a node that was killed since the last call is found dead only by using it. Every call may be
-        # repeated: a rule replaces that of its id.
+        # If the node was killed since the last call, the first attempt only discovers that the connection is dead.
+        # Retrying is safe, because a rule replaces any rule with the same id.
         return self._call_once(path, request)
 
     def _call_once(self, path: str, request: Any) -> pb.FaultsReply:
@@ -93,7 +92,7 @@ class FaultClient:
             raise self._error(error) from error
 
     def _error(self, error: grpc.RpcError) -> FaultError:
-        # Every error of a call is also the call, which the type stubs do not say.
+        # An RpcError from a call also implements grpc.Call, which the type stubs omit.
         code: grpc.StatusCode = error.code()
         hints = {
             grpc.StatusCode.UNIMPLEMENTED: "restart the cluster with --fault-injection to enable it",

@@ -1,6 +1,4 @@
-"""Asks nodes for their status between tests, over long-lived streams, at a fraction of local.clients.status_probe's
-cost.
-"""
+"""Polls the nodes' status over long-lived streams, which is much cheaper than local.clients.status_probe."""
 
 from __future__ import annotations
 
@@ -18,12 +16,12 @@ from wire.services import ADMIN_STATUSES
 
 
 class FrequentProbe:
-    """For one thread at a time, and for nodes that run this version of Trizone. Close it."""
+    """A probe for use between tests. It is not thread-safe, needs nodes of this version, and must be closed."""
 
     def __init__(self, settings: ClusterSettings, cluster_id: str) -> None:
         certificates = operator_certificates(settings)
         self._cluster_id = cluster_id
-        # It runs only during a call, so a node may close an idle connection. The next call opens a new one.
+        # The loop runs only during a call, so a node may close an idle connection. The next call opens a new one.
         self._loop = asyncio.new_event_loop()
         self._channels = {
             node.id: UnaryChannel(join_address(reachable_host(node.host), node.port), certificates)
@@ -35,7 +33,7 @@ class FrequentProbe:
         }
 
     def statuses(self, timeout_s: float) -> list[NodeStatus]:
-        """Those of the nodes that respond in time."""
+        """Return the statuses of the nodes that respond within the timeout."""
         tasks = [self._loop.create_task(self._query(node_id, timeout_s)) for node_id in self._calls]
         return [status for status in self._loop.run_until_complete(asyncio.gather(*tasks)) if status is not None]
 

@@ -1,7 +1,6 @@
-"""What an operator asks nodes to do: sweep expired items, delay global indexes, move and split partitions.
+"""The client of the nodes' admin service: TTL sweeps, run-time settings, moves, splits, node changes and upgrades.
 
-Called by the commands of cli.main. Invariant: asking twice does no harm, so a call that failed is just made again; who
-did not answer is named.
+Invariant: all requests are idempotent, so failed calls are simply retried. Errors name the nodes that did not respond.
 """
 
 from __future__ import annotations
@@ -37,14 +36,14 @@ from wire.tls import Certificates
 # A sweep reads every row of its tables.
 SWEEP_TIMEOUT_S = 600.0
 COMMAND_TIMEOUT_S = 5.0
-# A healthy catalog has no leader during an election, and seems to have none when its leadership goes to a node that was
-# just asked. So all are asked again for some election time-outs.
+# A healthy catalog has no leader during an election, and appears to have none if leadership moves to a node that was
+# just queried. Calls are therefore retried on all nodes for several election timeouts.
 LEADER_WAIT_S = 3.0
 ROUND_PAUSE_S = 0.05
 
 
 class Operator:
-    """Channels to all nodes of a cluster; close it."""
+    """Sends admin requests to the nodes of a cluster. Use it as a context manager, which closes its channels."""
 
     def __init__(
         self,
@@ -54,7 +53,7 @@ class Operator:
         *,
         certificates: Certificates | None = None,
     ) -> None:
-        """`commands`: what a person types for this cluster (ClusterFolder.commands)."""
+        """`commands` are the command lines to suggest in hints (ClusterFolder.commands)."""
         self._commands = commands
         self._leader_wait_s = leader_wait_s
         self._channels = node_channels(nodes, certificates)
@@ -97,22 +96,22 @@ class Operator:
             wait_for_end([], ROUND_PAUSE_S)
 
     def set_index_delay(self, index_delay_ms: int) -> None:
-        """Set the delay through the catalog's leader, whoever it is. Raises CommandError when there is none."""
+        """Set the delay of global index updates. Raises CommandError if the catalog has no leader."""
         request = pb.IndexDelayRequest(index_delay_ms=index_delay_ms)
         self._call_catalog_leader(ADMIN_SET_INDEX_DELAY, request, pb.IndexDelayReply, "cannot set the delay")
 
     def tune(self, tunable: catalog_pb2.Tunable, value: int | None) -> None:
-        """Replace a setting of cluster.yaml; None: let it hold again. Raises CommandError when there is no leader."""
+        """Override a setting, or restore the value in cluster.yaml with None. Raises CommandError without a leader."""
         request = catalog_pb2.Tuning(tunable=tunable, value=value)
         self._call_catalog_leader(ADMIN_TUNE, request, pb.TuneReply, "cannot change the setting")
 
     def roll_over(self, region: str, table_name: str) -> None:
-        """Ask for new shards of a table's stream. Raises CommandError when the catalog has no leader."""
+        """Request a shard rollover of a table's stream. Raises CommandError if the catalog has no leader."""
         request = catalog_pb2.RollOverStream(region=region, table_name=table_name)
         self._call_catalog_leader(ADMIN_ROLL_OVER, request, pb.TuneReply, "cannot roll over the shards")
 
     def move(self, partition: int, target: Sequence[str]) -> None:
-        """Let the catalog say where the replicas of a partition shall be. Raises CommandError with why it does not."""
+        """Set the target replicas of a partition. Raises CommandError if the catalog rejects the move."""
         request = pb.MoveRequest(partition=partition, target_replicas=target)
         reply: pb.MoveReply = self._call_catalog_leader(
             ADMIN_MOVE, request, pb.MoveReply, f"cannot move partition {partition}"
@@ -139,7 +138,9 @@ class Operator:
             raise CommandError(f"{failure}: {reply.reason}", hint=hint)
 
     def finish_upgrade(self, without: Sequence[str] = ()) -> int:
-        """Let the cluster rise to the level of the running programs; the level. Raises CommandError with who lags."""
+        """Raise the cluster's level to that of the running processes, and return it. Raises CommandError if one
+        lags.
+        """
         request = pb.FinishUpgradeRequest(without=without)
         reply: pb.FinishUpgradeReply = self._call_catalog_leader(
             ADMIN_FINISH_UPGRADE, request, pb.FinishUpgradeReply, "cannot finish the upgrade"
@@ -149,7 +150,7 @@ class Operator:
         return reply.level
 
     def _call_catalog_leader(self, method: str, request: Any, reply_type: Any, failure: str) -> Any:
-        """The answer of the catalog's leader, whoever it is. Raises CommandError when there is none."""
+        """Try each node until the catalog leader responds, and return its reply. Raises CommandError if none does."""
         deadline_s = None
         while True:
             refusals, silent, is_final = [], list[str](), False
@@ -167,7 +168,7 @@ class Operator:
             now_s = SystemClock.monotonic()
             deadline_s = deadline_s or now_s + self._leader_wait_s
             if is_final:
-                # The cluster's level does not allow the command, so asking again would not help.
+                # The cluster's level does not allow the command, so a retry would not help.
                 raise CommandError(f"{failure}: {', '.join(refusals)}", hint=self._commands.finish_upgrade)
             is_stopped = len(silent) == len(self._channels) and not any(TIMED_OUT in reason for reason in silent)
             if is_stopped or now_s >= deadline_s:
@@ -176,7 +177,7 @@ class Operator:
             wait_for_end([], ROUND_PAUSE_S)
 
     def _hint(self, silent: Sequence[str], otherwise: str) -> str:
-        """What to do; `silent` has a reason for each node that did not answer."""
+        """Choose the hint for a failed call. `silent` has a reason for each node that did not respond."""
         if any(TLS_ERROR in reason for reason in silent):
             return f"check the certificates with `{TRIZONE} certs show`"
         if any(TIMED_OUT in reason for reason in silent):
@@ -185,15 +186,15 @@ class Operator:
 
 
 def busy_hint(commands: Commands) -> str:
-    """What to do about nodes that have timed out."""
+    """Return the hint for nodes that have timed out."""
     return f"a node that times out may be busy, paused or cut off; retry, or see `{commands.status}`"
 
 
 def _reason(error: grpc.RpcError) -> str:
-    # Every error of a call is also the call, which the type stubs do not say.
+    # An RpcError from a call also implements grpc.Call, which the type stubs omit.
     code: grpc.StatusCode = error.code()
     is_refusal = code in (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.PERMISSION_DENIED)
     if is_refusal or str(error.details()).startswith(TLS_ERROR):
-        # Refused with a text for people.
+        # These errors come with a message that is meant for the user.
         return str(error.details())
     return TIMED_OUT if has_timed_out(error) else code.name.lower().replace("_", " ")

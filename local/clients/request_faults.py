@@ -1,6 +1,6 @@
-"""Sets and ends the rules for single requests on the running routers of all regions.
+"""Adds and removes request fault rules on the running routers of all regions.
 
-Invariant: a rule lives in a router's memory, so a router that is down has none and is skipped.
+Rules are kept only in a router's memory, so a router that is down has none and is skipped.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from runtime.json_type import Json
 
 
 def _marker(cluster: RouterApis) -> Path:
-    """Exists if a rule may have been set since the last clearing. Checking it is cheaper than asking the routers."""
+    """Return the file that exists if a rule may be set. Checking for it is cheaper than querying the routers."""
     return cluster.folder.run_path / "request-faults"
 
 
 def _send(cluster: RouterApis, command: Json) -> tuple[dict[str, Json], str]:
-    """The responses by router, and why the last of the other routers gave none. Raises CommandError."""
+    """Send a command to all routers. Returns the responses by router and the last failure. Raises CommandError."""
     routers, responses, problem = cluster.settings().routers, {}, ""
     command = command | {"token": cluster.folder.fault_token()}
     for router in routers:
@@ -37,7 +37,7 @@ def _send(cluster: RouterApis, command: Json) -> tuple[dict[str, Json], str]:
 
 
 class RequestFaults:
-    """For one cluster, or all clusters in a directory of `up --regions`. Close it. Methods raise CommandError."""
+    """The request fault rules of all clusters in a data directory. Must be closed. Methods raise CommandError."""
 
     def __init__(self, folder: ClusterFolder) -> None:
         self._status = folder.first_cluster().commands.status
@@ -48,7 +48,7 @@ class RequestFaults:
             cluster.close()
 
     def add(self, rule: Json) -> str:
-        """Returns the rule's id. A rule with a `region` applies only there."""
+        """Add a rule on all routers, or on those of its `region`, and return the rule's id."""
         clusters = list(self._clusters.values())
         if "" not in self._clusters and isinstance(region := rule.get("region"), str):
             if region not in self._clusters:
@@ -70,18 +70,17 @@ class RequestFaults:
         self._send_to_all({"command": "remove", "id": rule_id})
 
     def clear(self) -> None:
-        """End all rules."""
         self._send_to_all({"command": "clear"})
 
     def clear_unless_lasting(self) -> None:
-        """Sends nothing to a cluster on which no such rule was set."""
+        """Remove all rules that are not `lasting`, skipping clusters on which no such rule was set."""
         for cluster in self._clusters.values():
             with suppress(FileNotFoundError):
                 _marker(cluster).unlink()
                 _send(cluster, {"command": "clear", "keep_lasting": True})
 
     def injections(self, rule_id: str) -> int:
-        """How many requests have got the rule's fault, also after it has ended."""
+        """Return the number of requests that a rule has affected. This also works after the rule has ended."""
         return sum(one["injections"] for _, one in self._send_to_all({"command": "list", "id": rule_id}))
 
     def describe(self) -> list[Json]:

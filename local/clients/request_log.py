@@ -17,7 +17,7 @@ from runtime.json_type import Json
 from runtime.texts import printable
 from topology.settings.cluster import RouterSettings
 
-# Of one router in one read, which would otherwise never end under load. It is more than a log holds.
+# The limit per router and read, without which a read would never end under load. It exceeds the size of a log.
 PAGES_MAX: Final = 50
 
 # For each router: the id of its process, and the number of the last request that was read.
@@ -26,7 +26,7 @@ POSITION_PATTERN: Final = r"^[0-9a-f]{1,32}:[0-9]{1,18}$"
 
 
 def _pages(cluster: RouterApis, router: RouterSettings, position: str, last: int | None) -> Iterator[Json]:
-    """Raises Unanswered and Refused."""
+    """Yield the pages of a router's log after `position`. Raises NoResponse and Refused."""
     process, _, number = position.partition(":")
     after = int(number or 0)
     for _ in range(PAGES_MAX):
@@ -41,7 +41,7 @@ def _pages(cluster: RouterApis, router: RouterSettings, position: str, last: int
 
 
 class RequestLogs:
-    """The logs of one cluster, or of all regions of `up --regions`. Close it. Methods raise CommandError."""
+    """The request logs of all clusters in a data directory. Must be closed. Methods raise CommandError."""
 
     def __init__(self, folder: ClusterFolder) -> None:
         self._clusters = apis_by_region(folder)

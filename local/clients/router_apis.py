@@ -15,7 +15,7 @@ TIMEOUT_S: Final = 10.0
 
 
 class RouterApis:
-    """Close it."""
+    """One cached ConsoleApi for each router of a cluster. Must be closed."""
 
     def __init__(self, folder: ClusterFolder) -> None:
         self.folder = folder
@@ -34,7 +34,7 @@ class RouterApis:
         return self._known[1]
 
     def post(self, router: RouterSettings, path: str, request: Json) -> Json:
-        """The request may be sent twice. Raises Unanswered and Refused."""
+        """Send a request, and resend it on a new connection if the cached one fails. Raises NoResponse and Refused."""
         if router.id in self._apis:
             # A router that has restarted needs a new connection and a new token.
             with suppress(NoResponse, Refused):
@@ -46,5 +46,5 @@ class RouterApis:
 
 
 def apis_by_region(folder: ClusterFolder) -> dict[str, RouterApis]:
-    """The key is "" if one cluster serves all regions."""
+    """Return a RouterApis for each region. The only key is "" if one cluster serves all regions."""
     return {name: RouterApis(one) for name, one in (folder.regions() or {"": folder}).items()}

@@ -1,7 +1,7 @@
-"""Asks running processes how they are: nodes over gRPC, routers over HTTP.
+"""Queries the status of running processes: nodes over gRPC, and routers over HTTP.
 
-Called by `trizone status` and by the supervisor while it waits. Invariant: an answer or the reason why there is none,
-always within the given time; one dead process never delays what is said of the others.
+Invariant: within the timeout, each process yields a response or the reason why there is none. A dead process never
+delays the results of the others.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from wire.services import ADMIN_STATUS
 from wire.tls import CertificateProblem, Certificates
 
 PROBE_TIMEOUT_S = 1.0
-# A router asks the leaders before it answers (router.routing.write_check).
+# A router checks with the partition leaders before it responds (router.routing.write_check).
 ROUTER_TIMEOUT_S = 2.5
 
 
 @dataclass(frozen=True, slots=True)
 class NodeResponse:
-    """What a node said, or why it said nothing."""
+    """A node's status, or the reason why it did not respond."""
 
     node_id: str
     status: pb.NodeStatus | None
@@ -43,7 +43,9 @@ class NodeResponse:
 
 @dataclass(frozen=True, slots=True)
 class RouterResponse:
-    """How a router is. `ready`: it serves eventual reads at least; `reason`: why not everything; empty: everything."""
+    """A router's health. It is `ready` if it serves at least eventual reads. `reason` says why it cannot serve
+    writes.
+    """
 
     router_id: str
     ready: bool
@@ -52,14 +54,13 @@ class RouterResponse:
 
     @property
     def takes_writes(self) -> bool:
-        """Can every partition be written through it?"""
+        """Whether clients can write to every partition through this router."""
         return self.ready and not self.reason
 
 
 def node_channels(
     nodes: Sequence[NodeSettings], certificates: Certificates | None = None, connect_s: float = 0.0
 ) -> Channels:
-    """Open a channel to each node."""
     return Channels(
         {node.id: join_address(reachable_host(node.host), node.port) for node in nodes},
         certificates,
@@ -68,7 +69,7 @@ def node_channels(
 
 
 class NodeProbe:
-    """Asks all nodes at once over channels that stay open between calls."""
+    """Queries all nodes concurrently, over channels that stay open between calls."""
 
     def __init__(
         self,
@@ -79,9 +80,9 @@ class NodeProbe:
     ) -> None:
         self._cluster_id = cluster_id
         self._channels = node_channels(nodes, certificates, connect_s)
-        # By the id that was asked for, the status of another node of this cluster that now has its address.
+        # The statuses of nodes that have taken over another node's address, keyed by the id that was queried.
         self._successors: dict[str, pb.NodeStatus] = {}
-        # The layout behind the last result of `query_members`. It may come from a node that is no longer a member.
+        # The layout that the last `query_members` used. It may come from a node that is no longer a member.
         self.layout = Catalog()
 
     def __enter__(self) -> NodeProbe:
@@ -91,14 +92,13 @@ class NodeProbe:
         self._channels.close()
 
     def query(self, timeout_s: float = PROBE_TIMEOUT_S) -> list[NodeResponse]:
-        """One answer for each node that the probe knows, in the order of the settings."""
+        """Return one response for each node that the probe knows, in the order of the settings."""
         return self._query(self._channels, timeout_s)
 
     def query_members(self, timeout_s: float = PROBE_TIMEOUT_S) -> list[NodeResponse]:
-        """One answer for each current node of the cluster, according to the newest layout in the answers.
+        """Return one response for each current node of the cluster, according to the newest layout reported.
 
-        The probe remembers the nodes that it discovers and forgets removed ones. Discovering a node takes another
-        round of calls.
+        The probe adds the nodes that it discovers, at the cost of another round of calls, and drops removed ones.
         """
         responses = {response.node_id: response for response in self.query(timeout_s)}
         while layout := newest_layout(
@@ -107,7 +107,7 @@ class NodeProbe:
             self.layout = layout
             known = {node_id: channel.address for node_id, channel in self._channels.items()}
             current = {node_id: address for node_id, address in known.items() if node_id not in layout.former_nodes}
-            # A founding node stays where the settings say. One that joined may have restarted at another address.
+            # A founding node keeps its configured address, but a joined node may have restarted at another one.
             unqueried = {
                 node.id: node.address
                 for node in layout.nodes
@@ -143,9 +143,9 @@ def start_router_queries(
     *,
     certificates: Certificates | None = None,
 ) -> Callable[[], list[RouterResponse]]:
-    """Begin to ask all routers at once; the function returned waits for their answers.
+    """Start querying all routers concurrently, and return a function that waits for their responses.
 
-    `cluster_id`: whose routers they must be; empty: anybody's.
+    If `cluster_id` is given, the routers must belong to that cluster.
     """
     responses: dict[str, RouterHealth] = {}
     arrived = threading.Condition()
@@ -161,7 +161,7 @@ def start_router_queries(
             arrived.notify()
 
     for router in routers:
-        # Nobody waits for one that is late: to look up a name may take longer than any time that is given.
+        # The threads are never joined, because a DNS lookup can take longer than any timeout.
         threading.Thread(target=query, args=(router,), daemon=True).start()
 
     def collect() -> list[RouterResponse]:
@@ -181,7 +181,7 @@ def query_routers(
     *,
     certificates: Certificates | None = None,
 ) -> list[RouterResponse]:
-    """How every router is, in the order of the settings."""
+    """Return the health of each router, in the order of `routers`."""
     return start_router_queries(routers, cluster_id, timeout_s, certificates=certificates)()
 
 

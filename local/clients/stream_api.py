@@ -1,8 +1,4 @@
-"""ListStreams and DescribeStream over HTTP, so that commands which only look at streams need no SDK.
-
-Called by cli.streams.commands. Invariant: only the routers of the cluster's own settings are asked, one after the
-other.
-"""
+"""A client for ListStreams and DescribeStream, so that commands that only inspect streams need no SDK."""
 
 from __future__ import annotations
 
@@ -28,7 +24,7 @@ class _NotFound(Exception):
 
 
 class StreamsApi:
-    """The streams of one region. Every method raises CommandError when no router can answer."""
+    """The streams of one region. Methods try the routers in turn, and raise CommandError if all of them fail."""
 
     def __init__(self, settings: ClusterSettings, region: str, commands: Commands) -> None:
         self._commands = commands
@@ -36,14 +32,14 @@ class StreamsApi:
         self._routers = [(one.id, RouterClient(settings, one, CALL_TIMEOUT_S)) for one in settings.routers]
 
     def streams(self, table: str | None = None) -> Iterator[Json]:
-        """The description of each stream, or of each that a table has had."""
+        """Yield the description of each stream, or only of the current and former streams of `table`."""
         request = {} if table is None else {"TableName": table}
         with suppress(_NotFound):
             for page in Pages(partial(self._call, "ListStreams", **request), "LastEvaluatedStreamArn"):
                 yield from filter(None, (self.describe(stream["StreamArn"]) for stream in page["Streams"]))
 
     def describe(self, arn: str) -> Json | None:
-        """With all its shards; None when it is gone."""
+        """Return a stream's description with all its shards, or None if the stream does not exist."""
         describe = partial(self._call, "DescribeStream", StreamArn=arn)
         try:
             pages = list(Pages(describe, "LastEvaluatedShardId", "StreamDescription"))
@@ -68,11 +64,11 @@ class StreamsApi:
             if code == "ValidationException":
                 raise CommandError(message, hint=f"{TRIZONE} stream --help", exit_code=EXIT_USAGE)
             if code == "UnknownOperationException":
-                # The cluster's upgrade is not finished: every router would give the same answer.
+                # The cluster's upgrade is not finished, so every router would return the same error.
                 raise CommandError(message, hint=self._commands.finish_upgrade)
             if code in DENIALS:
                 raise CommandError(message, hint=DENIAL_HINT)
             reasons.append(f"{router_id}: {message or code}")
-            # Later calls do not wait for it again.
+            # Move the failed router to the end, so that later calls do not wait for it again.
             self._routers.append(self._routers.pop(0))
         raise CommandError(f"{operation} failed on every router: {', '.join(reasons)}", hint=self._commands.status)

@@ -23,7 +23,7 @@ State = Literal["on", "off", "default"]
 
 
 def summary_of(statuses: Iterable[data_pb2.NodeStatus], *, setting: bool) -> Json | None:
-    """Whether throttling is `on` in general, and for how many tables that differs. None if no table is throttled."""
+    """Return whether throttling is `on` by default and how many tables differ, or None if no table is throttled."""
     newest = max(statuses, key=lambda status: status.catalog_version, default=data_pb2.NodeStatus())
     switches = Switches(catalog_pb2.Catalog(throttling=newest.throttling), setting=setting)
     if not switches.is_any_on or newest.cluster_level < CAPACITY_LEVEL:
@@ -33,7 +33,7 @@ def summary_of(statuses: Iterable[data_pb2.NodeStatus], *, setting: bool) -> Jso
 
 
 def summary_line(summary: Json, command: str) -> str:
-    """The line of `trizone status`."""
+    """Format a result of `summary_of` for `trizone status`."""
     scope = counted(summary["exceptions"], "table")
     if summary["on"]:
         scope = f"all but {scope}" if summary["exceptions"] else "all tables"
@@ -45,7 +45,7 @@ class NotFound(CommandError):
 
 
 class Throttler:
-    """For the cluster of one data directory. Methods raise CommandError."""
+    """The client for one cluster's throttling switches. Methods raise CommandError."""
 
     def __init__(self, folder: ClusterFolder) -> None:
         self._folder = folder

@@ -32,7 +32,7 @@ from runtime.system.processes import EXTENSION_FLAGS
 
 EXIT_NO_COMPILER = 3
 EXTENSIONS_FILE = "extensions.json"
-# mypyc's own functions are called directly, and floats are rounded after every step as the interpreter does.
+# Hidden visibility lets mypyc's functions call each other directly. -ffp-contract=off rounds as the interpreter does.
 _FLAGS = ("-fPIC", "-fwrapv", "-DNDEBUG", "-fvisibility=hidden", "-ffp-contract=off", "-w")
 _IMPORT_ALL = """
 import importlib
@@ -56,7 +56,6 @@ class Extension:
 
 
 def hot_modules() -> list[str]:
-    """The modules to compile."""
     lines = Path(__file__).with_name("hot_modules.txt").read_text().splitlines()
     return [line for line in lines if line and not line.startswith("#")]
 
@@ -114,7 +113,7 @@ class _Build:
             shutil.copytree(folder, self._sources / folder.name, ignore=shutil.ignore_patterns("__pycache__", ".*"))
 
     def _install_packages(self) -> None:
-        """Install them for this build only, so that the user's environment does not change."""
+        """Install missing build dependencies for this build only, so that the user's environment does not change."""
         missing = missing_packages(declared_requirements())
         if not missing:
             return

@@ -1,4 +1,4 @@
-"""The Python packages that compiling needs: those of the `build` extra."""
+"""Finds the missing Python packages of the `build` extra, which compiling needs."""
 
 from __future__ import annotations
 

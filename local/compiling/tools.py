@@ -1,4 +1,4 @@
-"""What compiling needs from the operating system: a C compiler and Python's header files."""
+"""Checks for the system tools that compiling needs: a C compiler and Python's header files."""
 
 from __future__ import annotations
 
@@ -11,12 +11,11 @@ from pathlib import Path
 
 
 def compiler() -> list[str]:
-    """The command of the C compiler."""
     return shlex.split(os.environ.get("CC", "")) or ["cc"]
 
 
 def missing_tool() -> str:
-    """What the user must install before anything can be compiled, or an empty string."""
+    """Describe the tool that the user must install before compiling, or return "" if none is missing."""
     name = compiler()[0]
     if (path := shutil.which(name)) is None or _is_placeholder(Path(path)):
         return f"C compiler `{name}` not found (Debian and Ubuntu: apt-get install gcc; macOS: xcode-select --install)"
@@ -26,6 +25,6 @@ def missing_tool() -> str:
 
 
 def _is_placeholder(program: Path) -> bool:
-    """Without Apple's developer tools, /usr/bin/cc exists, but only opens a dialog that offers to install them."""
+    """Whether `program` is the macOS stub of `cc`, which only offers to install Apple's developer tools."""
     selector = program.with_name("xcode-select")
     return selector.exists() and subprocess.run([selector, "-p"], capture_output=True, check=False).returncode != 0

@@ -1,4 +1,4 @@
-"""Serves the control API beside a running cluster: `python -P -m trizone_server.run local.control DATA SOCKET`.
+"""Serves the control API for a running cluster: `python -P -m trizone_server.run local.control DATA SOCKET`.
 
 SOCKET is the file descriptor of the listening socket. Until a client connects, the process imports almost nothing.
 """

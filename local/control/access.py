@@ -1,4 +1,4 @@
-"""Where the control API of a temporary cluster is, and who may call it."""
+"""The URL and the authentication of a temporary cluster's control API."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Login:
     """The user and password of HTTP Basic authentication. Methods raise CommandError."""
 
     def __init__(self, folder: ClusterFolder, *, is_owned: bool) -> None:
-        """A cluster that `is_owned` reads local files for its client, so it always requires a password."""
+        """A cluster with `is_owned` reads local files for its client, so it always requires a password."""
         self._folder = (folder.regions_root or folder).first_cluster()
         self._settings = self._folder.founding_settings()
         self._takes_token = is_owned or bool(

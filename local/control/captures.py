@@ -1,4 +1,4 @@
-"""Watches what a test fixture does to the clusters, and turns layers (local.reset.layers) into seeds."""
+"""Captures a test fixture's changes to the clusters as layers (local.reset.layers), and turns layers into seeds."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from local.seed.model import Seed
 from runtime.clock import SystemClock
 from runtime.json_type import Json
 
-# The one that was used least recently is evicted. Its client then sends the layers again.
+# The least recently used seed is evicted, after which its client has to send the layers again.
 SEEDS_CACHED_MAX: Final = 8
 _NO_SEED: Final = Seed()
 
 
 class Captures:
-    """Methods raise CommandError, Refused and Unanswered."""
+    """The capture in progress and the cache of layered seeds. Methods raise CommandError, Refused and NoResponse."""
 
     def __init__(self, clusters: Mapping[str, ControlledCluster], settle: Callable[[], None]) -> None:
         self._clusters = clusters.values()
         self._settle = settle
-        # A value keeps the seed alive whose id is in its key.
+        # Each key contains the id() of the base seed, so the value holds that seed to keep the id from being reused.
         self._seeds: dict[tuple[object, ...], tuple[Seed | None, Seed]] = {}
-        # The seed and the region that were last watched right after a reset, and what the clusters held then.
+        # Caches the clusters' contents right after a reset, with the seed and region that they belong to.
         self._after_reset: tuple[Seed, str, Contents] | None = None
         # Where the next layer starts. The contents are None if a fault kept them from being read.
         self._position: list[Position | None] = []
@@ -36,7 +36,7 @@ class Captures:
         self._faults = frozenset[int]()
 
     def seed_with(self, seed: Seed | None, region: str, layers: Sequence[str | Layer]) -> Seed | None:
-        """The same object for the same arguments. A layer can be given by its id if that object is still cached."""
+        """Return `seed` with the layers applied. The result is cached, and while it is, layers may be given by id."""
         if not layers:
             return seed
         key = id(seed), region, *(one if isinstance(one, str) else id_of(one) for one in layers)
@@ -65,7 +65,7 @@ class Captures:
         self._position, self._faults, self._since_s = position, faults, SystemClock().wall_ms() / 1000
 
     def capture(self, region: str, faults: frozenset[int]) -> Json:
-        """The layer since `watch`."""
+        """Return the layer of changes since `watch` or the previous capture."""
         if not self._position:
             raise usage_error("there is nothing to capture", "call watch first")
         if faults - self._faults:

@@ -1,4 +1,4 @@
-"""Applies faults to one cluster, and waits until they are in force or over.
+"""Applies faults to one cluster, and waits until they have taken effect or ended.
 
 Invariant: a delay or a throttle that cannot be changed without a majority is changed as soon as there is one again.
 """
@@ -35,7 +35,7 @@ _TUNABLES: Final = {"replicas": catalog_pb2.REPLICA_DELAY_MS, "streams": catalog
 
 
 class ControlledCluster:
-    """One cluster with open connections to its nodes; close it. Methods raise CommandError."""
+    """One cluster, with open connections to its nodes. Must be closed. Methods raise CommandError."""
 
     def __init__(self, folder: ClusterFolder, supervisor: Supervisor, waiter: Waiter) -> None:
         self.folder = folder
@@ -55,7 +55,7 @@ class ControlledCluster:
         return frozenset(self.settings.zones)
 
     def reload(self) -> None:
-        """Notice the nodes and routers that the `trizone` command has added or removed."""
+        """Pick up the nodes and routers that the `trizone` command has added or removed."""
         if (members := self.folder.members()) != self._members:
             self._members, self.settings = members, self.folder.settings()
             self._probe.close()
@@ -67,7 +67,7 @@ class ControlledCluster:
     # --- observing
 
     def snapshot(self) -> Snapshot:
-        """The nodes that respond and are not cut off."""
+        """Return the statuses of the nodes that respond and are not in a zone that is cut off."""
         statuses = self._probe.statuses(STATUS_TIMEOUT_S)
         return Snapshot(status for status in statuses if status.az not in self._applied.cut_zones)
 
@@ -78,7 +78,7 @@ class ControlledCluster:
             raise CommandError(message, hint="heal those faults first")
 
     def _will_recover(self) -> bool:
-        """Whether a wait for the reachable nodes can end. A rule set by `trizone fault` may prevent that."""
+        """Whether the reachable nodes can resume service. A rule set by `trizone fault` may prevent that."""
         snapshot, own = self.snapshot(), rules_of(self._applied, self.settings)
         has_other_rules = any(len(status.faults) > len(own[node]) for node, status in snapshot.statuses.items())
         return snapshot.has_majority and not has_other_rules and not self._applied.drops_responses
@@ -101,24 +101,24 @@ class ControlledCluster:
             self._waiter.until(lambda: "" if (now := self.snapshot()).is_held else now.missing_entries(log_ends))
 
     def release_followers(self) -> None:
-        """Let followers catch up that a rule for single requests is holding back."""
+        """Release the followers if a request fault rule is holding them back."""
         if (snapshot := self.snapshot()).is_held and snapshot.has_majority:
             with self._operator() as operator:
                 operator.tune(catalog_pb2.REPLICA_DELAY_MS, None)
 
     def await_catalog(self) -> None:
-        """Wait until every node has the newest catalog. A node passes it on before any later response."""
+        """Wait until all nodes have the newest catalog. A node forwards it to routers before any later response."""
         version = max((status.catalog_version for status in self.snapshot().statuses.values()), default=0)
         self._waiter.until(lambda: self.snapshot().missing_catalog(version))
 
     @property
     def is_serving(self) -> bool:
-        """Whether it has a running router and a majority."""
+        """Whether the cluster has a running router and a majority in every partition."""
         running = self.supervisor.running()
         return any(router.id in running for router in self.settings.routers) and self.snapshot().has_majority
 
     def api(self) -> ConsoleApi:
-        """A router's admin port. Raises Unanswered and Refused."""
+        """Connect to the admin port of a serving router. Raises NoResponse and Refused."""
         return best_api(self.settings, self._cluster_id, TIMEOUT_S)
 
     def api_of(self, router: str) -> ConsoleApi:
@@ -141,7 +141,7 @@ class ControlledCluster:
             self.throttles.set_only(fault.throttles)
 
     def start(self, names: frozenset[str]) -> None:
-        """Start those of the processes that are not running."""
+        """Start the named processes, unless they are already running."""
         if names:
             self.supervisor.start_some(sorted(names))
 
@@ -173,9 +173,9 @@ class ControlledCluster:
         return split.child
 
     def repair(self, *, is_strict: bool) -> None:
-        """End all faults, also those that were injected with the `trizone` command.
+        """End all faults, including those that were injected with the `trizone` command.
 
-        With `is_strict`, raises CommandError if the cluster cannot become what it was at the start.
+        With `is_strict`, raises CommandError if the cluster cannot be returned to its initial state.
         """
         if is_strict and self._members != self._first_members:
             raise CommandError("the nodes, routers or partitions have changed", hint=_REPLACE)
@@ -215,7 +215,7 @@ class ControlledCluster:
                         client.clear(ended)
 
     def _set_delays(self, delays_ms: Mapping[Delay, int]) -> None:
-        """A node confirms each change once every node and router uses it."""
+        """Change the delays that differ. Each call returns only once every node and router uses the new value."""
         for kind in sorted({*delays_ms, *self._delays_ms}):
             if (delay_ms := delays_ms.get(kind)) != self._delays_ms.get(kind):
                 with self._operator() as operator:
@@ -226,7 +226,7 @@ class ControlledCluster:
         self._delays_ms = delays_ms
 
     def _await_service(self) -> None:
-        """Wait until the leaders are where they will stay, and every running router can write."""
+        """Wait until the preferred leaders lead their partitions, and every running router can write."""
         running = self.supervisor.running()
         routers = [router for router in self.settings.routers if router.id in running]
         router_count = len(running & self.settings.routing_zones.keys())

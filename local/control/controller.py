@@ -1,6 +1,6 @@
-"""The methods of the control API (docs/reference/control_api.md). Their annotations are checked against requests.
+"""The methods of the control API (docs/reference/control_api.md). Requests are validated against their annotations.
 
-Invariant: when a method returns, its fault is in force on every process, or is over on every process.
+Invariant: when a method returns, its fault has taken effect, or has ended, on every process.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ METHODS: Final = (
     *("stale_reads", "delay_indexes", "delay_streams", "heal", "restart", "target"),
     *("request_fault", "injections"),
 )
-# Between two repairs.
+# The limit on the number of faults between two repairs.
 FAULTS_MAX: Final = 10_000
 _IN_PLUGINS: Final = " (trizone_seed_parameters in pytest, seedParameters in JavaScript, seed_parameters over HTTP)"
 _SEVERAL_CLUSTERS: Final = "list the regions in trizone_regions or --regions"
@@ -80,7 +80,7 @@ class Controller:
         self._faults: dict[int, FaultEffect] = {}
         self._targets: dict[int, str] = {}
         self._rules = RequestRules(folder)
-        # The failover that waits for a write, with the id of its fault, and why earlier ones have failed.
+        # The armed failover with the id of its fault, and the errors of earlier failovers by fault id.
         self._failover: tuple[int, Failover] | None = None
         self._failover_errors: dict[int, str] = {}
 
@@ -90,7 +90,7 @@ class Controller:
 
     @property
     def awaits_write(self) -> bool:
-        """Whether `poll` has something to do."""
+        """Whether a failover is armed, so that `poll` has to be called."""
         return self._failover is not None
 
     def close(self) -> None:
@@ -99,7 +99,7 @@ class Controller:
         self._logs.close()
 
     def reload(self) -> None:
-        """Call it before each method."""
+        """Pick up membership changes. Call this before each API method."""
         for cluster in self._clusters.values():
             cluster.reload()
 
@@ -118,7 +118,7 @@ class Controller:
         secure: bool | None = None,
         account_id: str | None = None,
     ) -> Json:
-        """What a client needs to reach the clusters, if they are as it asks."""
+        """Return what a client needs to reach the clusters, after checking that they meet its requirements."""
         needs = {"partitions": partitions, "durability": durability, "dax": dax, "secure": secure}
         require(self._folder, {"regions": sorted(regions or ()), "account_id": account_id, **needs})
         urls = endpoints_of({key: one.settings for key, one in self._clusters.items()}, host, endpoints or ())
@@ -178,7 +178,7 @@ class Controller:
         self._captures.watch(self._region, self._active_faults, seed=self._loaded, is_reset=is_reset)
 
     def capture(self) -> Json:
-        """What has been changed since `watch` or the last capture, as a layer for `reset`."""
+        """Return the changes since `watch` or the last capture, as a layer for `reset`."""
         return self._captures.capture(self._region, self._active_faults)
 
     @property
@@ -186,7 +186,7 @@ class Controller:
         return frozenset(self._faults.keys() | self._rules.of_test)
 
     def repair(self) -> None:
-        """Make the clusters whole again, whatever the test did to them."""
+        """End all faults, and wait until the clusters are healthy again."""
         self._disarm()
         self._needs_repair = True
         self._rules.end_test()
@@ -196,7 +196,7 @@ class Controller:
         self._regions.pause_only(frozenset())
         for cluster in self._clusters.values():
             cluster.throttles.set_only({})
-        # Others may break a cluster that is not owned at any time.
+        # If the client does not own the cluster, other clients can inject faults at any time.
         self._needs_repair = not self._is_owned
 
     def _seed_region(self, region: str | None) -> str:
@@ -206,7 +206,7 @@ class Controller:
             raise CommandError(message, hint=hint, exit_code=EXIT_USAGE)
         return region or self._first_region
 
-    # --- faults, each of which returns the id that heals it, and its target
+    # --- faults: each method returns the fault's id, for `heal`, and its target
 
     def kill(self, *, node: str, region: str | None = None) -> Json:
         """Kill a node, a router or a cache node."""
@@ -218,14 +218,14 @@ class Controller:
         return self.kill(node=self.leader(region=region)["node"], region=region)
 
     def failover_after_write(self) -> Json:
-        """Lose the response to the next write. It replaces a failover that is still waiting."""
+        """Arm a failover that loses the response to the next write. It replaces any failover that is still armed."""
         self._disarm()
         result = self._inject("", FaultEffect())
         self._failover = result["fault"], Failover(self._clusters, self._waiter)
         return result
 
     def poll(self) -> None:
-        """Carry out the failover if its write has arrived. No client waits here, so `heal` reports an error."""
+        """Run the armed failover if a write has arrived. No client is waiting, so errors are kept for `heal`."""
         if self._failover is not None:
             number, failover = self._failover
             try:
@@ -280,7 +280,7 @@ class Controller:
         return self._inject("", FaultEffect(delays_ms={kind: delay_ms}))
 
     def request_fault(self, **rule: object) -> Json:
-        """Aim a fault at single requests. The routers check the rule."""
+        """Add a fault rule for individual requests. The routers validate the rule."""
         return self._rules.add(next(self._ids), rule)
 
     def injections(self, *, fault: int) -> Json:
@@ -306,13 +306,13 @@ class Controller:
             raise CommandError(message, hint=hint, exit_code=EXIT_USAGE)
         key = None if table is None and region is None else self._key_of(region)
         for name in self._clusters if key is None else [key]:
-            # A region that is lost gets the cluster's switch when it is back.
+            # A lost region is skipped, and gets the switch when it is back.
             if key is not None or self._clusters[name].is_serving or len(self._clusters) == 1:
                 self._clusters[name].throttles.set(target, throttle)
         return self._inject(table or "", FaultEffect(cluster=key, throttles={target: throttle}))
 
     def heal(self, *, fault: int | None = None) -> None:
-        """End one fault, or all of them but the lasting rules for requests."""
+        """End one fault, or all faults except the `lasting` request rules."""
         if fault is None:
             self._rules.end_test()
         elif fault in self._rules:
@@ -336,7 +336,7 @@ class Controller:
         return {"target": self._targets[fault]}
 
     def restart(self, *, node: str | None = None, region: str | None = None) -> None:
-        """Start one process or all that are down, whoever killed them. Without either argument, in every region."""
+        """Restart one process, or all that are down for any reason. Without arguments, this covers every region."""
         for key in list(self._clusters) if node is None and region is None else [self._key_of(region)]:
             cluster = self._clusters[key]
             if node is not None:
@@ -375,7 +375,7 @@ class Controller:
         return {"deleted": deleted}
 
     def settle(self) -> None:
-        """Wait until every acknowledged write is visible wherever no fault keeps it from arriving."""
+        """Wait until every acknowledged write is visible everywhere, except where a fault holds it back."""
         self._regions.catch_up()
         for cluster in self._clusters.values():
             cluster.catch_up()

@@ -18,7 +18,7 @@ _ALL_ADDRESSES = ("0.0.0.0", "::")
 
 
 def require(folder: ClusterFolder, needs: Mapping[str, object]) -> None:
-    """Raises CommandError unless the clusters were started with each of `needs` that has a value."""
+    """Raise CommandError unless the clusters match every requirement in `needs` that has a value."""
     settings = folder.first_cluster().founding_settings()
     actual = {
         "regions": sorted(folder.regions()),
@@ -57,14 +57,14 @@ def endpoints_of(clusters: Mapping[str, ClusterSettings], host: str, given: Sequ
 
 
 def description(folder: ClusterFolder, region: str, endpoints: Mapping[str, list[str]], control_url: str) -> Json:
-    """`region` is served by the first cluster. Raises CommandError."""
+    """Build the response to `describe`. The first cluster serves `region`. Raises CommandError."""
     first = folder.first_cluster()
     settings = first.settings()
     own = client_environment(settings) | dict.fromkeys(("AWS_REGION", "AWS_DEFAULT_REGION"), region)
     own |= {"AWS_ENDPOINT_URL": next(iter(endpoints.values()))[0]}
     own |= {DATA_VARIABLE: str(folder.path), URL_VARIABLE: control_url}
     environment = dict.fromkeys(sorted(REMOVED)) | redirected({}, own, host="", keeps_region=False)
-    # It would also capture S3 and other services, which a test may mock.
+    # This variable would also redirect S3 and other services, which a test may mock.
     del environment["AWS_ENDPOINT_URL"]
     return {
         "cluster_id": first.cluster_id(),

@@ -21,7 +21,7 @@ _Router = tuple[str, str]
 
 
 class Failover:
-    """Happens once. Call `poll` until it has, and `close` at the end."""
+    """A single failover. Call `poll` until it has happened, and then `close`."""
 
     def __init__(self, clusters: Mapping[str, ControlledCluster], waiter: Waiter) -> None:
         self._clusters = clusters
@@ -31,7 +31,7 @@ class Failover:
     def poll(self, apply: Callable[[FaultEffect], None]) -> str:
         """Fail over if a write has arrived, and return the killed node or "". Raises CommandError.
 
-        `apply` replaces the effect that this fault has.
+        `apply` is called to set the current effect of this fault.
         """
         for key, cluster in self._clusters.items():
             for router in cluster.settings.routers:
@@ -42,7 +42,7 @@ class Failover:
     def close(self) -> None:
         """Let all writes and responses proceed."""
         for router in list(self._apis):
-            # A router that does not get this releases them by itself later.
+            # A router that misses this command releases them automatically after a timeout.
             with suppress(CommandError):
                 self._command(router, "release")
 
@@ -63,12 +63,12 @@ class Failover:
             apply(FaultEffect(cluster=key, killed=frozenset({leader} if state == "lost" else ())))
         if state == "lost":
             return leader
-        # The router has rejected an invalid request without asking a node.
+        # The router has rejected an invalid request without contacting a node.
         self._command(router, "respond")
         return ""
 
     def _command(self, router: _Router, command: str) -> str:
-        """The router's state afterwards, or "" if it is down."""
+        """Send a hold-write command to a router. Returns the router's new state, or "" if it is down."""
         cluster = self._clusters[router[0]]
         with suppress(NoResponse):
             try:

@@ -14,7 +14,7 @@ from local.clients.faults import ANY, OUT
 from topology.settings.cluster import REPLICA_DELAY_MS_MAX, ClusterSettings
 from wire.fault_rules import RulesByNode, az_rules, link_rule
 
-# The longest that a node keeps a fault rule.
+# The maximum lifetime of a fault rule on a node.
 RULE_S: Final = 600.0
 DELAY_S_MAX: Final = REPLICA_DELAY_MS_MAX / 1000
 
@@ -28,7 +28,7 @@ ALL_TABLES: Final[ThrottleTarget] = ("", None)
 
 @dataclass(frozen=True, slots=True)
 class Throttle:
-    """The arguments of `trizone throttle --left`, as the test gave them. The router checks them."""
+    """The unvalidated arguments of a throttle fault, as for `trizone throttle --left`. The router validates them."""
 
     left: object = None
     is_frozen: object = False
@@ -37,7 +37,7 @@ class Throttle:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaultEffect:
-    """What is broken, by one fault or by several together."""
+    """The effect of one fault, or the combined effect of several."""
 
     # The key of the cluster that it applies to. None: every cluster.
     cluster: str | None = None

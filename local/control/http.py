@@ -38,7 +38,7 @@ def failure(status: HTTPStatus, error: str, hint: str = "") -> Reply:
 
 
 class _Refusal(Exception):
-    """Its arguments are those of `failure`."""
+    """Rejects a request. The exception's arguments are passed to `failure`."""
 
 
 class _Handler(QuietHandler):
@@ -46,7 +46,7 @@ class _Handler(QuietHandler):
 
     def get_environ(self) -> Environ:
         environ = super().get_environ() | {_CONNECTION: self.connection}
-        # wsgiref would call a body without a type text/plain, which a web page can send.
+        # wsgiref would default a missing Content-Type to text/plain, which a web page can send.
         return environ | {"CONTENT_TYPE": self.headers.get("Content-Type", "")}
 
 
@@ -65,7 +65,7 @@ class ControlServer(ThreadedServer):
         self.setup_environ()
 
     def server_activate(self) -> None:
-        """Keep the socket's backlog."""
+        """Do not call listen() again, which would change the socket's backlog."""
 
     def finish_request(self, request: Any, client_address: Any) -> None:
         if self._slots.acquire(blocking=False):

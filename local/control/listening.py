@@ -1,4 +1,4 @@
-"""Opens the port of the control API, and starts the process that serves it beside a cluster.
+"""Opens the port of the control API, and starts the process that serves it.
 
 Invariant: the port accepts connections as soon as its address is known. The first request waits for the process.
 """
@@ -62,7 +62,7 @@ def control_process(folder: ClusterFolder, listener: socket.socket, *, detach: b
 
 
 def watch(cluster: Running) -> bool:
-    """Like Supervisor.watch_all, but a test may kill every process through the API, and start them again."""
+    """Like Supervisor.watch_all, but keeps waiting if a test has killed all processes through the API."""
     folder = cluster.folder
     while not Supervisor.watch_all(list(cluster.clusters.values()), cluster.stops):
         if not (folder.is_temporary and (control_directory(folder) / USED_FILE).exists()):

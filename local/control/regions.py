@@ -18,7 +18,7 @@ from runtime.clock import SystemClock
 from runtime.json_type import Json
 from runtime.pages import Pages
 
-# A worker reports its lag every second.
+# Workers report their lag every second, so after this time a new report is available.
 LAG_AGE_S_MAX: Final = 2.0
 
 
@@ -60,13 +60,13 @@ class Regions:
                     end.await_catalog()
 
     def _change(self, link: Link, *, is_paused: bool) -> str:
-        """Why one end missed the change. A region that has just come back is unreachable for a moment."""
+        """Pause or resume a link, and describe any end that missed the change, as a just restarted region may."""
         change = {"first": link[0], "second": link[1], "is_paused": is_paused}
         missed = self._cluster_of(link[0]).api().post("links", change)["missed"]
         return ", ".join(f"{region}: {reason}" for region, reason in missed.items())
 
     def forget(self) -> None:
-        """A reset resumes all links."""
+        """Record that no link is paused, which is the case after a reset."""
         self._paused = frozenset()
 
     def catch_up(self) -> None:

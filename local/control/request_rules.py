@@ -1,4 +1,4 @@
-"""The rules for single requests that tests have set, by the ids of their faults.
+"""Tracks the request fault rules that tests have set, by fault id.
 
 Invariant: no router is contacted until a rule is set.
 """
@@ -12,7 +12,7 @@ from local.clients.request_faults import RequestFaults
 from local.data_dir.folder import ClusterFolder
 from runtime.json_type import Json
 
-# As many as a router remembers after they have ended.
+# Equal to the number of ended rules that a router keeps.
 _REMEMBERED_MAX: Final = 1000
 
 
@@ -22,7 +22,7 @@ class _Rule(NamedTuple):
 
 
 class RequestRules:
-    """Close it. Methods raise CommandError."""
+    """The request fault rules of a test session. Must be closed. Methods raise CommandError."""
 
     def __init__(self, folder: ClusterFolder) -> None:
         self._routers = RequestFaults(folder)
@@ -59,6 +59,6 @@ class RequestRules:
         self.of_test.discard(fault)
 
     def end_test(self) -> None:
-        """End all rules but the lasting ones, also those that were set with the `trizone` command."""
+        """End all rules that are not `lasting`, including those that were set with the `trizone` command."""
         self.of_test.clear()
         self._routers.clear_unless_lasting()

@@ -1,4 +1,4 @@
-"""Turns the `seed` of a request into files, and reads them unless they are unchanged."""
+"""Stores the seed files that clients upload, and caches the parsed seeds."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _cache: dict[object, tuple[object, Seed]] = {}
 
 
 def seed_in(source: Source) -> Seed | None:
-    """The same object as before, unless a file has changed. Raises CommandError."""
+    """Read a seed, or return the cached object if none of its files has changed. Raises CommandError."""
     if not source.paths:
         return None
     key = source.paths, source.region, frozenset(source.parameters.items()), frozenset(source.variables.items())
@@ -49,7 +49,7 @@ def store(seed: Sequence[str | Upload], directory: Path, *, takes_paths: bool) -
         raise usage_error(f"a seed can have at most {FILES_MAX} files", "specify a smaller directory")
     home = directory.absolute() / sha256(json.dumps(seed).encode()).hexdigest()[:16]
     if uploads and not home.exists():
-        # An upload that fails must not be taken for a complete one by the next request.
+        # Write to a staging directory, so that the next request cannot mistake a failed upload for a complete one.
         shutil.rmtree(directory / "partial", ignore_errors=True)
         for number, (_, files) in uploads.items():
             _write(files, directory / "partial" / str(number))
@@ -79,7 +79,7 @@ def _relative(name: str) -> PurePosixPath:
 
 
 def as_sent(message: str, directory: Path) -> str:
-    """The message with the names that the client gave its files, without the directory of the uploads."""
+    """Strip the upload directory from the paths in a message, leaving the file names that the client sent."""
     return re.sub(rf"{re.escape(str(directory.absolute()))}/\w+/\d+/", "", message)
 
 

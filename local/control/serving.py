@@ -1,4 +1,4 @@
-"""Carries out the requests of the control API one at a time, on the main thread, until a stop signal."""
+"""Executes the requests of the control API one at a time, on the main thread, until a stop signal."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ from runtime.spelling import did_you_mean
 from topology.settings.certificates import certificates_of
 from wire.tls_roles import ROUTER
 
-# How often the routers are asked for a held write, while a failover waits for one.
+# How often the routers are polled for a held write while a failover is armed.
 FAILOVER_POLL_S: Final = 0.01
-# A signal that another thread receives does not end the main thread's wait.
+# The wait needs a timeout, because a signal that is delivered to another thread does not wake the main thread.
 IDLE_S: Final = 1.0
 _GC_THRESHOLDS: Final = (700, 10, 10)
 
@@ -121,7 +121,10 @@ def serve(
     *,
     is_owned: bool,
 ) -> None:
-    """`supervisors` is keyed by region, or by "". A cluster that `is_owned` has one client, which can replace it."""
+    """Serve the API until a stop signal. `supervisors` is keyed by region, or by "" for a single cluster.
+
+    With `is_owned`, the cluster has a single client, which can replace it if a repair fails.
+    """
     with suppress(InterruptedByUser), ExitStack() as stack:
         waiter = Waiter(stops.wake)
         clusters = {
@@ -133,7 +136,6 @@ def serve(
 
 
 def serve_for_running_cluster(data: Path, listener: socket.socket) -> None:
-    """Serve for a cluster that another process has started."""
     root = ClusterFolder(data)
     use_account(root.account_id())
     (control_directory(root) / USED_FILE).touch()

@@ -1,4 +1,4 @@
-"""Sets the throttling switches of one cluster to what a test's faults ask for.
+"""Sets the throttling switches of one cluster according to a test's faults.
 
 Invariant: only the switches whose fault has changed are touched, so no other table gets its units refilled.
 """
@@ -14,7 +14,7 @@ from local.data_dir.folder import ClusterFolder
 
 
 class Throttles:
-    """Methods raise CommandError."""
+    """The throttling switches that tests have set on one cluster. Methods raise CommandError."""
 
     def __init__(self, folder: ClusterFolder) -> None:
         self._throttler = Throttler(folder)
@@ -42,11 +42,11 @@ class Throttles:
         self._applied[target] = throttle
 
     def forget(self) -> None:
-        """A reset removes all switches."""
+        """Record that no switch is set, which is the case after a reset."""
         self._applied.clear()
 
     def is_on(self, region: str, table: str) -> bool:
-        """Whether a table is throttled, whoever turned that on."""
+        """Whether a table is throttled, by a test or by any other means."""
         report = self._throttler.show()
         own = (row["on"] for row in report["tables"] if (row["region"], row["table"]) == (region, table))
         return bool(next(own, report["on"]))

@@ -1,4 +1,4 @@
-"""Polls the cluster until something is true. Invariant: every wait ends, and at once if the process must exit."""
+"""Polls until a condition holds. Every wait has a timeout, and ends immediately on a stop signal."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Waiter:
     """Waits on behalf of the request that is being served."""
 
     def __init__(self, stop: int) -> None:
-        """`stop` becomes readable after a signal."""
+        """`stop` is a file descriptor that becomes readable after a stop signal."""
         self._events = select.poll()
         self._events.register(stop, select.POLLIN)
 
