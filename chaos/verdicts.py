@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 
 from chaos.result import Verdict
 from testbed.histories.check import check_history
-from testbed.histories.judgement import Verdict as Found
 from testbed.histories.records import Call
+from testbed.histories.results import Verdict as Found
 
 RESPONSES_SHOWN_MAX = 5
 LINES_SHOWN_MAX = 50

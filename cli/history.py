@@ -21,7 +21,7 @@ from local.base.errors import EXIT_FAILED, EXIT_USAGE, CommandError
 from runtime.plurals import counted
 from testbed.histories.check import CheckerFinding, HistoryFindings, check_history
 from testbed.histories.files import History, HistoryError
-from testbed.histories.judgement import Verdict
+from testbed.histories.results import Verdict
 from testbed.histories.staleness import to_text
 from testbed.histories.stream_files import load_any
 from testbed.histories.stream_records import Change

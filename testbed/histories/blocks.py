@@ -21,8 +21,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from testbed.histories.chains import Block
-from testbed.histories.judgement import CheckResult, Verdict, surrounding_calls
 from testbed.histories.records import Call
+from testbed.histories.results import CheckResult, Verdict, surrounding_calls
 
 _METHOD = "chains"
 

@@ -13,9 +13,9 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from testbed.histories.judgement import NoValidOrder
 from testbed.histories.model import is_observer, required_value
 from testbed.histories.records import Action, Call
+from testbed.histories.results import NoValidOrder
 
 
 @dataclass(slots=True)

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from runtime.plurals import counted
-from testbed.histories.judgement import Verdict
 from testbed.histories.linearizability import check_linearizability
 from testbed.histories.records import Action, Call, by_key
+from testbed.histories.results import Verdict
 from testbed.histories.sessions import report_sessions
 from testbed.histories.sets import check_set
 from testbed.histories.staleness import SessionReport, to_text

@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from testbed.histories import blocks, chains, search, stages
-from testbed.histories.judgement import CheckResult, NoValidOrder, Verdict, surrounding_calls
 from testbed.histories.model import step
 from testbed.histories.records import Action, Call
+from testbed.histories.results import CheckResult, NoValidOrder, Verdict, surrounding_calls
 
 __all__ = ["STATES_MAX", "CheckResult", "Verdict", "check_linearizability", "step", "verdict_of"]
 

@@ -15,9 +15,9 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from testbed.histories.judgement import SURROUNDING_CALLS_MAX, CheckResult, Verdict, surrounding_calls
 from testbed.histories.model import is_observer, required_value, step
 from testbed.histories.records import Action, Call
+from testbed.histories.results import SURROUNDING_CALLS_MAX, CheckResult, Verdict, surrounding_calls
 
 # Visited states after which a history is called undecided rather than searched for hours.
 STATES_MAX = 400_000

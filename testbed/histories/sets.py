@@ -11,8 +11,8 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from testbed.histories.judgement import Verdict
 from testbed.histories.records import Action, Call, elements_of
+from testbed.histories.results import Verdict
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,8 +15,8 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from testbed.histories.judgement import NoValidOrder
 from testbed.histories.records import Action, Call, elements_of
+from testbed.histories.results import NoValidOrder
 
 
 @dataclass(slots=True)

@@ -15,8 +15,8 @@ from itertools import pairwise
 
 from runtime.plurals import counted
 from testbed.histories.check import CheckerFinding
-from testbed.histories.judgement import Verdict
 from testbed.histories.records import Outcome
+from testbed.histories.results import Verdict
 from testbed.histories.stream_records import Change, shortened
 
 PROBLEMS_SHOWN_MAX = 20
