@@ -30,7 +30,7 @@ class RemoteNode(BaseModel):
 
     @property
     def settings(self) -> NodeSettings:
-        """Its metrics port is unknown, and given as 0."""
+        """The node as NodeSettings. Its metrics port is unknown, so that field is 0."""
         return NodeSettings.model_construct(id=self.id, az=self.az, host=self.host, port=self.port, metrics_port=0)
 
 
@@ -62,7 +62,7 @@ class Members(BaseModel):
         return tuple(router for router in known if router.id not in self.removed_routers) or known
 
     def applied_to(self, settings: ClusterSettings) -> ClusterSettings:
-        """The same settings with the current nodes and routers."""
+        """Return `settings` with the current nodes and routers."""
         return settings.model_copy(
             update={"nodes": self.nodes(settings.nodes), "routers": self.routers(settings.routers)}
         )
@@ -74,7 +74,7 @@ class Members(BaseModel):
         return self.model_copy(update={"added_nodes": (*self.added_nodes, node)})
 
     def without_node(self, node_id: str, *, has_joined: bool = True) -> Members:
-        """The id of a node that never joined can be used again."""
+        """Return the record without a node. If the node never joined, its id can be reused."""
         added = tuple(node for node in self.added_nodes if node.id != node_id)
         removed = dict.fromkeys((*self.removed_nodes, node_id) if has_joined else self.removed_nodes)
         return self.model_copy(update={"added_nodes": added, "removed_nodes": tuple(removed)})
@@ -83,13 +83,13 @@ class Members(BaseModel):
         return self.model_copy(update={"added_routers": (*self.added_routers, router)})
 
     def without_router(self, router_id: str, *, has_served: bool = True) -> Members:
-        """The id of a router that never served can be used again."""
+        """Return the record without a router. If the router never served, its id can be reused."""
         added = tuple(router for router in self.added_routers if router.id != router_id)
         removed = dict.fromkeys((*self.removed_routers, router_id) if has_served else self.removed_routers)
         return self.model_copy(update={"added_routers": added, "removed_routers": tuple(removed)})
 
     def with_layout(self, layout: pb.Catalog, founders: Sequence[NodeSettings]) -> Members:
-        """The record after a node reported `layout`. It is unchanged if the layout tells nothing new."""
+        """Return the record updated from a reported `layout`, or unchanged if the layout is older or adds nothing."""
         if not layout.nodes or layout.version < self.layout_version:
             return self
         removed = tuple(dict.fromkeys((*self.removed_nodes, *layout.former_nodes)))
@@ -120,7 +120,7 @@ def _remote(node: pb.Node) -> RemoteNode:
 
 
 def local_nodes(settings: ClusterSettings) -> list[NodeSettings]:
-    """The nodes that are not a RemoteNode, which has no pid file here even while it runs."""
+    """Return the nodes that run from this data directory. Remote nodes have no metrics port and no pid file here."""
     return [node for node in settings.nodes if node.metrics_port]
 
 

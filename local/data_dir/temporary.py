@@ -52,7 +52,7 @@ def locked(directory: Path) -> Iterator[None]:
 
 
 def new_path() -> Path:
-    """A path for `create` that does not exist yet."""
+    """Return an unused path for `create`."""
     return Path(tempfile.gettempdir()).resolve() / f"{PREFIX}{secrets.token_hex(6)}"
 
 
@@ -104,12 +104,12 @@ def remove(directory: Path) -> None:
             directory.rmdir()
         return
     end_command(directory)
-    # Someone may start a node or write a file while the directory is being deleted.
+    # Retry, because another command may start a node or write a file during the deletion.
     for _ in range(_ATTEMPTS):
         run_folders = [directory / "control", *directory.glob("data/run"), *directory.glob("data/*/run")]
         members = [record for folder in run_folders for record in ProcessTable(folder).all_live()]
         _signal(_with_descendants(members), signal.SIGKILL, KILL_TIMEOUT_S)
-        # The marker goes last, so that a later call can finish an interrupted removal.
+        # The marker is deleted last, so that a later call can finish an interrupted removal.
         shutil.rmtree(directory / "data", ignore_errors=True)
         if not (directory / "data").exists():
             shutil.rmtree(directory, ignore_errors=True)
@@ -133,9 +133,9 @@ def end_command(directory: Path) -> None:
 
 
 def record_group(group: int, directory: Path) -> None:
-    """Let `end_command` find the members of a process group, whose OWNER_VARIABLE may not be readable.
+    """Write pid files for a process group, so that `end_command` finds members whose environment is unreadable.
 
-    A server may have overwritten it with its title, and macOS hides the environment of its own programs.
+    A server may have overwritten its environment with its title, and macOS hides the environment of system programs.
     """
     for pid in psutil.pids():
         with contextlib.suppress(OSError):

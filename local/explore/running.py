@@ -59,7 +59,7 @@ class Session:
 
     @contextmanager
     def recording(self, sweep: Sweep | None) -> Iterator[list[Request]]:
-        """The fault is in force during the block. The list has the block's requests when it has ended."""
+        """Inject the fault for the duration of the block. The yielded list receives the block's requests at its end."""
         requests: list[Request] = []
         cursor = self._call("requests", last=0)["cursor"]
         fault = None if sweep is None else self._call("request_fault", **sweep.rule)["fault"]
@@ -79,9 +79,9 @@ class Session:
 
 
 def replaying(token: str, note: Callable[[str], None]) -> Callable[..., int]:
-    """Like run_command, but with the fault of `token`. It also fails if only the log shows a bug.
+    """Return a replacement for `run_command` that injects the fault in `token`. Raises CommandError.
 
-    Raises CommandError.
+    The returned function also reports failure if only the request log shows a bug.
     """
     try:
         sweep = Sweep.parse(token)
@@ -104,9 +104,9 @@ def replaying(token: str, note: Callable[[str], None]) -> Callable[..., int]:
 def run_quietly(
     command: Sequence[str], environment: Mapping[str, str], directory: Path, timeout_s: float | None
 ) -> tuple[str, str]:
-    """Returns how the command has failed ("" if it has not) and the end of its output. Ends what it leaves running.
+    """Run the command and kill its leftover processes. Returns its failure ("" on success) and its last output.
 
-    `directory` is that of the temporary cluster. Raises CommandError.
+    `directory` is the temporary cluster's directory. Raises CommandError.
     """
     (directory / "run").mkdir()
     with tempfile.TemporaryFile(dir=directory) as output:
@@ -137,7 +137,7 @@ def run_quietly(
 
 
 def run_of(requests: list[Request], failure: str = "", output: str = "", usual_output: str = "") -> Run:
-    """Only lines that the run without faults has not printed can show that an injected error has reached a test."""
+    """Build a Run. Only output that the fault-free run did not print counts as evidence of an injected error."""
     usual = set(re.sub(r"[\d.]+", "", usual_output).splitlines())
     new = [line for line in output.splitlines() if re.sub(r"[\d.]+", "", line) not in usual]
     # Test runners also quote source code, which may name errors that have not occurred.

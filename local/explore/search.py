@@ -39,7 +39,7 @@ class Sweep:
 
     @classmethod
     def parse(cls, text: str) -> Sweep:
-        """Raises ValueError."""
+        """Parse a replay token. Raises ValueError if it is malformed."""
         kind, _, shapes = text.partition(":")
         if kind not in KINDS or not re.fullmatch(r"[0-9a-f]{8}(,[0-9a-f]{8})*", shapes):
             raise ValueError(f"expected a token that `trizone explore` has printed, not {text!r}")
@@ -47,7 +47,7 @@ class Sweep:
 
     @property
     def rule(self) -> dict[str, Any]:
-        """It outlasts the resets of a test package that the command uses."""
+        """The request fault rule. It is `lasting`, so that it survives resets by the command's test plugin."""
         selection = {"kind": self.kind, "shapes": list(self.shapes), "count": 0, "spare_retries": True}
         return selection | {"lasting": True, "seconds": RULE_S}
 
@@ -60,7 +60,7 @@ class Search:
         self._replay = replay
 
     def explore(self, first: Run, kinds: Sequence[str], show: Callable[[str], None]) -> None:
-        """`first` is a run that has passed without faults."""
+        """Run the command with each kind of fault. `first` is a run that passed without faults."""
         report, plan = self._report, Plan()
         plan.add(first)
         report.requests = len(first.requests)
@@ -80,7 +80,7 @@ class Search:
             report.leave_out("kinds of fault after the end of the budget or an interruption", len(sweeps) - done)
 
     def _search(self, sweep: Sweep, *, is_repeat: bool) -> None:
-        """`is_repeat` says that the log of an earlier run has shown a bug at this shape."""
+        """Bisect the sweep's shapes for failures. `is_repeat` means that an earlier run logged a bug at this shape."""
         run = self._rerun(sweep)
         if len(sweep.shapes) == 1:
             self._conclude(sweep, run, is_repeat=is_repeat)

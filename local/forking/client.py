@@ -20,7 +20,7 @@ from runtime.system.processes import FORK_IS_SAFE
 
 
 class ForkedProcess:
-    """A child of the fork server, with the parts of subprocess.Popen that the supervisor uses."""
+    """A child of the fork server, with the parts of the subprocess.Popen interface that the supervisor uses."""
 
     def __init__(self, channel: socket.socket, request: bytes) -> None:
         """Raises ConnectionError if the server has exited."""
@@ -65,9 +65,9 @@ class ForkedProcess:
 
 
 class ForkServer:
-    """A running fork server; close it. It also exits when this process does.
+    """The handle of a running fork server, which must be closed. The server also exits when this process does.
 
-    Where forking is not safe, there is no such process and the methods do nothing.
+    On platforms where forking is unsafe, there is no server and the methods do nothing.
     """
 
     def __init__(self, *, is_fresh: bool = False) -> None:
@@ -115,9 +115,7 @@ class ForkServer:
         *,
         die_with_parent: bool,
     ) -> ForkedProcess | None:
-        """Like local.base.processes.start with `held`, for the result of `member_command`. None if no server is
-        running.
-        """
+        """Fork a process that runs a `member_command` once released. Returns None if no fork server is running."""
         if not FORK_IS_SAFE:
             return None
         request = {

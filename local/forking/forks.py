@@ -48,7 +48,7 @@ def fork(work: Callable[[], None], *, keep: int, output: int | None = None) -> i
 
 
 def _run_child(work: Callable[[], None], keep: int, output: int | None) -> int:
-    """The exit status, as an interpreter would choose it."""
+    """Run `work` in the child, and return the exit status that the interpreter would use."""
     try:
         _detach(keep, output)
         work()
@@ -64,7 +64,7 @@ def _run_child(work: Callable[[], None], keep: int, output: int | None) -> int:
 
 
 def _detach(keep: int, output: int | None) -> None:
-    # An inherited file object that was collected would close a descriptor that belongs to another file by then.
+    # If an inherited file object were garbage collected, it would close a descriptor that has since been reused.
     gc.freeze()
     os.setsid()
     signal.set_wakeup_fd(-1)

@@ -70,7 +70,7 @@ def serve(requests: socket.socket) -> None:
 def _import(role: str) -> None:
     if MODULES[role] in sys.modules:
         return
-    # The forked process runs into the same error, and writes it to its log.
+    # If the import fails, the forked process hits the same error and writes it to its log.
     with contextlib.suppress(Exception):
         importlib.import_module(MODULES[role])
     # Collections in the forked processes would otherwise write to, and so copy, the pages of all these objects.

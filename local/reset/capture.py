@@ -26,16 +26,18 @@ _REGIONAL = ("Tags", "ResourcePolicy", "DeletionProtectionEnabled")
 
 @dataclass(slots=True)
 class Contents:
-    # A global table is listed in one of its regions.
+    # Each global table is listed in only one of its regions.
     tables: dict[TableId, TableState] = field(default_factory=dict)
-    # Descriptions for people.
+    # Descriptions of the resources that a seed cannot restore.
     others: set[str] = field(default_factory=set)
 
 
 def read_contents(
     clusters: Mapping[ClusterFolder, ConsoleApi], seed_region: str, known: Mapping[TableId, Items]
 ) -> Contents:
-    """The tables in `known` are not scanned. Raises CommandError, Refused and Unanswered."""
+    """Read all tables and their items. The items in `known` are not scanned. Raises CommandError, Refused,
+    NoResponse.
+    """
     contents, budget = Contents(), Budget()
     for folder, api in clusters.items():
         settings, backups = folder.settings(), api.post("backups")

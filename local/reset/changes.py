@@ -1,6 +1,6 @@
 """Detects whether anything was written to a cluster, so that a seed which is still intact need not be loaded again.
 
-Invariant: two equal positions mean that no table, setting or item changed in between. In doubt there is no position.
+Invariant: equal positions mean that no table, setting or item changed in between. If in doubt, the position is None.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ Position = frozenset[tuple[int, int, int]]
 
 
 def position_of(statuses: Sequence[NodeStatus]) -> Position | None:
-    """None unless every node has responded and every partition has a leader."""
+    """Return the cluster's write position, or None if a node did not respond or a partition has no leader."""
     if {node.id for status in statuses for node in status.layout.nodes} - {status.node_id for status in statuses}:
         return None
     partitions = {replica.partition for status in statuses for replica in status.replicas}

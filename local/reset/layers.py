@@ -38,7 +38,7 @@ class TableSettings(BaseModel):
 class TableChange(BaseModel):
     region: str
     name: str
-    # None if the table was deleted. Unless it is new or redefined, they apply only to a seed that lacks the table.
+    # None if the table was deleted. Unless the table is new or redefined, they apply only if the seed lacks it.
     settings: TableSettings | None = None
     is_new: bool = False
     is_redefined: bool = False
@@ -57,7 +57,7 @@ class TableState:
 
 
 def by_key(request: Json, items: Iterable[Json]) -> Items:
-    """The items, or keys, of the table with this CreateTable request."""
+    """Index items or keys by primary key, using the key schema of a CreateTable request."""
     names = [element.get("AttributeName") for element in request["KeySchema"]]
     return {_text({name: item.get(name) for name in names}): _text(item) for item in items}
 
@@ -67,7 +67,7 @@ def items_of(table: SeedTable) -> Items:
 
 
 def difference(before: Mapping[TableId, TableState], after: Mapping[TableId, TableState], since_s: float) -> Layer:
-    """A table that was created after `since_s` is new, even if it has replaced an equal one."""
+    """Return the layer that turns `before` into `after`. A table created after `since_s` always counts as new."""
     layer = [TableChange(region=region, name=name) for region, name in before if (region, name) not in after]
     for (region, name), table in after.items():
         old = before.get((region, name)) if table.created_s <= since_s else None
@@ -110,7 +110,7 @@ def applied(seed: Seed, region: str, layers: Sequence[Layer]) -> Seed:
 
 
 def node_of(value: object) -> Node:
-    """A JSON value as the readers of seeds take it."""
+    """Wrap a JSON value in a Node, which is the input type of the seed readers."""
     return Node(json.loads(json.dumps(value), parse_int=Number, parse_float=Number), "captured tables", lambda _: 1)
 
 

@@ -28,17 +28,17 @@ if TYPE_CHECKING:
 
 # Longer than a router waits for the tables to disappear, so that its own error arrives.
 TIMEOUT_S: Final = 100.0
-# A region that is reset later can still create a replica in one that was reset before it.
+# Several passes may be needed, because a region that is not yet reset can create a replica in one that already is.
 PASSES_MAX: Final = 4
-# Loading fewer items again is quicker than asking the nodes whether they are intact.
+# Below this many items, reloading the seed is faster than checking whether it is still intact.
 INTACT_ITEMS_MIN: Final = 50
 
 
 @dataclass(frozen=True, slots=True)
 class ResetReport:
-    # As region and name, sorted.
+    # The deleted tables as (region, name), sorted.
     deleted: tuple[tuple[str, str], ...] = ()
-    # What was loaded, as a line for people. Empty if nothing was.
+    # A one-line summary of the loaded seed. Empty if there was none.
     seeded: str = ""
     warnings: tuple[str, ...] = ()
 
@@ -107,7 +107,7 @@ class _Cluster:
 
 
 class Resetter:
-    """Resets one cluster, or all clusters in a directory of `up --regions`. Close it."""
+    """Resets one cluster, or all clusters in a directory of `up --regions`. Must be closed."""
 
     def __init__(self, folder: ClusterFolder, *, keeps_backups: bool | None = None) -> None:
         """By default, backups and KMS keys are kept unless the cluster is temporary."""
@@ -129,7 +129,7 @@ class Resetter:
             cluster.connect()
 
     def reset(self, seed: Seed | None) -> ResetReport:
-        """Returns when the old tables are gone and those of the seed are usable. Raises CommandError."""
+        """Delete all tables, load the seed, and wait until its tables are usable. Raises CommandError."""
         self._forget_seed()
         responses = self._empty(self._request)
         deleted = {(table["region"], table["name"]) for response in responses for table in response["tables"]}
@@ -138,9 +138,9 @@ class Resetter:
         return ResetReport(tuple(sorted(deleted)), seeded, tuple(sorted(warnings)))
 
     def restore(self, seed: Seed | None, settings: Collection[ClusterSettings], region: str = "") -> None:
-        """Like `reset`, but quick when it is given the same seed again: unchanged tables only get their items back.
+        """Like `reset`, but faster if the seed is the same as last time, because unchanged tables are only refilled.
 
-        `settings` are the current ones of all clusters, which must run this version of Trizone.
+        `settings` holds the current settings of all clusters, which must run this version of Trizone.
         """
         if region != self._region:
             self._close_loader()
@@ -161,7 +161,7 @@ class Resetter:
             if len(report.created) > len(emptied):
                 for cluster in self._clusters:
                     cluster.keep({(table.region or report.region, table.name) for table in seed.tables})
-        # Even a test that only reads fills caches and spends budgets.
+        # Never skip a reset with DAX or throttling, where even a read-only test fills caches and consumes capacity.
         if items >= INTACT_ITEMS_MIN and not any(one.dax.nodes or one.capacity.throttling for one in settings):
             self._restored_at = self._positions()
         self._restored = seed

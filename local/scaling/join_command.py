@@ -33,7 +33,7 @@ TIMEOUT_S = 5.0
 def join_command(
     data: Path, seeds: Sequence[str], az: str, options: Mapping[str, str], *, is_new_az: bool
 ) -> list[str]:
-    """`options` are further options of the node. Raises CommandError for a bad address or an unknown AZ."""
+    """Return the node's command line, with the extra `options`. Raises CommandError for a bad address or unknown AZ."""
     try:
         for seed in seeds:
             split_address(seed)
@@ -53,7 +53,7 @@ def join_command(
 
 
 def _layout_at(seeds: Sequence[str], certificates: Certificates | None) -> catalog_pb2.Catalog:
-    """Empty if no seed responds. The node then retries, and reports the failure."""
+    """Return the layout that a seed node reports. It is empty if none responds, which the new node reports later."""
     with closing(Channels({seed: seed for seed in seeds}, certificates)) as channels:
         for call in channels.start(ADMIN_STATUS, data_pb2.StatusRequest(), data_pb2.NodeStatus, TIMEOUT_S).values():
             with suppress(grpc.RpcError):

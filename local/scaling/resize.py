@@ -29,7 +29,7 @@ from wire.levels import MEMBERSHIP_LEVEL, needs_finished_upgrade
 
 
 def require_running(surveyor: Surveyor) -> Survey:
-    """Poll the nodes. Raises CommandError unless the cluster runs at a level that lets its nodes change."""
+    """Poll the nodes. Raises CommandError unless the cluster is running at a level that supports node changes."""
     survey, commands = surveyor.poll_running(), surveyor.folder.commands
     statuses = survey.statuses.values()
     if not any(status.catalog_version for status in statuses):
@@ -83,7 +83,7 @@ def add_node(
 
 
 def check_az(az: str, known: Collection[str], *, is_new: bool = False, option: str = "") -> None:
-    """Raises CommandError unless `az` is known, or is a valid name and meant to be new. `option` allows a new one."""
+    """Raise CommandError if `az` is invalid, or unknown without `is_new`. `option` is the flag that allows a new AZ."""
     if not nodes.NAME.fullmatch(az):
         raise CommandError(f"invalid AZ {az!r}", hint="use 1 to 32 characters of a-z, 0-9 and -", exit_code=EXIT_USAGE)
     if az not in known and not is_new:
@@ -114,7 +114,7 @@ def _never_joined(folder: ClusterFolder, survey: Survey, node_id: str) -> bool:
 
 
 def _discard(folder: ClusterFolder, node_id: str) -> None:
-    """Forget a node that never joined. Its directory has no replicas."""
+    """Delete the record and directory of a node that never joined, and so has no replicas."""
     shutil.rmtree(folder.node_home(node_id), ignore_errors=True)
     with folder.changing_members() as members:
         folder.write_members(members.without_node(node_id, has_joined=False))
@@ -133,7 +133,7 @@ def require_node(folder: ClusterFolder, survey: Survey, node_id: str) -> NodeSet
 def _change(surveyor: Surveyor, survey: Survey, node_id: str, change: pb.NodeChange, verb: str) -> None:
     az = require_node(surveyor.folder, survey, node_id).az
     hint = f"{TRIZONE} node {'list' if change == pb.RESUME_NODE else f'add --az {az}'}{surveyor.folder.option}"
-    # Each silent node would delay the search for the catalog's leader.
+    # Each unresponsive node would delay the search for the catalog leader.
     responding = [node for node in survey.nodes if node.id in survey.statuses]
     with Operator(responding, surveyor.folder.commands, certificates=surveyor.certificates) as operator:
         operator.change_node(node_id, change, f"cannot {verb} node {node_id}", hint)
@@ -150,7 +150,7 @@ def resume_node(surveyor: Surveyor, node_id: str) -> None:
 
 
 def remove_node(surveyor: Surveyor, node_id: str, cluster: Supervisor | None = None) -> bool:
-    """Start to drain and remove a node, which then exits by itself. `cluster` supervises the local processes.
+    """Start to drain and remove a node, which then exits automatically. `cluster` supervises the local processes.
 
     Returns False if there is nothing to wait for, because the node has already been removed or never joined.
     """
@@ -201,7 +201,7 @@ def add_router(folder: ClusterFolder, cluster: Supervisor, az: str = "", *, take
 
 
 def remove_router(folder: ClusterFolder, cluster: Supervisor, router_id: str) -> None:
-    """Stop a router gracefully and forget it. Raises CommandError for one that clients or other regions depend on."""
+    """Stop a router gracefully and remove it. Raises CommandError if clients or other regions depend on it."""
     with folder.changing_members() as members:
         names = [router.id for router in folder.settings().routers]
         if router_id not in names:

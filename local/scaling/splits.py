@@ -1,6 +1,6 @@
 """Splits a partition on request, for `trizone partition split`, the pytest fixture and the test harness.
 
-Invariant: the split point is chosen once, before anything is sent, so a request that is repeated cannot split twice.
+Invariant: the split point is chosen once, before anything is sent, so a retried request cannot split twice.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ class SplitProgress:
     # The catalog has the child, and the child has a leader.
     is_complete: bool
     waits_for_move: bool = False
-    # Why it is not complete. Empty while a move that it waits for can continue.
+    # What blocks the split. Empty if it is complete, or only waits for a move that is making progress.
     obstacle: str = ""
 
 
 def hash_of_key(folder: ClusterFolder, region: str, table: str, key: str) -> bytes:
-    """The hash of a partition key. Only routers know the secret in the hashes of an encrypted table."""
+    """Have a router hash a partition key, because only routers know the hash secret of an encrypted table."""
     try:
         api = best_api(folder.settings(), folder.cluster_id(), LOCATE_TIMEOUT_S)
         return bytes.fromhex(api.post("key-hash", {"table": table, "key": key}, region)["hash"])
@@ -98,7 +98,7 @@ def choose_point(layout: catalog_pb2.Catalog, partition: int | None, first_hash:
 
 
 def start_split(surveyor: Surveyor, layout: catalog_pb2.Catalog, partition: int | None, first_hash: bytes) -> Split:
-    """Have the catalog plan a split. The arguments are those of `choose_point`. Raises CommandError."""
+    """Have the catalog plan a split at the point that `choose_point` selects. Raises CommandError."""
     parent, first_hash = choose_point(layout, partition, first_hash)
     with surveyor.operator() as operator:
         child = operator.split(parent, first_hash)
@@ -106,7 +106,6 @@ def start_split(surveyor: Surveyor, layout: catalog_pb2.Catalog, partition: int 
 
 
 def split_progress(survey: Survey, split: Split) -> SplitProgress:
-    """How far a split has come. Pure."""
     if find(survey.layout, split.child) is not None:
         is_led = split.child in survey.leaders
         return SplitProgress(is_led, obstacle="" if is_led else f"partition {split.child} has no leader")

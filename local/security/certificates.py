@@ -61,11 +61,11 @@ def _now() -> datetime:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Issuing:
-    """How certificates are issued."""
+    """The options for issuing certificates."""
 
     # By role, DNS names and addresses in addition to those in the settings and in the current certificate.
     hosts: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    # None: as long as the current certificate, or LIFETIME_DAYS for a first one.
+    # None means the lifetime of the current certificate, or LIFETIME_DAYS if there is none.
     lifetime: timedelta | None = None
     # Also renew certificates that are not due.
     renews_all: bool = False
@@ -185,7 +185,7 @@ def _open_authority(directory: Path, name: str, now: datetime) -> Authority:
 
 
 def _ensure(authority: Authority, home: Path, uri: str, hosts: Sequence[str], issuing: Issuing) -> bool:
-    """Issue the certificate in `home` if that is needed; whether it was."""
+    """Issue the certificate in `home` if it is missing, incomplete or due. Returns whether one was issued."""
     cert_file, key_file = home / CERT_FILE, home / KEY_FILE
     key, lifetime = _read_key(key_file), timedelta(days=LIFETIME_DAYS)
     if cert_file.exists():
@@ -225,7 +225,7 @@ def _read_certificate(cert_file: Path) -> x509.Certificate:
 
 
 def _read_key(key_file: Path) -> PrivateKey | None:
-    """None if the file is missing, or does not hold a key of the kind that this module makes."""
+    """Return the private key, or None if the file is missing or is not an unencrypted elliptic-curve key."""
     with suppress(ValueError, TypeError, UnsupportedAlgorithm):
         if key_file.exists():
             key = load_pem_private_key(read_file(key_file, "private key"), None)

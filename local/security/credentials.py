@@ -1,4 +1,4 @@
-"""How commands reach the HTTP ports of a cluster: which authority they trust, and which key signs their requests.
+"""The trusted certificate authority and the signing key with which commands call a cluster's HTTP ports.
 
 A command acts as root if it can read the access file. Otherwise it uses the AWS variables of its environment.
 """

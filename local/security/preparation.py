@@ -29,7 +29,7 @@ from wire.tls_roles import NODE, ROUTER
 
 
 def last_security(folder: ClusterFolder) -> SecuritySettings | None:
-    """What a data directory last ran with. If it was moved or copied, the files inside it replace the originals."""
+    """Return the security settings of the last run. In a moved or copied directory, they point to its own files."""
     if not folder.exists:
         return None
     security, data = folder.founding_settings().security, (folder.regions_root or folder).path
@@ -82,7 +82,7 @@ def require_files(settings: ClusterSettings, names: Collection[str]) -> None:
     for node in local_nodes(settings):
         if node.id in names:
             _require_certificate(settings, certificates_of(settings, NODE, node.id), node.host)
-    # The command itself is an operator: it asks the processes whether they have started.
+    # The command itself needs the operator certificate, to check that the processes have started.
     _require_certificate(settings, operator_certificates(settings), "")
     for router in routers:
         _require_certificate(settings, certificates_of(settings, ROUTER, router.id), router.http_host)
@@ -104,7 +104,7 @@ def _require_certificate(settings: ClusterSettings, certificates: Certificates |
 
 
 def policy_warnings(settings: ClusterSettings) -> list[str]:
-    """About the access file and the policies of private links. Other checks report the files that are unusable."""
+    """Return warnings about the access file and the private links' policies. Unusable files are reported elsewhere."""
     use_account(settings.account_id)
     policies: list[Policy] = []
     if settings.security.access_file:

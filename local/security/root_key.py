@@ -17,7 +17,7 @@ from runtime.files import write_atomically
 from runtime.root_key import VARIABLE, RootKeyUnavailable, open_root_key, root_key_path
 from topology.settings.cluster import ClusterSettings
 
-# In the data directory. It names the file that the environment of `trizone up` pointed to.
+# The file in the data directory that stores the root key path from the environment of `trizone up`.
 _REMEMBERED = "root-key-path"
 
 
@@ -41,7 +41,7 @@ def key_path(folder: ClusterFolder, settings: ClusterSettings | None) -> Path:
 
 
 def remember_key_path(folder: ClusterFolder) -> None:
-    """Let commands in other shells find the file that this environment names."""
+    """Store the root key path from the environment, so that commands in other shells find the key too."""
     if os.environ.get(VARIABLE):
         write_atomically(folder.path / _REMEMBERED, f"{root_key_path()}\n")
 

@@ -1,6 +1,6 @@
-"""Questions about this machine's ports, for local.settings.resolve.
+"""Checks, chooses and reserves ports on this machine.
 
-Invariant: a port is called free only after it was really bound.
+Invariant: a local port is reported as free only after it has been bound successfully.
 """
 
 from __future__ import annotations
@@ -18,31 +18,31 @@ from local.base.errors import EXIT_USAGE, CommandError
 from runtime.listening import reachable_host
 from runtime.system.ports import BIND_FINDS_ALL_LISTENERS, claim_port, first_ephemeral_port, remove_stale_claims
 
-# Chosen ports begin here. They end below the range of ports that the kernel gives to outgoing connections: a router
-# that dials a dead node's port again and again would sooner or later be given that very port as its own and hold it
-# (TCP connects to itself), and the node could not start again.
+# Automatically chosen ports range from here to just below the kernel's ephemeral ports. A router that keeps dialing a
+# dead node's ephemeral port would eventually get it as its source port and connect to itself, and the node could not
+# restart.
 CHOSEN_PORT_MIN = 10_000
-# FIRST-LAST replaces that range. A port is probed some time before its process binds it, so clusters that start at the
-# same time need ranges that do not overlap.
+# Set to FIRST-LAST to override that range. A port is probed some time before its process binds it, so clusters that
+# start at the same time need ranges that do not overlap.
 RANGE_VARIABLE = "TRIZONE_PORT_RANGE"
-# Where the kernel does not say: the first port of Linux's default range. That of macOS begins at 49152.
+# The fallback if the kernel does not report its range. This is Linux's default, and macOS starts at 49152.
 EPHEMERAL_MIN = 32_768
 _CONNECT_TIMEOUT_S = 0.25
 
 
 def is_free(host: str, port: int) -> bool:
-    """Can a server bind this port now? True for a host that is not of this machine: its process will say so itself."""
+    """Whether a server can bind this port now. True for a non-local host, whose own process reports any conflict."""
     try:
         addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except OSError:
         return True
     for family, kind, protocol, _, address in addresses:
         with socket.socket(family, kind, protocol) as probe:
-            # As servers do: a port whose last connections are in TIME_WAIT is free.
+            # Servers set this too, so a port whose last connections are in TIME_WAIT counts as free.
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
                 probe.bind(address)
-                # Two sockets may bind with SO_REUSEADDR; only one may listen.
+                # With SO_REUSEADDR two sockets can bind the same port, but only one can listen.
                 probe.listen(1)
             except OSError as error:
                 if error.errno in _BUSY:
@@ -56,15 +56,15 @@ def is_free(host: str, port: int) -> bool:
 def _accepts_connections(family: socket.AddressFamily, host: str, port: int) -> bool:
     with socket.socket(family) as probe:
         probe.settimeout(_CONNECT_TIMEOUT_S)
-        # A socket that is given the same port as its own connects to itself.
+        # A socket whose source port equals the destination port connects to itself.
         return probe.connect_ex((host, port)) == 0 and probe.getsockname()[1] != port
 
 
 class PortClaims:
-    """Keeps other clusters from choosing ports that nothing listens on at the moment; close it.
+    """Reserves ports, so that other clusters do not choose them while no process is listening. Use it with `with`.
 
     A port is probed some time before its process binds it, and is free again while that process is down. A claim ends
-    with its process.
+    when the claiming process exits.
     """
 
     def __init__(self) -> None:
@@ -80,7 +80,7 @@ class PortClaims:
         self._held.close()
 
     def claim(self, port: int) -> bool:
-        """False if another cluster has claimed the port."""
+        """Claim a port. Returns False if another cluster has already claimed it."""
         if port not in self._ports and claim_port(port, self._held):
             self._ports.add(port)
         return port in self._ports
@@ -88,7 +88,7 @@ class PortClaims:
 
 def free_ports(folder: Path, host: str, count: int, taken: Collection[int], claim: Callable[[int], bool]) -> int:
     """The first of `count` consecutive free ports for the routers of a data directory. Raises CommandError."""
-    # The search for the directory's other ports starts elsewhere.
+    # Use another starting point than the search for the directory's other ports.
     ports = spare_ports(folder / "http")
     usable = set(ports).difference(taken)
     for port in ports:
@@ -110,7 +110,7 @@ def is_own_host(host: str) -> bool:
     return True
 
 
-# In use, or below 1024 and not for us.
+# The port is in use, or is a privileged port below 1024.
 _BUSY = frozenset((errno.EADDRINUSE, errno.EACCES))
 
 
@@ -139,7 +139,7 @@ def _chosen_range(text: str) -> range:
 
 
 def ephemeral_begin() -> int:
-    """The first port the kernel gives to outgoing connections, where chosen ports must end."""
+    """Return the first port of the kernel's ephemeral range. Automatically chosen ports stay below it."""
     begin = first_ephemeral_port() or EPHEMERAL_MIN
-    # A machine tuned for clients may leave nothing below its range.
+    # A machine that is tuned for clients may leave too few ports below its ephemeral range.
     return begin if begin > CHOSEN_PORT_MIN + 1000 else EPHEMERAL_MIN

@@ -1,6 +1,6 @@
-"""From one cluster.yaml to those of several regions on one machine. Pure.
+"""Derives the settings of several regions on one machine from a single cluster.yaml.
 
-Invariant: regions share nothing that one of them writes for itself: no port, no node's folder, no archive.
+Invariant: regions share no port, node data directory or archive.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from local.settings.security import SECURITY_DIRECTORY
 from topology.settings.cluster import ClusterSettings
 from topology.settings.regions import REGION_NAME, REGION_NAME_RULE, OtherRegion
 
-# Each is four processes or more.
+# Each region runs at least four processes.
 REGIONS_MAX: Final = 8
 _FILES: Final = ("lock", "settings-file", SECURITY_DIRECTORY)
 EXAMPLE: Final = "--regions us-east-1,us-west-1"
 
 
 def region_names(text: str) -> list[str]:
-    """Those of `--regions`. Raises CommandError."""
+    """Parse and validate the value of `--regions`. Raises CommandError."""
     names = [name.strip() for name in text.split(",")]
     problems = [
         *(f"{name!r} must be {REGION_NAME_RULE}" for name in names if not REGION_NAME.fullmatch(name)),
@@ -38,7 +38,7 @@ def region_names(text: str) -> list[str]:
 
 
 def for_region(settings: ClusterSettings, name: str) -> ClusterSettings:
-    """The same with a subfolder `name` wherever nodes or the archive are outside of the data folder."""
+    """Return `settings` with the region's name appended to absolute node data paths and to the archive URL."""
     nodes = tuple(
         node.model_copy(update={"data": f"{node.data}/{name}"}) if PurePath(node.data).is_absolute() else node
         for node in settings.nodes
@@ -50,7 +50,7 @@ def for_region(settings: ClusterSettings, name: str) -> ClusterSettings:
 
 
 def ports_of(clusters: Iterable[ClusterSettings]) -> set[int]:
-    """All that their processes listen at."""
+    """Return all ports that the processes of these clusters listen on."""
     ports: set[int] = set()
     for settings in clusters:
         ports |= {getattr(node, key) for node in settings.nodes for key in NODE_PORTS}
@@ -61,7 +61,7 @@ def ports_of(clusters: Iterable[ClusterSettings]) -> set[int]:
 
 
 def connected(resolved: Mapping[str, ClusterSettings], token: str) -> dict[str, ClusterSettings]:
-    """The same by region, each naming all others."""
+    """Return each region's settings with a `regions` section that lists all the other regions."""
     entries = [
         OtherRegion(
             name=name,

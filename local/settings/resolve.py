@@ -1,8 +1,7 @@
-"""From the cluster.yaml a person wrote to the one the processes read: absolute folders, free ports, no `auto`.
+"""Resolves the user's cluster.yaml into the settings that processes read: absolute paths, free ports and no `auto`.
 
-Called by `trizone up`. Pure: whether a port is free is asked through a function. Invariants: a data folder keeps its
-ports from one `up` to the next, and a file that no longer fits the data in the folder is refused before anything
-starts.
+The module is pure, because the caller supplies the port check. Invariants: a data directory keeps its ports from one
+`up` to the next. Settings that are incompatible with the stored data are rejected before anything starts.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from local.base.errors import EXIT_USAGE, CommandError
 from local.base.invocation import DEFAULT_COMMANDS, Commands
 from topology.settings.cluster import ClusterSettings
 
-# (host, port) -> may a process bind it now?
+# Takes a host and a port, and returns whether a process can bind them now.
 IsFree = Callable[[str, int], bool]
 
 HTTP_PORT = "http_port"
@@ -24,13 +23,13 @@ GRPC_PORT = "port"
 NODE_PORTS = (GRPC_PORT, "metrics_port")
 ROUTER_PORTS = (HTTP_PORT, "grpc_port", "metrics_port")
 CACHE_NODE_PORTS = ("port", "peer_port", "metrics_port")
-# From a router's HTTP port to that of its door for the SDK, where the file names none.
+# A router's default gRPC port is its HTTP port plus this offset.
 SDK_PORT_OFFSET = 100
 
 
 @dataclass(frozen=True, slots=True)
 class PortUse:
-    """One port of one process: what the file asks for and what the process gets."""
+    """One port of one process. `asked` is the port in the settings file, and `given` the one that was assigned."""
 
     member: str
     key: str
@@ -39,13 +38,13 @@ class PortUse:
 
     @property
     def name(self) -> str:
-        """`n1.port`, the key under which a folder remembers it."""
+        """The key that identifies this port, such as `n1.port`."""
         return f"{self.member}.{self.key}"
 
 
 @dataclass(frozen=True, slots=True)
 class PreviousRun:
-    """What a data folder remembers of its last `up`."""
+    """The settings and ports that a data directory has stored from its last `up`."""
 
     settings: ClusterSettings
     ports: Mapping[str, PortUse]
@@ -53,7 +52,7 @@ class PreviousRun:
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """The settings to run with, and the ports to remember."""
+    """The settings to run with, and the port assignments to store."""
 
     settings: ClusterSettings
     ports: dict[str, PortUse]
@@ -61,11 +60,11 @@ class Resolved:
 
 @dataclass(slots=True)
 class _PortChooser:
-    """Finds free ports, none of them twice."""
+    """Chooses free ports, and never the same one twice."""
 
     is_free: IsFree
     spare_ports: Sequence[int]
-    # Whatever the host: different names can mean the same address.
+    # A port is taken on all hosts, because different names can resolve to the same address.
     taken: set[int]
 
     def choose(self, host: str) -> int:
@@ -80,15 +79,15 @@ class _PortChooser:
 
 
 def _leaders_of(folder: ClusterSettings) -> Literal["spread", "one_az"]:
-    """Where leaders are preferred in a folder that was made with these settings."""
-    # Who does not say comes from before there was a choice.
+    """Return the leader placement of an existing data directory, given its stored settings."""
+    # A stored `auto` comes from a version that predates this setting, and so always spread its leaders.
     return "one_az" if folder.partitions.leaders == "one_az" else "spread"
 
 
 def _choose_leaders(wanted: ClusterSettings, cores: int) -> Literal["spread", "one_az"]:
-    """Where leaders shall be preferred in a new folder.
+    """Choose the leader placement for a new data directory.
 
-    With fewer cores than nodes no node has one to itself: leaders on several would only send more messages.
+    With fewer cores than nodes, spreading the leaders adds messages without adding parallelism.
     """
     if wanted.partitions.leaders != "auto":
         return wanted.partitions.leaders
@@ -97,7 +96,7 @@ def _choose_leaders(wanted: ClusterSettings, cores: int) -> Literal["spread", "o
 
 
 def differences(previous: ClusterSettings, wanted: ClusterSettings) -> list[str]:
-    """What in `wanted` does not fit data that was written under `previous`, one line each."""
+    """Return one line for each setting in `wanted` that is incompatible with data written under `previous`."""
     found = []
     if previous.account_id != wanted.account_id:
         found.append(f"account_id: was {previous.account_id}, now {wanted.account_id}")
@@ -131,12 +130,12 @@ def resolve(
     commands: Commands = DEFAULT_COMMANDS,
     keeps_ports: bool = False,
 ) -> Resolved:
-    """The settings to run `wanted` with in `folder` (absolute).
+    """Return the settings and ports with which to run `wanted` in `folder`, which is an absolute path.
 
-    `http_port` is the first router's, the next ones count up. Members in `running` keep their ports. A port that
-    must be replaced becomes the first free one of `spare_ports`. `cores` are those that the cluster may use, when all
-    of it is on this machine. `commands`: what a person types for this folder. Raises CommandError when the file does
-    not fit the folder, or a port that cannot be replaced is in use. `keeps_ports`: others rely on those it had.
+    `http_port` is for the first router, and the others get the following ports. Members in `running` keep their ports.
+    With `keeps_ports`, replaced ports do not revert, because other regions rely on them. A busy port is replaced by the
+    first free one of `spare_ports`. `cores` is the number available on this machine, and `commands` is for hints.
+    Raises CommandError if the settings are incompatible with the data, or a port that cannot be replaced is in use.
     """
     if previous is not None:
         _check_compatible(previous.settings, wanted, folder)
@@ -144,10 +143,10 @@ def resolve(
     chooser = _PortChooser(is_free, spare_ports, {use.asked for use, _ in asked} | link_ports(wanted))
     ports: dict[str, PortUse] = {}
     hosts = _hosts(wanted)
-    # By the host that others dial: members in containers all listen on 0.0.0.0.
+    # Keyed by the advertised host, because members in containers all listen on 0.0.0.0.
     given_before: set[tuple[str, int]] = set()
     is_second_cluster = _is_second_cluster(wanted, previous, http_port)
-    # Clients know the ports of a cluster of which anything runs.
+    # While any process is running, clients may be using the cluster's current ports.
     keeps = keeps_ports or is_second_cluster or bool(running)
     router_number = {router.id: number for number, router in enumerate(wanted.routers)}
     cache_nodes = {node.id for node in wanted.dax.nodes}
@@ -165,7 +164,7 @@ def resolve(
             given = _known_grpc_port(use, known, folder)
             _require_free(use, host, given, is_free, commands)
         else:
-            # A busy metrics port is replaced, and a new folder's gRPC port, which nobody remembers yet.
+            # Replace the port if it is busy. That is safe for a node's gRPC port only before it has been stored.
             is_new = known is None if use.member in cache_nodes else previous is None
             candidates = () if is_second_cluster and is_new else _candidates(use, known, keeps=keeps)
             free = (
@@ -185,7 +184,7 @@ def resolve(
 
 
 def _is_second_cluster(wanted: ClusterSettings, previous: PreviousRun | None, http_port: int | None) -> bool:
-    """Is this a second cluster beside the first? Then the file's ports belong to the first one, running or not."""
+    """Whether the first router's HTTP port is overridden. The file's ports are then left to another cluster."""
     first = wanted.routers[0]
     if previous is None:
         return http_port is not None and http_port != first.http_port
@@ -194,14 +193,14 @@ def _is_second_cluster(wanted: ClusterSettings, previous: PreviousRun | None, ht
 
 
 def _candidates(use: PortUse, known: PortUse | None, *, keeps: bool) -> tuple[int, ...]:
-    """Ports to try before another one is chosen. One that was only chosen because the file's was taken goes back."""
+    """Return the ports to try before choosing a new one. Unless `keeps`, a replaced port reverts to the file's."""
     if known is None or known.asked != use.asked:
         return (use.asked,)
     return (known.given,) if keeps else (use.asked, known.given)
 
 
 def _requested_ports(settings: ClusterSettings) -> Iterator[tuple[PortUse, str]]:
-    """Every port of the file with its host; HTTP first, so that nothing chosen can stand in its way."""
+    """Yield each configured port with its host. HTTP ports come first, so that no chosen port can take them."""
     for router in settings.routers:
         yield PortUse(router.id, HTTP_PORT, router.http_port, 0), router.bind_host
     for node in settings.nodes:
@@ -253,7 +252,7 @@ def _http_port(use: PortUse, known: PortUse | None, http_port: int | None, numbe
 
 
 def _known_grpc_port(use: PortUse, known: PortUse, folder: Path) -> int:
-    # The replicated catalog holds the nodes' addresses.
+    # A node's gRPC port cannot change, because the replicated catalog holds the nodes' addresses.
     if use.asked not in (known.asked, known.given):
         raise CommandError(
             f"node {use.member}: port was {known.given} when {folder} was created, but is now {use.asked}",
@@ -278,7 +277,7 @@ def _require_free(use: PortUse, host: str, port: int, is_free: IsFree, commands:
 
 
 def _require_free_for_cache(use: PortUse, host: str, port: int, is_free: IsFree, commands: Commands) -> None:
-    """Processes that are running know the cache node by this port."""
+    """Raise CommandError if the port is busy. It cannot be replaced, because running processes already use it."""
     if not is_free(host, port):
         raise CommandError(
             f"port {port} of cache node {use.member} is in use by another process",
@@ -287,14 +286,14 @@ def _require_free_for_cache(use: PortUse, host: str, port: int, is_free: IsFree,
 
 
 def _hosts(settings: ClusterSettings) -> dict[str, str]:
-    """By member, the host that others dial."""
+    """Return the advertised host of each member."""
     hosts: dict[str, str] = {node.id: node.host for node in settings.nodes}
     hosts |= {node.id: node.host for node in settings.dax.nodes}
     return hosts | {router.id: router.http_host for router in settings.routers}
 
 
 def _check_unique(wanted: ClusterSettings, ports: Mapping[str, PortUse]) -> None:
-    """Remembered, asked and chosen ports come from different places: none may meet another one."""
+    """Raise CommandError if two ports collide, which stored, configured and chosen ports can."""
     hosts = _hosts(wanted)
     seen: dict[tuple[str, int], str] = {}
     for name, use in ports.items():
@@ -319,7 +318,7 @@ def _check_links(
     running: frozenset[str],
     is_free: IsFree,
 ) -> None:
-    """The ports of private links are never replaced, because another network depends on them."""
+    """Raise CommandError if a private link's port is busy. It is never replaced, as another network depends on it."""
     hosts = _hosts(wanted)
     given = {(hosts[use.member], use.given): name for name, use in ports.items()}
     for router in wanted.routers:
@@ -336,7 +335,7 @@ def _check_links(
 
 
 def with_ports(settings: ClusterSettings, ports: Mapping[str, int]) -> ClusterSettings:
-    """The same with these ports by name (`n1.port`); those that are not named stay."""
+    """Return `settings` with the given ports, which are keyed like `n1.port`. Other ports are unchanged."""
 
     def named(member: str, keys: Sequence[str]) -> dict[str, int]:
         return {key: ports[f"{member}.{key}"] for key in keys if f"{member}.{key}" in ports}
@@ -349,6 +348,6 @@ def with_ports(settings: ClusterSettings, ports: Mapping[str, int]) -> ClusterSe
 
 
 def _with_folders(settings: ClusterSettings, folder: Path) -> ClusterSettings:
-    # An absolute path in the file stays as it is.
+    # Joining leaves an absolute `data` path unchanged.
     nodes = tuple(one.model_copy(update={"data": str(folder / one.data_folder)}) for one in settings.nodes)
     return settings.model_copy(update={"nodes": nodes})

@@ -28,7 +28,7 @@ _S = TypeVar("_S", bound=Section)
 
 
 def with_absolute_paths(settings: ClusterSettings, base: Path) -> ClusterSettings:
-    """The settings of a file in the directory `base`, with paths that mean the same in any other directory."""
+    """Return `settings` with the relative paths of security files resolved against the directory `base`."""
 
     def absolute(section: _S, keys: Iterable[str]) -> _S:
         paths = {key: str(base / os.path.expanduser(path)) for key in keys if (path := getattr(section, key))}

@@ -22,7 +22,7 @@ _MARKER: Final = "dax.enabled"
 def with_dax(folder: ClusterFolder, wanted: ClusterSettings, choice: bool | None) -> ClusterSettings:
     """Apply `--dax` (True), `--no-dax` (False) or neither (None). Raises CommandError."""
     if choice is False:
-        # The whole section goes, so that versions without DAX can read the settings again.
+        # Drop the whole section, so that versions without DAX can read the settings again.
         return wanted.model_copy(update={"dax": DaxSettings()})
     if wanted.dax.nodes or not (choice or (folder.path / _MARKER).exists()):
         return wanted

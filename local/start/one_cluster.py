@@ -1,4 +1,4 @@
-"""What `trizone up` does for each cluster, be it the only one or one of several regions."""
+"""The steps of `trizone up` for one cluster, which may be one of several regions."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ def in_region(region: str, echo: Echo) -> Echo:
 
 
 def with_faults(settings: ClusterSettings) -> ClusterSettings:
-    """The same with fault injection."""
+    """Return `settings` with fault injection enabled."""
     return settings.model_copy(update={"fault_injection": FaultInjectionSettings(enabled=True)})
 
 
 def running_in(folder: ClusterFolder, settings: ClusterSettings) -> frozenset[str]:
-    """The names of its live processes, including cache nodes that `settings` no longer has."""
+    """Return the names of a cluster's running processes, including cache nodes that `settings` no longer lists."""
     names = set(folder.members().applied_to(settings).zones)
     names |= {node.id for node in folder.founding_settings().dax.nodes} if folder.exists else set()
     return frozenset(record.name for record in ProcessTable(folder.run_path).live(names))
@@ -58,9 +58,9 @@ def resolve_here(
     secure: bool | None = None,
     claim: Callable[[int], bool] = lambda _port: True,
 ) -> Resolved:
-    """local.settings.resolve for this machine. `taken` are ports of clusters that may not listen yet.
+    """Resolve the settings against this machine's ports and cores, and create and check the security files.
 
-    `secure` is `--secure` or `--no-secure`. Afterwards, the files that the security settings name exist and are valid.
+    `taken` are the ports of other clusters, which may not be listening yet. `secure` is `--secure` or `--no-secure`.
     `claim` reserves a port against other clusters that are starting (local.settings.ports.PortClaims).
     """
     previous, members = folder.previous(), folder.members()
@@ -97,7 +97,7 @@ def resolve_here(
 
 
 def warn_of_risks(settings: ClusterSettings, echo: Echo, *, is_temporary: bool = False) -> None:
-    """Say who else can change or break the cluster."""
+    """Print warnings about settings that let others read, change or break the cluster."""
     listening = [f"{node.id} on {node.bind_host}" for node in settings.nodes if not is_loopback(node.bind_host)]
     listening += [f"{node.id} on {node.bind_host}" for node in settings.dax.nodes if not is_loopback(node.bind_host)]
     if listening and not settings.security.certificates:
@@ -121,7 +121,7 @@ def warn_of_risks(settings: ClusterSettings, echo: Echo, *, is_temporary: bool =
 
 
 def bring_up(cluster: Supervisor, folder: ClusterFolder, echo: Echo) -> None:
-    """Start what is missing; if that is everything, an upgrade is finished with it."""
+    """Start the processes that are not running. If none was running, also finish any pending upgrade."""
 
     def finish_upgrade() -> None:
         settings = folder.settings()
@@ -138,7 +138,7 @@ def bring_up(cluster: Supervisor, folder: ClusterFolder, echo: Echo) -> None:
 
 
 def installed_client() -> str:
-    """How to call the AWS CLI, on the path or beside this Python; else `curl`; empty if neither is installed."""
+    """Return the command for the AWS CLI (on PATH or next to this Python), else `curl`, or "" if both are missing."""
     if shutil.which("aws"):
         return "aws"
     if beside := shutil.which("aws", path=Path(sys.executable).parent):
@@ -168,9 +168,10 @@ def first_command(settings: ClusterSettings, client: str) -> str:
 
 
 def finish_after_start(operator: Operator, echo: Callable[[str], None]) -> None:
-    """All processes were started together, so none from before is left: let the cluster use this version at once.
+    """Finish a pending upgrade after a full start, when no process of an older version can be left.
 
-    Routers are known to the catalog's leader a moment after they serve. Without success the cluster works as before.
+    Retries briefly, because routers register with the catalog leader shortly after they start serving. On failure, the
+    cluster keeps running at its old level.
     """
     clock = SystemClock()
     deadline = clock.monotonic() + FINISH_TIMEOUT_S

@@ -10,13 +10,13 @@ from dynamo.arns import ACCOUNT_PATTERN
 from local.base.errors import EXIT_USAGE, CommandError
 
 Durability = Literal["sync", "os"]
-# As `http_port`: any free port.
+# The value of `http_port` that selects any free port.
 FREE_PORT = 0
 
 
 @dataclass(frozen=True, slots=True)
 class StartOptions:
-    """None leaves the choice to the settings file or the data directory."""
+    """The options for starting a cluster. None leaves the choice to the settings file or the data directory."""
 
     # By default ./cluster.yaml if it exists. A temporary cluster ignores that file unless it is named here.
     config: Path | None = None
@@ -40,7 +40,7 @@ class StartOptions:
 
 
 def checked_account(given: str) -> str:
-    """The value of `--account-id`. Raises CommandError."""
+    """Validate and return the value of `--account-id`. Raises CommandError."""
     if not ACCOUNT_PATTERN.fullmatch(given):
         message = f"--account-id must be 12 digits, not {given!r}"
         raise CommandError(message, hint="for example, --account-id 111122223333", exit_code=EXIT_USAGE)

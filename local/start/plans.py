@@ -23,7 +23,7 @@ from local.start.one_cluster import resolve_here, running_in, with_faults
 from local.start.options import FREE_PORT, StartOptions, checked_account
 from topology.settings.cluster import ClusterSettings
 
-# In place of a region's name, for a directory with a single cluster.
+# The region key that is used for a directory with a single cluster.
 SINGLE = ""
 
 
@@ -31,15 +31,15 @@ SINGLE = ""
 class StartPlan:
     """The clusters to start, before their ports are chosen."""
 
-    # By region.
+    # The settings of each region.
     wanted: dict[str, ClusterSettings]
-    # The file that they come from. None if they are the directory's own.
+    # The file that the settings come from, or None if they were stored in the data directory.
     source: Path | None
     commands: Commands
 
 
 def plan_for(root: ClusterFolder, options: StartOptions, template: ClusterSettings | None = None) -> StartPlan:
-    """`template` replaces the settings file. Raises CommandError."""
+    """Combine the settings file, or `template`, with the options and the directory's state. Raises CommandError."""
     config = options.config or DEFAULT_CONFIG
 
     def from_file() -> ClusterSettings:
@@ -55,7 +55,7 @@ def plan_for(root: ClusterFolder, options: StartOptions, template: ClusterSettin
 
 
 def with_account(root: ClusterFolder, settings: ClusterSettings, requested: str | None = None) -> ClusterSettings:
-    """The option overrides the settings file. Without either, the directory keeps its account. Raises CommandError."""
+    """Set the account id from the option, else the settings file, else the data directory. Raises CommandError."""
     account_id = (settings.chosen_account or root.account_id()) if requested is None else checked_account(requested)
     return settings.model_copy(update={"account_id": account_id})
 
@@ -104,7 +104,7 @@ def _up_command(names: list[str], config: Path) -> str:
 
 
 def _region_names(root: ClusterFolder, requested: str | None, config: Path) -> list[str]:
-    """The existing regions come first, so that they keep their ports."""
+    """Return the regions to start. Existing regions come first, so that they keep their ports."""
     known = list(root.regions())
     names = known if requested is None else region_names(requested)
     if root.exists:
@@ -135,7 +135,7 @@ def _in_region(name: str, settings: ClusterSettings, config: Path) -> ClusterSet
 def record_plan(
     root: ClusterFolder, plan: StartPlan, options: StartOptions, claims: PortClaims
 ) -> dict[str, ClusterSettings]:
-    """Choose the ports and write the settings that the processes read. Hold the lock. Raises CommandError."""
+    """Choose the ports and write the resolved settings. The caller must hold the lock. Raises CommandError."""
     wanted = {name: with_faults(one) if options.fault_injection else one for name, one in plan.wanted.items()}
     http_port = _first_http_port(root, wanted, options.http_port, claims)
     if SINGLE in wanted:
@@ -161,7 +161,7 @@ def _first_http_port(
     if requested != FREE_PORT:
         return requested
     if any(running_in(root.region(name), one) for name, one in wanted.items()):
-        # Clients know the ports that it has.
+        # Keep the current ports, because clients are using them.
         return None
     routers = [router for one in wanted.values() for router in one.routers]
     taken = ports_of(root.region(name).settings() for name in wanted if root.region(name).exists)
@@ -179,7 +179,7 @@ def resolve_regions(
     """The settings of connected regions, with ports that do not overlap. Raises CommandError."""
     before = {name: root.region(name).settings() for name in wanted if root.region(name).exists}
     running = [name for name, one in before.items() if running_in(root.region(name), one)]
-    # These follow the first region's, and may pass from one region to another.
+    # HTTP ports are numbered consecutively from the first region's, so a port may move to another region.
     http_ports = {router.http_port for name in before for router in root.region(name).founding_settings().routers}
     # All regions, including new ones, share one access file and one authority.
     security = next((last_security(root.region(name)) for name in before), None)

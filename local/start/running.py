@@ -85,7 +85,7 @@ def running(
             undo.pop_all()
         if not options.detach:
             for cluster in clusters.values():
-                # Nobody needs a temporary cluster's data, so there is nothing to drain.
+                # A temporary cluster's data is discarded, so there is nothing to drain.
                 stack.callback(cluster.kill_all if is_temporary else cluster.stop_all)
         yield Running(root, clusters, stops, forks)
 

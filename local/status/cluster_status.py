@@ -1,7 +1,7 @@
-"""The state of a cluster as values and JSON, from what its processes answered.
+"""Builds the status of a cluster, as values and JSON, from the responses of its processes.
 
-Called by `trizone status` and at the end of `trizone up`. Pure. Invariant: nothing is invented: what no process said is
-shown as unknown, and a leader is only who says so itself, in the highest term.
+Invariant: anything that no process reported is shown as unknown. A node counts as leader only if it reports that role
+itself, in the highest term.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ from wire.channels import TIMED_OUT
 
 @dataclass(frozen=True, slots=True)
 class ReplicaRow:
-    """One replica. Indexes are of the partition's log; None: its node did not answer."""
+    """One replica of a partition. The log indexes are None if its node did not respond."""
 
     node: str
-    # leader, follower, candidate, installing, rebuilding, learner; deposed: it has a successor and does not know it
-    # yet; leaving: the group does not count it; down
+    # leader, follower, candidate, installing, rebuilding, learner, down, deposed (a leader that has not noticed its
+    # successor) or leaving (no longer a member of the group).
     role: str
     commit_index: int | None
     applied_index: int | None
     last_index: int | None
-    lag: int | None  # entries the leader has and this replica has not applied; None: not known
-    # Records of streams that it keeps, and its share of streams.node_bytes_max.
+    lag: int | None  # the leader's entries that this replica has not applied, or None if unknown
+    # The size of the replica's stream records, and its share of `streams.node_bytes_max`.
     history_bytes: int | None = None
     history_bytes_max: int | None = None
 
@@ -50,12 +50,12 @@ class PartitionRow:
     leader: str
     term: int
     replicas: tuple[ReplicaRow, ...]
-    # Changes that its global indexes lack, and the age of the oldest; None: no leader said so.
+    # The number of changes that have not reached the global indexes, and the oldest one's age. None without a leader.
     index_backlog_records: int | None = None
     index_lag_ms: int | None = None
-    # Where its replicas are being moved; empty: nowhere.
+    # The target of the move in progress, if any.
     target_replicas: tuple[str, ...] = ()
-    # Since when writes may be missing for good, in milliseconds since the Unix epoch: no disk had them. 0: none are.
+    # The Unix time from which writes may be permanently lost because no disk had them, or 0 if none were lost.
     missing_since_ms: int = 0
 
 
@@ -71,15 +71,15 @@ class NodeRow:
     peers: tuple[str, ...]
     routers: int
     uptime_s: float
-    # Can it be told to break things, and what it was told (node.faults)?
+    # Whether the node accepts fault injection (node.faults), and its active faults.
     fault_injection: bool = False
     faults: tuple[str, ...] = ()
-    # Why its store was set aside when it started; empty: it was whole.
+    # Why the node set its store aside at startup. Empty if the store was intact.
     damage: str = ""
     compiled: bool = False
     # active, joining, draining, drained, leaving or lost; empty if no node reported a layout.
     state: str = ""
-    # It is lost, drained or leaving and holds no replicas, so the cluster is whole without it.
+    # Whether the node is lost, drained or leaving and holds no replicas, so that the cluster is healthy without it.
     retired: bool = False
 
 
@@ -88,14 +88,14 @@ class RouterRow:
     id: str
     az: str
     endpoint: str
-    # For the SDK; empty without that door.
+    # The address for the SDK. Empty if the router serves no gRPC.
     grpc_address: str
-    # It serves eventual reads at least.
+    # Whether the router serves at least eventually consistent reads.
     ready: bool
-    # Why not everything; empty: everything.
+    # Why the router cannot serve all requests. Empty if it can.
     reason: str
     pid: int | None
-    # Can every partition be written through it?
+    # Whether clients can write to every partition through this router.
     takes_writes: bool = False
     compiled: bool = False
 
@@ -107,7 +107,7 @@ class CacheNodeRow:
     endpoint: str
     up: bool
     caching: bool
-    # Why it is not caching.
+    # Why the node is not caching. Empty if it is.
     reason: str
     pid: int | None
     # leader or replica; empty if it is not caching.
@@ -123,7 +123,7 @@ class ClusterStatus:
     nodes: tuple[NodeRow, ...]
     routers: tuple[RouterRow, ...]
     partitions: tuple[PartitionRow, ...]
-    # The AZ in which leaders are preferred; empty: they are spread.
+    # The AZ in which leaders are preferred. Empty if they are spread over all nodes.
     leaders_az: str = ""
     moves: tuple[node_progress.Move, ...] = ()
     # The number of moves that have not started yet.
@@ -132,12 +132,12 @@ class ClusterStatus:
     cache_nodes: tuple[CacheNodeRow, ...] = ()
     # The data partitions in the order of the ring. Empty if no node reported a layout.
     ranges: tuple[PartitionRange, ...] = ()
-    # The newest that a node reported. It is not part of the JSON.
+    # The newest layout that a node reported. It is not part of the JSON.
     layout: catalog_pb2.Catalog | None = None
 
     @property
     def health(self) -> ClusterHealth:
-        """What is counted of it, as the console does."""
+        """The counts of nodes, routers and leaders, in the form that the console also uses."""
         return ClusterHealth(
             nodes=sum(node.up or not node.retired for node in self.nodes),
             nodes_up=sum(node.up for node in self.nodes),
@@ -148,22 +148,21 @@ class ClusterStatus:
 
     @property
     def with_leader(self) -> int:
-        """How many data partitions have a leader."""
+        """The number of data partitions that have a leader."""
         return self.health.with_leader
 
     @property
     def catalog_leader(self) -> str:
-        """Who leads the catalog group; empty: nobody."""
         return self.health.catalog_leader
 
     @property
     def is_led(self) -> bool:
-        """Does every partition, the catalog included, have a leader? All that is known where no router was asked."""
+        """Whether every partition, including the catalog group, has a leader. This needs no router responses."""
         return self.health.is_led
 
     @property
     def healthy(self) -> bool:
-        """Can clients write to every partition?"""
+        """Whether clients can write to every partition."""
         return self.health.takes_writes
 
     @property
@@ -183,7 +182,6 @@ class ClusterStatus:
         )
 
     def to_json(self) -> dict[str, Any]:
-        """The whole status as JSON values."""
         values = asdict(replace(self, layout=None))
         del values["layout"]
         if not self.cache_nodes:
@@ -199,7 +197,7 @@ def collect(
     pids: Mapping[str, int],
     cache_nodes: Sequence[CacheNodeResponse] = (),
 ) -> ClusterStatus:
-    """The status of the cluster from its processes' answers; `pids` are those of live processes by name."""
+    """Build the cluster's status from the responses of its processes. `pids` maps running processes to their pids."""
     statuses = [response.status for response in nodes if response.status is not None]
     layout = node_progress.newest_layout(statuses)
     by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {}
@@ -249,7 +247,7 @@ def collect(
 
 
 def _not_running(reason: str) -> str:
-    """The reason for a silent process without a known pid. One that times out may have been started in another way."""
+    """Mark an unresponsive process without a pid file as not running, unless it timed out and so may be alive."""
     return reason if reason == TIMED_OUT else f"not running ({reason})"
 
 
@@ -297,10 +295,10 @@ def _replica_row(
 ) -> ReplicaRow:
     if replica is None:
         return ReplicaRow(node, "down", None, None, None, None)
-    # The answers are taken one after the other: a replica may be seen later than its leader, and ahead of it.
+    # The statuses are not taken at the same instant, so a replica can appear to be ahead of its leader.
     lag = max(0, last_index - replica.applied_index) if last_index is not None else None
     if not is_member:
-        # Its group goes on without it: what it lacks is of no interest, and it is about to be deleted.
+        # The replica has left the group and is about to be deleted, so its lag is irrelevant.
         return ReplicaRow(node, "leaving", replica.commit_index, replica.applied_index, replica.last_index, None)
     role = role_of(replica, is_leader=is_leader)
     indexes = (replica.commit_index, replica.applied_index, replica.last_index)

@@ -41,7 +41,7 @@ class EncryptedTable:
 class NodeKey:
     id: str
     up: bool
-    # The version of the root key that protects its store. Empty if it is down or has encrypted nothing.
+    # The version of the root key that protects the node's store. Empty if the node is down or has encrypted nothing.
     root_key_id: str
     is_rewriting: bool
     problem: str
@@ -53,7 +53,7 @@ class EncryptionStatus:
 
     # Empty if the cluster has never encrypted anything.
     root_key_id: str
-    # By router.
+    # The path of each router's root key file.
     root_key_files: dict[str, str]
     encrypts_all: bool
     kms: str
@@ -71,7 +71,7 @@ class EncryptionStatus:
 
 
 def may_encrypt(settings: ClusterSettings, nodes: Sequence[NodeResponse]) -> bool:
-    """Whether it is worth asking the routers."""
+    """Whether encryption may be in use, so that the routers have to be queried about it."""
     in_use = any(node.status is not None and node.status.HasField("encryption") for node in nodes)
     return in_use or settings.security.encryption == "all"
 
@@ -79,7 +79,7 @@ def may_encrypt(settings: ClusterSettings, nodes: Sequence[NodeResponse]) -> boo
 def query_encryption(
     settings: ClusterSettings, cluster_id: str, nodes: Sequence[NodeResponse], routers: Sequence[RouterResponse]
 ) -> EncryptionStatus:
-    """Ask every router that accepts writes, because each has its own root key file. Raises Unanswered if none does."""
+    """Query every router that accepts writes, because each has its own root key file. Raises NoResponse if all fail."""
 
     def query(router: RouterSettings) -> Json | str:
         try:
@@ -104,9 +104,7 @@ def query_encryption(
 
 
 def encryption_status(report: Json, routers: Mapping[str, Json], nodes: Sequence[NodeResponse]) -> EncryptionStatus:
-    """`report` is that of topology.status.table_status, and `routers` has the responses of /api/encryption by
-    router.
-    """
+    """Combine an encryption report (topology.status.table_status) with the routers' /api/encryption responses."""
     tables = tuple(
         EncryptedTable(
             *(row["Region"], row["TableName"], row["State"], row["TableStatus"]),
@@ -132,7 +130,7 @@ def _node_key(node: NodeResponse) -> NodeKey:
 
 
 def _delays(tables: Sequence[EncryptedTable], down: Sequence[str]) -> Iterator[Problem]:
-    """Every node must remove a table's plaintext from its files. A table that is created encrypted has none."""
+    """Report the down nodes that delay an encryption, because every node must purge the table's plaintext."""
     waiting = [one.name for one in tables if one.state == "encrypting" and one.table_status != "CREATING"]
     for node in down if waiting else ():
         yield Problem(
@@ -167,7 +165,7 @@ def key_line(status: EncryptionStatus) -> str:
 
 
 def summary_lines(status: EncryptionStatus, list_command: str) -> list[str]:
-    """For `trizone status`. `list_command` shows all tables."""
+    """Return the encryption lines of `trizone status`. `list_command` is the command that lists all tables."""
     lines = table_lines(status)
     if len(lines) > _TABLE_LINES_MAX:
         lines[_TABLE_LINES_MAX:] = [f"for the other encrypted tables, run `{list_command}`"]

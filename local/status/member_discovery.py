@@ -1,7 +1,6 @@
-"""Asks a cluster's nodes who its members are now, and keeps the data directory's record up to date.
+"""Discovers a cluster's current members from its nodes, and keeps the data directory's record up to date.
 
-Used by every command that talks to nodes. Invariant: it works from a read-only directory too, because what it learns is
-also kept in memory.
+This also works in a read-only directory, because the discovered members are kept in memory too.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from wire import catalog_pb2, data_pb2
 from wire.channels import TIMED_OUT
 from wire.http2.client import TLS_ERROR
 
-# For the second attempt of a command that cannot continue without a response.
+# The timeout of the second attempt, for a command that cannot continue without a response.
 BUSY_TIMEOUT_S = 5.0
 
 
@@ -56,7 +55,7 @@ class Survey:
 
     @property
     def written_off(self) -> set[str]:
-        """The silent nodes that the cluster does not wait for, because they are lost or have been drained."""
+        """The unresponsive nodes that the cluster does not wait for, because they are lost or have been drained."""
         lost = {node.id for node in self.layout.nodes if node.lost}
         return (lost | retired_nodes(self.layout)) - self.statuses.keys()
 
@@ -72,7 +71,7 @@ class Surveyor:
         settings = None if self._own and not folder.exists else folder.founding_settings()
         self._founders = settings.nodes if settings else ()
         directory = settings.security.certificates if settings and not self._own else remembered_directory(folder.path)
-        # What commands present to the nodes; None without TLS.
+        # The certificate that commands present to the nodes. None without TLS.
         self.certificates = command_certificates(directory)
         self._cluster_id = self._own.cluster_id if self._own else folder.cluster_id()
         self._members = Members()
@@ -80,7 +79,7 @@ class Surveyor:
             self._members = Members(remote_nodes=(RemoteNode(id=own.id, az=own.az, host=own.host, port=own.port),))
 
     def poll(self, timeout_s: float = 0.0) -> Survey:
-        """Ask all known nodes, and then those that only they knew of. `timeout_s` replaces the usual timeouts."""
+        """Query all known nodes, and then any others that they report. `timeout_s` overrides the default timeouts."""
         if self._own is None:
             self._members = self.folder.members().with_layout(self._layout, self._founders)
         with NodeProbe(self._members.nodes(self._founders), self._cluster_id, self.certificates, timeout_s) as probe:
@@ -93,7 +92,7 @@ class Surveyor:
         return Survey(self._layout, nodes, tuple(responses[node.id] for node in nodes))
 
     def poll_running(self, timeout_s: float = BUSY_TIMEOUT_S) -> Survey:
-        """Like `poll`, but waits longer for a busy leader of the catalog. Raises CommandError if no node responds."""
+        """Like `poll`, but waits longer for a busy catalog leader. Raises CommandError if no node responds."""
         survey = self.poll()
         if survey.has_timeouts and not survey.has_catalog_leader:
             survey = self.poll(timeout_s)
@@ -112,7 +111,7 @@ class Surveyor:
         return survey
 
     def operator(self) -> Operator:
-        """An operator for the current nodes, except for those that the cluster has written off."""
+        """Return an Operator for the current nodes, except unresponsive ones that are lost or drained."""
         survey = self.poll()
         gone = survey.written_off
         nodes = [node for node in survey.nodes if node.id not in gone]
@@ -120,7 +119,7 @@ class Surveyor:
 
 
 def current_settings(folder: ClusterFolder) -> ClusterSettings:
-    """`folder.settings()` with the nodes that the cluster has now, as far as any node responds."""
+    """Return `folder.settings()` with the cluster's current nodes, if any node responds to report them."""
     return folder.settings().model_copy(update={"nodes": Surveyor(folder).poll().nodes})
 
 

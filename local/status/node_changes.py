@@ -1,4 +1,4 @@
-"""How far a join, drain or removal has come, and what keeps it from continuing. Pure.
+"""Computes the progress of a node's join, drain or removal, and what blocks it.
 
 Used by `trizone node` while it waits. Invariant: progress is derived from the cluster's layout alone, so waiting can
 stop and resume at any time.
@@ -24,7 +24,7 @@ class Progress:
     is_complete: bool
     running: list[Move]
     planned: list[Move]
-    # The partitions that have their replica on a joining node, or no longer on a departing one.
+    # The number of replicas that have already moved to the joining node, or off the departing one.
     done: int
     # Why nothing can move at the moment. Empty if something can.
     obstacle: str
@@ -50,7 +50,7 @@ def is_settled(layout: pb.Catalog) -> bool:
 
 
 def progress(survey: Survey, node_id: str, goal: Goal, before: set[int]) -> Progress:
-    """`before` is the result of `replicas_on` when the waiting began."""
+    """Return a node's progress towards `goal`. `before` is the result of `replicas_on` when the wait began."""
     layout = survey.layout
     node = nodes.find(layout, node_id)
     started = moves_in_progress(layout, survey.statuses.values())
@@ -72,7 +72,7 @@ def progress(survey: Survey, node_id: str, goal: Goal, before: set[int]) -> Prog
 
 
 def cluster_obstacle(survey: Survey) -> str:
-    """Why the catalog cannot change."""
+    """Return the reason why the catalog cannot be changed, or "" if it can."""
     if not survey.statuses:
         return "no node is responding"
     return "" if survey.has_catalog_leader else "the catalog has no leader"
@@ -94,7 +94,7 @@ def _node_obstacle(survey: Survey, node_id: str, goal: Goal) -> str:
 
 
 def move_obstacle(survey: Survey, moves: list[Move]) -> str:
-    """Why none of the moves can continue."""
+    """Return the reason why none of the moves can continue, or "" if one can."""
     statuses, leaders = survey.statuses, survey.leaders
     able = leaders.keys() - {move.partition for move in moves if move.phase == STALLED}
     if not moves or any(move.destination in statuses and move.partition in able for move in moves):

@@ -1,7 +1,4 @@
-"""The status of a cluster as tables and lines of text.
-
-Called by `trizone status` and at the end of `trizone up`. Pure.
-"""
+"""Formats the status of a cluster as tables and lines of text, for `trizone status` and `trizone up`."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ HISTORY_WARNING_PERCENT = 80
 
 
 def process_table(status: ClusterStatus) -> FittedTable:
-    """Nodes, routers and cache nodes, one a line."""
+    """Return a table with one row for each node, router and cache node."""
     table = FittedTable(
         *("process", "AZ", "address", "pid", "state", "leads", "peers"),
         title=f"cluster {escape(status.cluster)}",
@@ -47,7 +44,7 @@ def process_table(status: ClusterStatus) -> FittedTable:
 
 
 def unresponsive_state(reason: str) -> str:
-    """The state of a process that gave no response for this reason."""
+    """Return `not responding` for a process that timed out, and `down` for any other failure."""
     return "not responding" if reason == TIMED_OUT else "down"
 
 
@@ -67,7 +64,7 @@ def _node_state(node: NodeRow) -> str:
 
 
 def _state(router: RouterRow) -> str:
-    """What is wrong with a router, to be read after its name."""
+    """Describe a router's problem in words that follow its name."""
     return (
         router.reason
         if router.ready or router.reason in OWN_REASONS
@@ -76,7 +73,7 @@ def _state(router: RouterRow) -> str:
 
 
 def partition_table(status: ClusterStatus) -> FittedTable:
-    """Every partition with its leader and, a line each, its replicas."""
+    """Return a table of the partitions and their leaders, with one row for each replica."""
     numbers = ("term", "commit", "applied", "last", "lag")
     table = FittedTable(
         *("partition", "from hash", "leader", "term", "replica", "role", "commit", "applied", "last", "lag"),
@@ -87,7 +84,7 @@ def partition_table(status: ClusterStatus) -> FittedTable:
     for partition in status.partitions:
         name = str(partition.id) if partition.id else "0 catalog"
         leader = partition.leader or "[red]none[/]"
-        # Eight hex digits tell slices apart; --json has all thirty-two.
+        # Eight hex digits are enough to distinguish the ranges. --json shows all 32.
         head = (name, partition.first_hash[:8], leader, str(partition.term))
         for number, replica in enumerate(partition.replicas):
             table.add_row(
@@ -133,7 +130,7 @@ def split_lines(status: ClusterStatus) -> list[str]:
 
 
 def index_lag_table(status: ClusterStatus) -> FittedTable:
-    """How far the global indexes are behind the items of each data partition."""
+    """Return a table that shows how far the global indexes lag behind each data partition."""
     table = FittedTable(
         *("partition", "leader", "records", "oldest (ms)"),
         title="pending global index changes",
@@ -148,18 +145,18 @@ def index_lag_table(status: ClusterStatus) -> FittedTable:
 
 
 def leader_lines(status: ClusterStatus) -> list[str]:
-    """Why one AZ leads everything, where that is wanted."""
+    """Return a line that explains why all leaders are in one AZ, if that is configured."""
     return [f"leaders are preferred in {status.leaders_az} (partitions.leaders: one_az)"] if status.leaders_az else []
 
 
 def cache_lines(status: ClusterStatus) -> list[str]:
-    """How many cache nodes are caching. Nothing, in a cluster without DAX."""
+    """Return a line with the number of cache nodes that are caching, or no line without DAX."""
     caching = sum(node.caching for node in status.cache_nodes)
     return [f"DAX: {caching} of {len(status.cache_nodes)} cache nodes caching"] if status.cache_nodes else []
 
 
 def execution_mode_lines(status: ClusterStatus) -> list[str]:
-    """Which processes run compiled modules, and which their sources."""
+    """Return lines that list which processes run compiled and which run interpreted."""
     answering = [(node.id, node.compiled) for node in status.nodes if node.up]
     answering += [(router.id, router.compiled) for router in status.routers if router.ready]
     by_form: dict[str, list[str]] = {}
@@ -169,7 +166,7 @@ def execution_mode_lines(status: ClusterStatus) -> list[str]:
 
 
 def damage_lines(status: ClusterStatus) -> list[str]:
-    """A line for every node whose store was found damaged when it started."""
+    """Return a line for each node whose store was found damaged at startup."""
     return [
         f"store of {node.id} was damaged and rebuilt from its peers: {node.damage}"
         for node in status.nodes
@@ -178,7 +175,7 @@ def damage_lines(status: ClusterStatus) -> list[str]:
 
 
 def loss_lines(status: ClusterStatus) -> list[str]:
-    """A line for every partition whose replicas all forgot what they had acknowledged."""
+    """Return a line for each partition whose replicas may all have lost acknowledged writes."""
     return [
         f"partition {partition.id}: writes since {_utc_text(partition.missing_since_ms)} may be missing"
         " because no replica has them on disk"
@@ -197,7 +194,7 @@ def move_lines(status: ClusterStatus) -> list[str]:
         f"partition {move.partition} is being moved to {move.destination} from {move.source}: {move.progress}"
         for move in status.moves
     ]
-    # Older programs report no layout, only the target.
+    # Older versions report no layout, only the target.
     lines += [
         f"partition {partition.id} is being moved to {', '.join(partition.target_replicas)}"
         for partition in status.partitions
@@ -207,7 +204,7 @@ def move_lines(status: ClusterStatus) -> list[str]:
 
 
 def advice_lines(status: ClusterStatus, replace_after_ms: int, option: str) -> list[str]:
-    """What will happen to nodes that are down or do not serve. `option` tells a command where the cluster is."""
+    """Return advice on nodes that are down or not serving. `option` is the `--data` option for suggested commands."""
     if status.layout is None:
         return []
     responding = {node.id for node in status.nodes if node.up}
@@ -215,7 +212,7 @@ def advice_lines(status: ClusterStatus, replace_after_ms: int, option: str) -> l
 
 
 def fault_lines(status: ClusterStatus) -> list[str]:
-    """A warning where fault injection is on, and a line for every fault in force."""
+    """Return a warning if fault injection is enabled, and a line for each active fault."""
     able = [node.id for node in status.nodes if node.fault_injection]
     if not able:
         return []
@@ -224,7 +221,7 @@ def fault_lines(status: ClusterStatus) -> list[str]:
 
 
 def history_lines(status: ClusterStatus, when_full: str) -> list[str]:
-    """A warning for every partition of which a replica is near its limit of stream records, or at it."""
+    """Return a warning for each partition with a replica at or near its size limit for stream records."""
     effect = (
         "writes to tables with a stream are rejected" if when_full == "throttle" else "the oldest are deleted early"
     )
@@ -237,7 +234,7 @@ def history_lines(status: ClusterStatus, when_full: str) -> list[str]:
         }
         near = [node for node, percent in percents.items() if percent >= HISTORY_WARNING_PERCENT]
         head = f"warning: stream records of partition {partition.id}"
-        # Shares may differ from node to node, and only the leader's has an effect.
+        # The limit can differ between nodes, and only the leader's is enforced.
         if percents.get(partition.leader, 0) >= 100:
             lines.append(f"{head} have reached their limit; {effect}")
         elif near:
@@ -248,7 +245,7 @@ def history_lines(status: ClusterStatus, when_full: str) -> list[str]:
 
 
 def next_lines(status: ClusterStatus, local: Collection[str], option: str, up_option: str) -> list[str]:
-    """The commands that start the `local` processes that are down. The options tell them where the cluster is."""
+    """Suggest commands that start the `local` processes that are down. The options select the cluster."""
     silent: list[NodeRow | RouterRow | CacheNodeRow] = [node for node in status.nodes if not node.up]
     silent += [router for router in status.routers if not router.ready and router.reason not in OWN_REASONS]
     silent += [node for node in status.cache_nodes if not node.up]
@@ -261,7 +258,7 @@ def next_lines(status: ClusterStatus, local: Collection[str], option: str, up_op
 
 
 def write_problem_lines(status: ClusterStatus) -> list[str]:
-    """Why clients cannot write; nothing where they can."""
+    """Return the reason why clients cannot write, or no lines if they can."""
     if status.healthy:
         return []
     leaderless = [partition.id for partition in status.partitions if not partition.leader]
@@ -273,7 +270,6 @@ def write_problem_lines(status: ClusterStatus) -> list[str]:
 
 
 def summary(status: ClusterStatus) -> str:
-    """One line: is the cluster whole?"""
     return status.health.summary
 
 

@@ -18,7 +18,7 @@ from local.forking.client import ForkedProcess
 from runtime.clock import SystemClock
 from runtime.open_files import allow_open_files
 
-# A process gets its own drain time and this to end; then SIGKILL.
+# A process gets its drain time plus this margin to exit, and is then killed with SIGKILL.
 STOP_MARGIN_S = 2.0
 KILL_TIMEOUT_S = 10.0
 _OPEN_FILES_WANTED = 1024
@@ -35,12 +35,12 @@ def allow_many_children() -> None:
 
 
 class Children:
-    """The processes in one table of pid files, whichever command started them."""
+    """The processes in a data directory's pid files, including those that other commands started."""
 
     def __init__(
         self, table: ProcessTable, stops: StopRequests, drain_ms: int, report: Callable[[str, str], None]
     ) -> None:
-        """`report` takes the name of a process and what happened to it."""
+        """`report` is called with the name of a process and a description of how it ended."""
         self._table = table
         self._stops = stops
         self._timeout_s = drain_ms / 1000 + STOP_MARGIN_S
@@ -50,7 +50,7 @@ class Children:
         self._clock = SystemClock()
 
     def add(self, name: str, child: Child) -> None:
-        """Remember a process that this one has started."""
+        """Register a child of this process, so that it can be reaped."""
         self._own[child.pid] = child
         self._names[child.pid] = name
 
@@ -68,12 +68,12 @@ class Children:
             return None
 
     def exit_status(self, record: ProcessRecord) -> str:
-        """The same in words."""
+        """Describe in words how a process has exited."""
         return exit_text(self.exit_code(record))
 
     def stop(self, records: Sequence[ProcessRecord]) -> None:
-        """SIGTERM, time to drain, then SIGKILL; a further Ctrl-C ends the waiting."""
-        # Of the signals so far one is why we are here.
+        """Send SIGTERM, allow time to drain, and then send SIGKILL. Another stop signal cuts the wait short."""
+        # Discard the signal that caused this stop, so that only a new one ends the wait.
         self._stops.take()
         left = [record for record in records if send(record, signal.SIGTERM) or self._forget(record)]
         deadline = self._clock.monotonic() + self._timeout_s
@@ -102,8 +102,8 @@ class Children:
                 raise CommandError(f"still running after SIGKILL: {names}", hint="check for an unresponsive disk")
 
     def _forget(self, record: ProcessRecord) -> bool:
-        """Remove its pid file and reap it if it is our child. False, for use in a condition."""
-        # A pid file that stays names a process that has ended: nobody takes it for a live one.
+        """Remove the process's pid file, and reap it if it is a child. Always returns False, for use in a condition."""
+        # A leftover pid file is harmless, because readers check that its process is still alive.
         with contextlib.suppress(OSError):
             self._table.remove(record)
         self._names.pop(record.pid, None)

@@ -1,7 +1,4 @@
-"""How `trizone up` waits for the leaders of a cluster.
-
-Called by local.supervision.supervisor, which passes in how to ask the nodes and how to pause.
-"""
+"""Waits for the leaders of a cluster during `trizone up`. The supervisor supplies the poll and pause functions."""
 
 from __future__ import annotations
 
@@ -13,7 +10,7 @@ from runtime.clock import Clock
 HAND_OVER_TIMEOUT_S = 5.0
 
 Poll = Callable[[], ClusterStatus]
-# Takes what is still missing. It raises when the wait must end.
+# Waits between polls, given a description of what is still missing. It raises an exception to abort the wait.
 Pause = Callable[[str], None]
 
 

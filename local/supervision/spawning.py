@@ -13,13 +13,11 @@ from local.supervision.children import Child
 
 @dataclass(frozen=True, slots=True)
 class Launcher:
-    """Used by the supervisor."""
-
     forks: ForkServer | None
     die_with_parent: bool
 
     def prepare(self, role: str) -> None:
-        """Make a later start of this role (if any) quicker."""
+        """Have the fork server import a role's code, so that a later start is faster. An empty role is ignored."""
         if self.forks is not None and role:
             self.forks.preload(role)
 

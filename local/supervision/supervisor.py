@@ -1,8 +1,8 @@
-"""Brings a cluster up step by step, looks after it in the foreground, and takes it down in order.
+"""Starts a cluster step by step, monitors it in the foreground, and stops it in order.
 
-Called by commands. Invariants: a step is reported when it is true, not when it was tried; when `up` fails, everything
-it started is stopped again; when the foreground ends, nothing is left behind; a process that dies is reported, not
-restarted, because people kill nodes on purpose.
+Invariants: a step is reported only once it has succeeded. If `up` fails, it stops everything that it started. A
+foreground cluster leaves no process behind. A process that dies is reported but not restarted, because users kill nodes
+on purpose.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from topology.settings.cluster import ClusterSettings, NodeSettings
 
 START_TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.04
-# How often the foreground looks for processes that others started (`trizone start`). Ends wake it at once.
+# How often a foreground supervisor checks for processes from `trizone start`. Exits are noticed immediately.
 WATCH_INTERVAL_S = 1.0
 LOG_LINES_SHOWN = 12
 
@@ -47,7 +47,7 @@ Echo = Callable[[str], None]
 
 
 class Supervisor:
-    """All processes of one data folder."""
+    """Manages all processes of one data directory."""
 
     def __init__(
         self,
@@ -112,7 +112,7 @@ class Supervisor:
             self._start_missing(self.cache_node_names, started)
             self._await_cache_nodes(started, self._clock.monotonic() + timeout_s, self.cache_node_names)
         except BaseException as reason:
-            # Whatever it was, also a bug of ours: a cluster that is half up must not stay behind unseen.
+            # Clean up after any exception, including a bug, so that no half-started cluster is left running.
             if started:
                 self._echo(
                     "interrupted: stopping" if isinstance(reason, InterruptedByUser) else "startup failed: stopping"
@@ -125,7 +125,9 @@ class Supervisor:
         return {node.id for node in local if not is_empty(self._folder.path / node.data_folder)}
 
     def _required_nodes(self, intact: Collection[str]) -> list[str]:
-        """The founders that have data, or all in a new cluster. One without data must be able to ask the others."""
+        """Return the founding nodes that have data, or all in a new cluster. An empty node needs the others up
+        first.
+        """
         founders = [name for name in self.node_names if not self._members.added_node(name)]
         return [name for name in founders if name in intact or not intact]
 
@@ -142,21 +144,18 @@ class Supervisor:
                 self._echo(f"to give up on it, run `{TRIZONE} node remove {name}{self._folder.option}`")
 
     def start_one(self, name: str, *options: str, timeout_s: float = START_TIMEOUT_S) -> bool:
-        """Start the process called `name` and wait until it answers; False when it runs already.
-
-        `options` are for the process itself.
-        """
+        """Start a process with the extra `options` and wait until it responds. Returns False if it already runs."""
         self._reload()
         self.require_member(name)
         was_started = self.start_some([name], timeout_s, *options) > 0
-        # It may have learned only now that it was removed.
+        # The node may have just found out that it was removed from the cluster.
         self.require_member(name)
         return was_started
 
     def start_some(self, names: Sequence[str], timeout_s: float = START_TIMEOUT_S, *options: str) -> int:
-        """Start those of `names` that do not run, all at once, and wait until they answer; how many these were.
+        """Start the named processes that are not running, wait until they respond, and return their number.
 
-        Raises CommandError or InterruptedByUser; what this call started is stopped again in both cases.
+        Raises CommandError or InterruptedByUser, after stopping the processes that this call started.
         """
         self._reload()
         started: list[ProcessRecord] = []
@@ -199,10 +198,10 @@ class Supervisor:
         if added := self._members.added_node(name):
             options = (*self._options_of(added), *options)
         elif role != "node" and self._members.removed_nodes:
-            # It may have been down while all the nodes that it knew were replaced.
+            # All the nodes that this process knew may have been replaced while it was down.
             options = (*(f"--join={node.address}" for node in self._settings.nodes), *options)
         config = self._folder.settings_for_routers() if role != "node" else self._folder.settings_path
-        # It is held until its pid file exists, so that `down` finds it even if this command is killed.
+        # The process is held until its pid file exists, so that `down` finds it even if this command is killed.
         command, log = member_command(role, config, name, *options), self._folder.log_path(name)
         environment = {ROOT_KEY_VARIABLE: str(key_path(self._folder, self._settings))}
         child = self._launcher.start_held(role, command, log, environment, pass_fds)
@@ -210,7 +209,7 @@ class Supervisor:
         record = identify(name, child.pid)
         if record is None:
             raise self._ended_early(ProcessRecord(name, child.pid, 0.0))
-        # Before its pid file: should the disk be full, it is stopped again like the others.
+        # Record it before writing the pid file, so that it is stopped with the others if the disk is full.
         started.append(record)
         self._table.add(record)
         self._launcher.release(child)
@@ -222,15 +221,15 @@ class Supervisor:
         options += [f"--listen-host={node.bind_host}", f"--port={node.port}", f"--metrics-port={node.metrics_port}"]
         if self._folder.node_stage(node.id) == "joining":
             survey = Surveyor(self._folder).poll()
-            # It tries them in this order.
+            # The node tries the seeds in order, so list the responsive ones first.
             seeds = sorted(survey.nodes, key=lambda seed: seed.id not in survey.statuses)
             options += [f"--join={seed.address}" for seed in seeds if seed.id != node.id]
         return options
 
     def replace_router(self, name: str, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Start the router called `name` anew beside the old one, which goes when the new one is connected.
+        """Start a new process for a router, and stop the old one once the new one is connected to the nodes.
 
-        Raises CommandError when the new one does not come so far; the old one serves on then.
+        Raises CommandError if the new process does not get that far, in which case the old one keeps serving.
         """
         old = self._table.live([name])
         ready, child_end = os.pipe()
@@ -311,7 +310,7 @@ class Supervisor:
                 self._pause(started, deadline, ", ".join(f"cache node {name}: {why}" for name, why in problems.items()))
 
     def _pause(self, started: Sequence[ProcessRecord], deadline: float, missing: str) -> None:
-        """Until something may have changed. Raises when a process ended, the user stops it, or the time is over."""
+        """Wait for one poll interval. Raises if a started process exits, a stop signal arrives or time runs out."""
         members = [record for record in started if record.name not in self._members.removed_nodes]
         ended = wait_for_end(members, POLL_INTERVAL_S, self._stops.wake)
         if self._stops.take():
@@ -406,7 +405,7 @@ class Supervisor:
         return len(live)
 
     def stop_one(self, name: str, number: signal.Signals = signal.SIGTERM) -> bool:
-        """Stop the process called `name`, at once with SIGKILL; False when it is not running."""
+        """Stop a process gracefully, or immediately if `number` is SIGKILL. Returns False if it is not running."""
         self._reload()
         record = self._table.find(name)
         if record is None:
@@ -418,13 +417,13 @@ class Supervisor:
         return True
 
     def kill_some(self, names: Sequence[str]) -> int:
-        """SIGKILL those of `names` that run, at the same moment, and wait for their end; how many these were."""
+        """Kill the named processes simultaneously, wait until they exit, and return how many were running."""
         records = self._table.live(names)
         self._children.kill(records)
         return len(records)
 
     def kill_all(self) -> None:
-        """SIGKILL every process, and wait for their end."""
+        """Kill all processes with SIGKILL, and wait until they exit."""
         self._children.kill(self._table.all_live(), "stopped")
 
     def exit_code(self, record: ProcessRecord) -> int | None:
@@ -432,7 +431,7 @@ class Supervisor:
         return self._children.exit_code(record)
 
     def _stop_in_order(self, records: Sequence[ProcessRecord]) -> None:
-        # Nodes last: clients get their last responses from them, and the cache nodes' leader resigns through them.
+        # Stop nodes last, because in-flight requests need them, and the cache nodes' leader resigns through them.
         first = {*self.router_names, *self.cache_node_names}
         try:
             self._children.stop([record for record in records if record.name in first])
@@ -442,7 +441,7 @@ class Supervisor:
     # --- status
 
     def status(self) -> ClusterStatus:
-        """Ask every process now."""
+        """Query all processes and return the cluster's status."""
         pids = {record.name: record.pid for record in self._live()}
         cluster_id = self._folder.cluster_id()
         cache_nodes = query_cache_nodes(self._settings.dax.nodes, cluster_id, self._certificates)
@@ -458,7 +457,7 @@ class Supervisor:
         return self._table.live([*self._names, *self._members.removed_nodes])
 
     def running(self) -> frozenset[str]:
-        """Names of the processes that run now."""
+        """Return the names of the running processes."""
         return frozenset(record.name for record in self._live())
 
     def title(self, name: str) -> str:

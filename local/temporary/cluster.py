@@ -26,9 +26,10 @@ from local.temporary.settings import for_tests
 def temporary_cluster(
     options: StartOptions, echo: Echo, subcommand: str = "up --temporary", forks: ForkServer | None = None
 ) -> Iterator[Running]:
-    """Call it from the main thread; it starts fastest before any other exists. Raises what `running` raises.
+    """Run a temporary cluster during the block. Call it from the main thread. Raises the errors of `running`.
 
-    `subcommand` is what hints tell the user to run again. `forks` is passed to `running`.
+    Startup is fastest if no other thread exists yet. `subcommand` is the command that hints suggest running again, and
+    `forks` is passed to `running`.
     """
     directory = temporary.new_path()
     settings = read_settings(options.config or SHIPPED_CONFIG)

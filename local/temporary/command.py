@@ -52,7 +52,7 @@ def run_command(command: Sequence[str], environment: Mapping[str, str], director
     """Run the command, end whatever it leaves running, and return its exit status as a shell would report it."""
     shares_group = _has_terminal()
     (directory / "run").mkdir()
-    # If it is ignored, the kernel discards the exit status.
+    # If SIGCHLD is ignored, the kernel discards the exit status.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     with receiving(_FORWARDED | {signal.SIGCHLD}) as receive, contextlib.ExitStack() as stack:
         stack.callback(end_command, directory)

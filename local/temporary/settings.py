@@ -28,7 +28,7 @@ def for_tests(
     capacity = settings.capacity
     # Auto scaling waits one save interval after each period.
     has_timing = is_users_file and bool({"save_interval_ms", "scaling_period_s"} & capacity.model_fields_set)
-    # A router reports its own counts without having saved them.
+    # With a single router, saves can be rare, because it reports its own counts without having saved them.
     if len(settings.routers) == 1 and not (has_timing or adds_dax or settings.dax.nodes):
         capacity = capacity.model_copy(update={"save_interval_ms": LONE_ROUTER_SAVE_INTERVAL_MS})
     return settings.model_copy(
