@@ -41,7 +41,7 @@ _ACTIVE_POLL_S = 0.05
 
 
 def _call_method(build: Callable[P, Prepared[T]]) -> Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]]:
-    """A method that sends what `build` makes of its arguments."""
+    """Create a client method that builds a request with `build`, sends it and decodes the response."""
 
     @described_by(build)
     async def method(self: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -52,7 +52,7 @@ def _call_method(build: Callable[P, Prepared[T]]) -> Callable[Concatenate[AsyncC
 
 
 def _paged_method(build: Callable[P, PreparedRange]) -> Callable[Concatenate[AsyncClient, P], Items]:
-    """A method that reads pages of what `build` makes of its arguments."""
+    """Create a client method that builds a Query or Scan with `build` and iterates over its results."""
 
     @described_by(build)
     def method(self: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> Items:
@@ -147,7 +147,7 @@ class AsyncClient:
         if caller is None:
             raise RuntimeError("the client is not open; use it in an `async with` block")
         if kind is Kind.TRANSACTION and "ClientRequestToken" not in request:
-            # One for all tries of this call: whatever router they reach, it happens once.
+            # All attempts share one token, so the transaction is applied once, whichever routers they reach.
             request = request | {"ClientRequestToken": uuid.uuid4().hex}
         if self._hooks is not None:
             return await self._send_with_hooks(self._hooks, caller, operation, request, kind)
@@ -174,7 +174,7 @@ class AsyncClient:
         finally:
             hooks.ended(begun, now_s() - began_at_s, failed)
 
-    # --- typed --------------------------------------------------------------------------------------------------------
+    # --- typed operations ---------------------------------------------------------------------------------------------
 
     get_item = _call_method(requests.get_item)
     put_item = _call_method(requests.put_item)
@@ -205,7 +205,7 @@ class AsyncClient:
         try:
             return bool((await self.describe_table(table))["TableStatus"] == "ACTIVE")
         except ResourceNotFoundException:
-            return False  # this router has not heard of it yet
+            return False  # this router's catalog does not have the table yet
 
     def changes(
         self,

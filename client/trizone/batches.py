@@ -56,7 +56,7 @@ async def in_parallel(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
 
     async def worker() -> None:
         try:
-            # Making the next one may fail too: the others have to end before that is raised.
+            # Advancing the iterator can also raise, and that error too must wait until the other workers finish.
             while not errors and (begun := next(todo, None)) is not None:
                 number, one = begun
                 results[number] = await one

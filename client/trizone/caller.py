@@ -1,7 +1,7 @@
-"""One call from its beginning to its end: which router, how often, and what became of it.
+"""The retry loop of both clients. It selects a router for each attempt and determines the outcome of the call.
 
-Used by both clients. Invariants: a write that may have happened is sent again only with its request id, or its token,
-which makes it happen once; what is not known at the end is said, as OutcomeUnknown; retries stay within their budget.
+Invariants: a write that may have been applied is resent only with its original request id or token, so it is applied at
+most once. If the outcome is still unknown at the end, the call raises OutcomeUnknown. Retries stay within their budget.
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ from trizone.retries import Budget, SlowRead, backoff_s
 from trizone.stubs import api_pb2 as pb
 
 IN_FLIGHT_MAX = 2048
-# So many calls may fail at once, as when a router is lost, and all be tried again.
+# Large enough to retry every call in flight, because all of them fail together when a router is lost.
 RETRY_TOKENS_MAX = IN_FLIGHT_MAX
 REFUSALS = frozenset(
     ("ThrottlingException", "ProvisionedThroughputExceededException", "RequestLimitExceeded", "ServiceUnavailable")
 )
-# Refusals that the partition remembers: no earlier sending can take effect after them. Others may come from a router
-# that knows a newer table than the one before.
+# Rejections that the partition records, so that no earlier attempt can take effect afterwards. Other rejections do not
+# settle an earlier attempt: they may come from a router with a newer definition of the table.
 VERDICTS = frozenset(("ConditionalCheckFailedException", "ItemCollectionSizeLimitExceededException"))
-# A single write met an item that a transaction holds or another region writes, mostly for milliseconds.
+# The item is locked by a transaction or is being written by another region, usually for a few milliseconds.
 _CONFLICTS = frozenset(("TransactionConflictException", "ReplicatedWriteConflictException"))
-# In the message of the one ThrottlingException that is a partition's verdict: its stream records have no room.
+# Identifies the only ThrottlingException that is a partition's final result: there is no space for stream records.
 _HISTORY_FULL = "streams.node_bytes_max"
 _IN_PROGRESS = "TransactionInProgressException"
 _CANCELED = "TransactionCanceledException"
@@ -53,13 +53,13 @@ OnThrottled = Callable[[ThrottlingError], object]
 
 
 class Kind(Enum):
-    """What may be done when nobody knows what became of a call."""
+    """How a call may be retried when the outcome of an attempt is unknown."""
 
-    READ = auto()  # ask again
-    EVENTUAL_READ = auto()  # ask again, and another router when one is slow
-    WRITE = auto()  # send again with its request id
-    TRANSACTION = auto()  # send again with its token
-    OTHER = auto()  # nothing
+    READ = auto()  # retry
+    EVENTUAL_READ = auto()  # retry, and also send to a second router if the first is slow
+    WRITE = auto()  # retry with the same request id
+    TRANSACTION = auto()  # retry with the same token
+    OTHER = auto()  # do not retry
 
 
 _SINGLE_WRITES = frozenset(("PutItem", "UpdateItem", "DeleteItem"))
@@ -68,68 +68,70 @@ _READS = ("Get", "BatchGet", "Query", "Scan", "Describe", "List", "TransactGet")
 
 
 def kind_of(operation: str, request: dict[str, Any]) -> Kind:
-    """The kind of any operation by its name."""
+    """Classify an operation by its name and, for GetItem, by its consistency."""
     if operation in _SINGLE_WRITES:
         return Kind.WRITE
     if operation in _TRANSACTIONS:
         return Kind.TRANSACTION
-    # Not pages: they take their own time, and two routers would do the same work.
+    # Queries and scans are not hedged: their duration varies, and two routers would duplicate the work.
     if operation == "GetItem" and not request.get("ConsistentRead"):
         return Kind.EVENTUAL_READ
     return Kind.READ if operation.startswith(_READS) else Kind.OTHER
 
 
 class Session(Protocol):
-    """An open session with a router: trizone.connection."""
+    """An open session with a router. Implemented by trizone.connection."""
 
     @property
     def cluster_time(self) -> int:
-        """What writes are dated by."""
+        """The latest cluster time that the router reported. Writes use it as their timestamp."""
         ...
 
     @property
     def try_s(self) -> float:
-        """How long this router is given before another one is asked."""
+        """The timeout of one attempt on this router, in seconds."""
         ...
 
     def ask(
         self, operation: str, request: bytes, answered: Answered, until_s: float, write: pb.WriteIdentity | None = None
     ) -> None:
-        """Send a call; `answered` gets its answer, or NotAnswered."""
+        """Send a call. The future `answered` receives the response, or fails with NotAnswered."""
         ...
 
 
 class Sessions(Protocol):
-    """All of them: trizone.routers."""
+    """The sessions with all routers. Implemented by trizone.routers."""
 
     def choose(self, avoid: object = None) -> Session | None:
-        """The one to ask, `avoid` only when there is no other."""
+        """Return the session for the next attempt, if any is open. Returns `avoid` only if there is no other."""
         ...
 
     async def wait(self, until_s: float) -> Session:
-        """The first one there is. Raises NoRouter at `until_s` of the loop's time, or a refusal at once."""
+        """Wait for an open session.
+
+        Raises NoRouter at loop time `until_s`, or an error immediately if the routers refuse the client.
+        """
         ...
 
 
 class RequestIds:
-    """16 bytes that name one write for ever: 8 random ones for the client, 8 that count."""
+    """Generates unique 16-byte request ids: 8 random bytes for the client, followed by an 8-byte counter."""
 
     def __init__(self, rng: random.Random) -> None:
         self._prefix = rng.randbytes(8)
         self._count = count()
 
     def next(self) -> bytes:
-        """The next id."""
         return self._prefix + next(self._count).to_bytes(8, "big")
 
 
 class Caller:
-    """Sends the calls of one client. Made on the loop that uses it."""
+    """Sends and retries the calls of one client. Must be created on the event loop that uses it."""
 
     def __init__(
         self, routers: Sessions, rng: random.Random, *, hedges: bool, on_throttled: OnThrottled | None = None
     ) -> None:
-        """`hedges`: whether a slow eventual read is asked elsewhere too."""
+        """With `hedges`, a slow eventually consistent read is also sent to a second router."""
         self._on_throttled = on_throttled
         self._routers = routers
         self._rng = rng
@@ -142,7 +144,7 @@ class Caller:
         self._slow_read = SlowRead()
 
     async def call(self, operation: str, request: bytes, kind: Kind, timeout_s: float) -> bytes:
-        """The answer's JSON. Raises TrizoneError. Hot path."""
+        """Run a call with retries and return the JSON body of the response. Raises TrizoneError. Hot path."""
         until_s = self._loop.time() + timeout_s
         if self._slots.locked():
             await self._wait_for_slot(until_s)
@@ -165,7 +167,7 @@ class Caller:
             raise NoRouter(f"not sent: the client had {IN_FLIGHT_MAX} calls in flight until the timeout") from None
 
     async def _read(self, operation: str, request: bytes, kind: Kind, until_s: float) -> bytes:
-        """A read, or an operation without a request id."""
+        """Run a read, or an operation without a request id, which is retried only if it certainly had no effect."""
         attempt = 0
         avoid: Session | None = None
         while True:
@@ -189,7 +191,7 @@ class Caller:
                 raise DeadlineExceeded(str(error)) if isinstance(error, NotAnswered) else error
 
     async def _write(self, operation: str, request: bytes, until_s: float) -> bytes:
-        """A write with a request id: sent again until its verdict is known."""
+        """Run a single-item write. While its outcome is unknown, retry it with the same request id."""
         attempt = 0
         avoid: Session | None = None
         identity: pb.WriteIdentity | None = None  # set while the write is in doubt
@@ -199,7 +201,7 @@ class Caller:
                 connection = self._routers.choose(avoid) or await self._routers.wait(until_s)
             except _NOT_CONNECTED as unreachable:
                 raise OutcomeUnknown(str(unreachable)) if identity else unreachable from None
-            # A session that was not used for long knows an old time; what any router said will do.
+            # An idle session has a stale cluster time, so use the latest time that any router has reported.
             self._cluster_time = max(self._cluster_time, connection.cluster_time)
             write = identity or pb.WriteIdentity(request_id=self._request_ids.next(), issued_at=self._cluster_time)
             answered: Answered = self._loop.create_future()
@@ -207,7 +209,8 @@ class Caller:
             error: TrizoneError
             try:
                 answer = await answered
-                # One that is refused for its old date is dated by what this router knows now, whichever is asked next.
+                # If the write was rejected because its timestamp was too old, the retry needs this router's current
+                # time, whichever router it goes to.
                 self._cluster_time = max(self._cluster_time, connection.cluster_time)
                 if not answer.HasField("failure"):
                     self._retries.succeeded()
@@ -215,7 +218,7 @@ class Caller:
                 error = _service_error(answer.failure)
                 is_known = error.code in REFUSALS
                 if error.code in _CONFLICTS or (is_known and _HISTORY_FULL in error.message):
-                    # The partition remembers that too: the next try has to be another write, and nothing is in doubt.
+                    # The partition records this result too, so nothing is in doubt, and a retry needs a new request id.
                     identity, is_known = None, True
                 elif error.status < 500 and not is_known:
                     if identity and error.code not in VERDICTS:
@@ -233,11 +236,12 @@ class Caller:
                 raise NoRouter(str(error)) if isinstance(error, NotAnswered) else error
 
     async def _transact(self, operation: str, request: bytes, until_s: float) -> bytes:
-        """A transaction, whose token is in its request: sent again until its verdict is known.
+        """Run a transaction. While its outcome is unknown, retry it with the token in its request.
 
-        Of one that may be with a router yet a cancellation says nothing: its conditions may hold when that goes on. So
-        it is asked for again until that router has given up. A cancellation for throttling never settles an earlier
-        attempt, because it comes from a router and not from the partitions that hold the items.
+        A cancellation is not final while an earlier attempt may still be running on a router, because that attempt may
+        find its conditions true later. So the retries continue until that router has timed out. A cancellation for
+        throttling never settles an earlier attempt, because it comes from a router and not from the partitions that
+        hold the items.
         """
         attempt = 0
         avoid: Session | None = None
@@ -278,12 +282,12 @@ class Caller:
         return min(until_s, self._loop.time() + connection.try_s)
 
     async def _may_retry(self, attempt: int, until_s: float, error: TrizoneError) -> bool:
-        """Wait as long as the next try has to; False when there is to be none."""
+        """Back off before the next attempt. Returns False if the deadline or the retry budget does not allow one."""
         now_s = self._loop.time()
         if now_s >= until_s or not self._retries.take(now_s):
             return False
         if attempt == 1 and isinstance(error, NotAnswered):
-            return True  # another router, at once
+            return True  # fail over to another router immediately
         pause_s = backoff_s(attempt, self._rng)
         if now_s + pause_s >= until_s:
             return False
@@ -317,7 +321,7 @@ class Caller:
             self._hedges.succeeded()
 
     def _hedge(self, slow: Session, operation: str, request: bytes, answered: Answered, until_s: float) -> None:
-        """Ask another router too; the first answer counts."""
+        """Send a slow read to a second router, if the budget allows. The first response wins."""
         other = self._routers.choose(slow)
         if other is None or other is slow or answered.done() or self._hedges is None:
             return

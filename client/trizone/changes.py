@@ -39,7 +39,7 @@ class Change:
 
     @property
     def key(self) -> Item:
-        """The item's key."""
+        """The primary key of the changed item."""
         return decode_item(self.record["dynamodb"]["Keys"])
 
     @property
@@ -68,7 +68,7 @@ class Change:
 
     @property
     def is_expiry(self) -> bool:
-        """Whether time to live removed the item."""
+        """Whether the item was deleted because its time to live expired."""
         return "userIdentity" in self.record
 
 
@@ -142,7 +142,7 @@ class Changes:
         return ShardReader(self._call, checkpoint, ends, skips_trimmed=skips_trimmed, patience_s=self._patience_s)
 
     def _deliver(self, page: ShardPage) -> Iterator[Change]:
-        """Hot path."""
+        """Yield the changes in a page, and advance the checkpoint past each one. Hot path."""
         positions, shard_id = self._open_checkpoint.positions, page.shard_id
         for record in page.records:
             positions[shard_id] = number_of(record) + 1
@@ -193,7 +193,7 @@ class SyncChanges:
             while page := self._run(reader.next_page()):
                 yield page
         finally:
-            # Not waited for: the garbage collector may come here in any thread, and after the loop was closed.
+            # Do not wait: the garbage collector may run this in any thread, even after the loop was closed.
             if not forks.is_spoilt():
                 with contextlib.suppress(RuntimeError):
                     reader.loop.call_soon_threadsafe(reader.cancel)

@@ -1,7 +1,8 @@
-"""The stream to one router: calls of one loop turn leave in one frame, answers find their callers.
+"""The gRPC stream to one router. It packs the calls of one loop iteration into a frame and matches responses to calls.
 
-Owned by trizone.routers, which makes it again when it breaks. Invariants: no task for a call; every call ends with an
-answer, by its time or with the stream; one that was never handed to the stream is told apart, for nothing became of it.
+trizone.routers reconnects when the stream breaks. Invariants: no task is created per call. Every call ends with a
+response, a timeout or the end of the stream. A call that was never written to the stream is reported as not sent,
+because it cannot have had an effect.
 """
 
 from __future__ import annotations
@@ -17,24 +18,24 @@ from trizone.errors import TrizoneError
 from trizone.stubs import api_pb2 as pb
 
 SESSION = "/trizone.api.v1.Database/Session"
-# One frame is closed when its calls have as much.
+# A new frame is started when the calls in the current one reach this size.
 FRAME_BYTES_MAX = 1024 * 1024
-# What each call counts beyond its request: a router ends a session for a frame of more than 4,096 calls.
+# Added to the size of each request to limit the calls per frame. A router closes the session above 4,096.
 CALL_BYTES = 512
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024
-# How long a router is waited for beyond its own time-out, and the time-out of one that does not tell it.
+# The margin that is added to a router's timeout, and the timeout that is assumed if the router reports none.
 ANSWER_MARGIN_MS = 500
 OPERATION_MS = 3000
 SWEEP_S = 0.05
-# A router that owes answers and has said nothing for so long gets no further calls while there is another one.
+# A router that has calls in flight and sends nothing for this long gets no new calls while another is available.
 SILENCE_S_MAX = 1.0
 OPTIONS: tuple[tuple[str, int], ...] = (
     ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
-    # A fixed window: measuring it costs a ping for a frame.
+    # Use a fixed flow control window, because estimating its size costs one ping per frame.
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", 4 * 1024 * 1024),
-    # A router that vanished or stands still is noticed within seconds.
+    # Detect a dead or frozen router within seconds.
     ("grpc.keepalive_time_ms", 2000),
     ("grpc.keepalive_timeout_ms", 2000),
     ("grpc.keepalive_permit_without_calls", 1),
@@ -46,7 +47,7 @@ BROKEN = (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError, 
 
 
 class NotAnswered(TrizoneError):
-    """The stream broke, or the time of one try is over. `was_sent`: the router may have the call."""
+    """The stream broke or the attempt timed out. If `was_sent` is true, the router may have received the call."""
 
     def __init__(self, reason: str, *, was_sent: bool) -> None:
         super().__init__(reason)
@@ -57,18 +58,18 @@ Answered = asyncio.Future[pb.Answer]
 
 
 class Connection:
-    """One session with one router, from its greeting to its end."""
+    """A session with one router, created from the router's greeting."""
 
     def __init__(self, address: str, greeting: pb.AnswerFrame, stream: Any) -> None:
         self.address = address
         self.router_id = greeting.greeting.router_id
         self.az = greeting.greeting.az
-        # What writes are dated by: whatever they leave in a log is stamped later.
+        # The timestamp for new writes. Any log entry that such a write creates has a later timestamp.
         self.cluster_time = greeting.cluster_time
-        # Longer than the router takes at most, or its refusals would come too late to say that nothing happened.
+        # Exceeds the router's own timeout, so that a rejection arrives in time to prove that nothing happened.
         self.try_s = ((greeting.greeting.operation_ms or OPERATION_MS) + ANSWER_MARGIN_MS) / 1000
         self._request_bytes_max = greeting.greeting.request_bytes_max or MESSAGE_BYTES_MAX
-        # New calls go elsewhere when it is not open, and when it is silent and there is another one.
+        # A closed session gets no new calls. A silent one gets them only if there is no alternative.
         self.is_open = True
         self.is_silent = False
         self._stream = stream
@@ -81,15 +82,17 @@ class Connection:
         self._has_calls = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         self._expiry_timer: asyncio.TimerHandle | None = None
-        # When it last said something, or began to owe something.
+        # The time of the router's last frame, or of the first call after an idle period.
         self._silent_since_s = 0.0
 
     def ask(
         self, operation: str, request: bytes, answered: Answered, until_s: float, write: pb.WriteIdentity | None = None
     ) -> None:
-        """Send a call; `answered` gets its answer, or NotAnswered. Hot path."""
+        """Queue a call for sending. The future `answered` receives the response, or fails with NotAnswered. Hot
+        path.
+        """
         if len(request) > self._request_bytes_max:
-            # The router would end the stream, and every other call with it.
+            # The router would close the stream, which would fail all other calls as well.
             answered.set_result(_too_large(len(request), self._request_bytes_max))
             return
         self._last_id = number = self._last_id + 1
@@ -108,12 +111,12 @@ class Connection:
         self._frame, self._frame_bytes = pb.CallFrame(), 0
 
     def _expire_calls(self) -> None:
-        """End the calls whose time is over."""
+        """Fail the calls that have timed out, and update `is_silent`."""
         self._expiry_timer = None
         now_s = self._loop.time()
         late = [number for number, (_, until_s) in self._calls.items() if until_s <= now_s]
         for number in late:
-            # Perhaps it waits in a frame that is yet to leave.
+            # Even a call that is still queued counts as sent, because its frame may be written later.
             self._fail_call(number, f"router {self.router_id} did not respond in time", was_sent=True)
         self.is_silent = bool(self._calls) and now_s - self._silent_since_s > SILENCE_S_MAX
         if self._calls:
@@ -124,12 +127,12 @@ class Connection:
         if not answered.done():
             answered.set_exception(NotAnswered(reason, was_sent=was_sent))
 
-    # --- life ---------------------------------------------------------------------------------------------------------
+    # --- stream I/O ---------------------------------------------------------------------------------------------------
 
     async def serve(self) -> None:
-        """Write and read until the stream ends; then every call that is left ends too."""
+        """Send and receive frames until the stream ends, then fail the remaining calls."""
         writer = asyncio.create_task(self._write(), name=f"trizone-write:{self.address}")
-        # A reader that waits learns of a failed write only from its stream.
+        # Cancelling the stream is the only way to wake the reader after a write has failed.
         writer.add_done_callback(lambda _: self._stream.cancel())
         reason = "the router closed the session"
         try:
@@ -137,7 +140,7 @@ class Connection:
         except BROKEN as error:
             reason = str(error.details() if isinstance(error, grpc.aio.AioRpcError) else error) or repr(error)
         except asyncio.CancelledError:
-            # A stream that was cancelled beneath this task raises it too: only the task's own ends the client.
+            # A cancelled stream also raises CancelledError. Propagate it only if this task was cancelled.
             if is_cancelled():
                 raise
         finally:
@@ -159,7 +162,7 @@ class Connection:
                 self._has_calls.clear()
             frame, last_id = self._full_frames.popleft()
             if frame.calls:
-                # Before the write begins: one that fails half-way may have arrived.
+                # Set before writing, because the frame may arrive even if the write fails partway.
                 self._sent_id = last_id
                 await self._stream.write(frame)
 
@@ -187,7 +190,7 @@ def _too_large(size: int, size_max: int) -> pb.Answer:
 
 
 def is_cancelled() -> bool:
-    """Is the running task itself asked to end?"""
+    """Whether cancellation of the current task has been requested."""
     current = asyncio.current_task()
     return current is not None and bool(current.cancelling())
 
@@ -199,7 +202,7 @@ async def open_session(
     within_s: float,
     metadata: tuple[tuple[str, str], ...] = (),
 ) -> Connection:
-    """Greet the router at the other end. Raises one of BROKEN."""
+    """Open a stream, send `hello` and wait for the router's greeting. Raises one of BROKEN."""
     method: Any = channel.stream_stream(
         SESSION, request_serializer=pb.CallFrame.SerializeToString, response_deserializer=pb.AnswerFrame.FromString
     )

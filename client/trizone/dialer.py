@@ -71,7 +71,7 @@ class Security:
 
 
 class Dialer:
-    """Remembers what earlier attempts have shown about one address."""
+    """Opens sessions with one address. Its choice of TLS and its credentials carry over between attempts."""
 
     def __init__(self, address: str, hello: pb.ClientHello, security: Security) -> None:
         self._address = address

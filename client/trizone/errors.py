@@ -151,7 +151,7 @@ class ExpiredTokenException(AuthenticationError):
 
 
 class ItemCollectionSizeLimitExceededException(ServiceError):
-    """An item collection of a table with local indexes would grow beyond 10 GB."""
+    """The write would make an item collection of a table with local indexes exceed 10 GB."""
 
 
 class LimitExceededException(ServiceError):
@@ -201,7 +201,7 @@ class TransactionConflictException(ServiceError):
 
 
 class ReplicatedWriteConflictException(ServiceError):
-    """Another region of a strongly consistent global table is writing the item."""
+    """Another region of a strongly consistent global table is writing to the same item."""
 
 
 class TransactionInProgressException(ServiceError):

@@ -1,8 +1,7 @@
-"""A process that forks: its children learn at once that they cannot go on with gRPC.
+"""Detects forks, so that a child process fails immediately instead of using the gRPC state that it inherited.
 
-Asked by both clients for every call. gRPC's threads and locks are not there in a child of a process that has used it:
-calls would wait for ever, and a client of the child's own would crash it. Invariant: whoever forked before any client
-was opened is not concerned.
+gRPC's threads and locks do not survive a fork. In the child, calls would hang forever, and a new client would crash the
+process. Processes that fork before any client is opened are not affected.
 """
 
 from __future__ import annotations
@@ -13,20 +12,20 @@ from trizone.errors import ForkedProcess
 
 
 class _Process:
-    """What is known of this one."""
+    """The gRPC state of the current process."""
 
     has_used_grpc = False
     is_spoilt = False
 
 
 def begin() -> None:
-    """A client is about to be opened. Raises ForkedProcess."""
+    """Record that a client is being opened. Raises ForkedProcess."""
     check()
     _Process.has_used_grpc = True
 
 
 def check() -> None:
-    """Raises ForkedProcess where gRPC cannot work. Hot path."""
+    """Raise ForkedProcess if this process was forked after a client was opened. Hot path."""
     if _Process.is_spoilt:
         raise ForkedProcess(
             "this process was forked from one that had opened a client, and gRPC does not work after a fork; "
@@ -35,7 +34,7 @@ def check() -> None:
 
 
 def is_spoilt() -> bool:
-    """Whether nothing of gRPC may be touched, not even to close it."""
+    """Whether this process inherited gRPC state through a fork, and so must not use or even close it."""
     return _Process.is_spoilt
 
 

@@ -1,7 +1,7 @@
-"""Where a reader stands in a stream: sequence numbers, the lineage of shards, checkpoints. Pure.
+"""Positions in a stream: sequence numbers, shard lineage and checkpoints. No I/O.
 
-Used by trizone.shards and trizone.changes. Invariant: a position is always a sequence number, never an iterator or a
-word such as LATEST: it does not expire, and the cluster can tell whether anything behind it was trimmed.
+Invariant: a position is always a sequence number, never an iterator or an iterator type such as LATEST. A sequence
+number does not expire, and lets the cluster detect whether any later record was trimmed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import orjson
 
 from trizone.errors import TrizoneError
 
-# Changes that were committed together form a row. A sequence number is its row times this, plus its place in the row.
+# Changes that were committed together form a row. A sequence number is row * PLACES + the index within the row.
 PLACES = 1_000_000
 _ITERATOR_VERSION = "1"
 _ITERATOR_VERSION_WITH_BRANCHES = "2"
@@ -25,9 +25,9 @@ _CHECKPOINT_VERSION = 1
 
 
 def number_of_iterator(iterator: str) -> int:
-    """The first sequence number of the row at which an iterator stands.
+    """Return the first sequence number of the row that an iterator points to.
 
-    DynamoDB's API names no sequence number for LATEST, so a quiet shard could have no checkpoint without this.
+    DynamoDB's API returns no sequence number for LATEST, so without this an idle shard could have no checkpoint.
     """
     _, version, state = iterator.rsplit("|", 2)
     if version != _ITERATOR_VERSION:
@@ -37,17 +37,17 @@ def number_of_iterator(iterator: str) -> int:
 
 
 def has_branches(iterator: str) -> bool:
-    """Whether a LATEST iterator is of a shard from before a split, so that it does not tell where the stream ends."""
+    """Whether a LATEST iterator belongs to a shard that precedes a split, and so does not mark the stream's end."""
     return iterator.rsplit("|", 2)[1] == _ITERATOR_VERSION_WITH_BRANCHES
 
 
 def row_start(number: int) -> int:
-    """The first sequence number in the row of this one."""
+    """Return the first sequence number of the row that contains `number`."""
     return number - number % PLACES
 
 
 class Shard(NamedTuple):
-    """`first`: the oldest sequence number that is not trimmed. `last`: None while it is open."""
+    """A shard of a stream. `first` is its oldest untrimmed sequence number, and `last` is None while it is open."""
 
     id: str
     parent: str | None
@@ -56,20 +56,22 @@ class Shard(NamedTuple):
 
 
 def shard_of(described: dict[str, Any]) -> Shard:
-    """One of DescribeStream's."""
+    """Parse one shard of a DescribeStream response."""
     numbers = described["SequenceNumberRange"]
     last = int(numbers["EndingSequenceNumber"]) if "EndingSequenceNumber" in numbers else None
     return Shard(described["ShardId"], described.get("ParentShardId"), int(numbers["StartingSequenceNumber"]), last)
 
 
 def roots(shards: Sequence[Shard]) -> list[Shard]:
-    """The oldest shard of each lineage."""
+    """Return the oldest shard of each lineage."""
     ids = {shard.id for shard in shards}
     return [shard for shard in shards if shard.parent not in ids]
 
 
 def without_latecomers(shards: Sequence[Shard]) -> list[Shard]:
-    """Leave out the descendants of open shards. They began between two pages of the list, which may lack a sibling."""
+    """Omit the descendants of open shards. They appeared while the list was being paged, so a sibling may be
+    missing.
+    """
     unfinished: set[str] = set()
     for shard in shards:
         if shard.last is None or shard.parent in unfinished:
@@ -84,9 +86,9 @@ def leaves(shards: Sequence[Shard]) -> list[Shard]:
 
 
 def locate(shards: Sequence[Shard], wanted: dict[str, int]) -> dict[str, int]:
-    """Move each position to the shard in which it lies, in every branch, and past what is trimmed.
+    """Move each position forward to the shard that contains it in every branch, skipping trimmed records.
 
-    `shards` has parents before their children.
+    `shards` must list parents before their children.
     """
     inherited, found = dict(wanted), {}
     parents = {shard.parent for shard in shards}
@@ -103,19 +105,22 @@ def locate(shards: Sequence[Shard], wanted: dict[str, int]) -> dict[str, int]:
 
 @dataclass(slots=True)
 class Checkpoint:
-    """The next sequence number of each shard that is being read. Their ancestors are done, their children not begun."""
+    """The next sequence number to read in each current shard.
+
+    The ancestors of these shards have been read completely, and their children have not been started.
+    """
 
     stream_arn: str
     positions: dict[str, int]
 
     def encode(self) -> str:
-        """As one line of JSON."""
+        """Return the checkpoint as one line of JSON."""
         shards = {shard: str(number) for shard, number in self.positions.items()}
         return orjson.dumps({"version": _CHECKPOINT_VERSION, "stream": self.stream_arn, "shards": shards}).decode()
 
 
 def decode_checkpoint(text: str, source: str) -> Checkpoint:
-    """Raises ValueError unless it is a checkpoint of `source`, a table's name or a stream's ARN."""
+    """Parse a checkpoint. Raises ValueError if it is invalid or not for `source`, a table name or stream ARN."""
     try:
         stored = orjson.loads(text)
         version, arn = stored["version"], stored["stream"]

@@ -63,7 +63,7 @@ class Items:
                 read = done.pop()
                 reads.remove(read)
                 request, response = await read
-                # Only segments that are read at once can bring more than is wanted.
+                # Only a parallel scan can return more items than the remaining limit.
                 encoded = response["Items"][:left]
                 last_key = response.get("LastEvaluatedKey")
                 if left is not None:

@@ -28,7 +28,7 @@ Names = Mapping[str, str] | None
 
 @dataclass(frozen=True, slots=True)
 class Prepared(Generic[T]):
-    """A request that is ready to be sent, and how its answer is read."""
+    """A request that is ready to send, and the function that decodes its response."""
 
     operation: str
     request: dict[str, Any]
@@ -38,7 +38,7 @@ class Prepared(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class PreparedRange:
-    """A Query or Scan: as many pages as it takes, of one segment or of several at once."""
+    """A Query or Scan that may span many pages and, for a Scan, several parallel segments."""
 
     operation: str
     request: dict[str, Any]
@@ -47,7 +47,7 @@ class PreparedRange:
 
 
 def described_by(build: Callable[..., Any]) -> Callable[[F], F]:
-    """Let a method that takes the arguments of `build` show its name, text and signature, as `help` prints them."""
+    """Return a decorator that gives a method the name, docstring and signature of `build`, for `help`."""
 
     def describe(method: F) -> F:
         function: Any = method

@@ -1,7 +1,7 @@
-"""When to try again, and when to ask a second router. Pure: time and randomness are arguments.
+"""Backoff, retry budgets and the hedging threshold. Time and randomness are passed in.
 
-Used by trizone.caller. Invariant: whatever the servers do, retries and hedges stay a bounded share of what the program
-asks for, so that a client never multiplies the load of a cluster in trouble.
+Invariant: however the servers behave, retries and hedged reads remain a bounded fraction of the program's requests, so
+a client never multiplies the load on a struggling cluster.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ BACKOFF_S_MAX = 1.0
 
 
 def backoff_s(attempt: int, rng: random.Random) -> float:
-    """How long to wait before another try after `attempt` tries: full jitter below a bound that doubles."""
+    """Return the delay after `attempt` failed attempts: exponential backoff with full jitter."""
     return rng.uniform(0.0, min(BACKOFF_S_MAX, BACKOFF_S_MIN * 2 ** min(attempt - 1, 16)))
 
 
 class Budget:
-    """Tokens that successes and time bring, and that retries (or hedges) take."""
+    """A token bucket that limits retries or hedged reads. Successes and elapsed time refill it."""
 
     def __init__(self, *, tokens_max: float, per_success: float, per_second: float) -> None:
         self.tokens = self._tokens_max = tokens_max
@@ -27,12 +27,12 @@ class Budget:
         self._refilled_at_s = 0.0
 
     def succeeded(self) -> None:
-        """An operation succeeded. Hot path."""
+        """Credit one successful operation. Hot path."""
         if self.tokens < self._tokens_max:
             self.tokens = min(self._tokens_max, self.tokens + self._per_success)
 
     def take(self, now_s: float) -> bool:
-        """Take one token; False when there is none."""
+        """Take one token. Returns False if none is available."""
         passed_s = now_s - self._refilled_at_s
         self._refilled_at_s = now_s
         self.tokens = min(self._tokens_max, self.tokens + passed_s * self._per_second)
@@ -43,7 +43,7 @@ class Budget:
 
 
 class SlowRead:
-    """How long an eventual read takes that is slower than all but one in twenty: then another router is asked too."""
+    """Estimates the 95th percentile of the latency of eventually consistent reads. Slower reads are hedged."""
 
     _QUANTILE = 0.95
     _STEP = 0.05
@@ -53,6 +53,6 @@ class SlowRead:
         self.delay_s = first_guess_s
 
     def took(self, seconds: float) -> None:
-        """A read ended: one above the mark lifts it nineteen times as much as one below lowers it. Hot path."""
+        """Record a latency. A slower read raises the estimate 19 times as much as a faster one lowers it. Hot path."""
         share = self._QUANTILE if seconds > self.delay_s else self._QUANTILE - 1.0
         self.delay_s = min(self._S_MAX, max(self._S_MIN, self.delay_s * (1.0 + self._STEP * share)))

@@ -1,7 +1,6 @@
-"""The routers that a client knows: a session with each, the nearest first.
+"""Maintains a session with each of a client's routers, and prefers those in the client's AZ.
 
-Owned by a client, asked by trizone.caller for every call. Invariant: a router that is lost is tried again for as long
-as the client lives, with pauses that grow and are drawn at random.
+Invariant: until the client is closed, it keeps reconnecting to a lost router, with randomized exponential backoff.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from trizone.stubs import api_pb2 as pb
 
 
 class Routers:
-    """Sessions with all of `addresses`. Made on the loop that uses it."""
+    """The sessions with the routers at `addresses`. Must be created on the event loop that uses it."""
 
     def __init__(
         self, addresses: Sequence[str], *, az: str, region: str, client: str, rng: random.Random, security: Security
@@ -35,7 +34,7 @@ class Routers:
         self._is_closed = False
         # Why the last attempt failed, for each address that has no session.
         self._failures: dict[str, Exception] = {}
-        # Clients that name no AZ spread over the routers.
+        # Shuffled so that clients without an AZ spread their load over the routers.
         self._order = list(addresses)
         rng.shuffle(self._order)
         self._tasks = [
@@ -43,7 +42,7 @@ class Routers:
         ]
 
     async def close(self) -> None:
-        """End every session; calls under way end with it."""
+        """Close all sessions, which fails the calls in flight."""
         self._is_closed = True
         self._changed.set()
         for task in self._tasks:
@@ -52,11 +51,11 @@ class Routers:
 
     @property
     def connected(self) -> list[Connection]:
-        """Open sessions, the preferred one first."""
+        """The open sessions, in order of preference."""
         return [connection for connection in self._open if connection.is_open]
 
     def choose(self, avoid: object = None) -> Connection | None:
-        """The nearest router that answers, `avoid` only when there is no other. Hot path."""
+        """Return the nearest responsive router. Falls back to `avoid` or a silent router if there is none. Hot path."""
         fallback = None
         for connection in self._open:
             if connection.is_open:
@@ -66,7 +65,10 @@ class Routers:
         return fallback
 
     async def wait(self, until_s: float) -> Connection:
-        """The first router that can be reached. Raises NoRouter at `until_s` of the loop's time, or a refusal."""
+        """Wait for an open session.
+
+        Raises NoRouter at loop time `until_s`, or an error immediately if the routers refuse the client.
+        """
         try:
             async with asyncio.timeout_at(until_s):
                 while (connection := self.choose()) is None:
@@ -108,7 +110,7 @@ class Routers:
                 if is_cancelled():
                     raise
             except Exception as error:
-                # Whatever it was: a router that is not tried again would be lost to this client for ever.
+                # Catch everything: if this task ended, the client would never reconnect to the router.
                 self._failures[address] = error
                 self._changed.set()
             await asyncio.sleep(backoff_s(attempt + 1, self._rng))

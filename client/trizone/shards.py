@@ -1,7 +1,7 @@
-"""Reads all shards of a stream side by side, and each child behind its parent.
+"""Reads the shards of a stream concurrently, and each child shard after its parent.
 
-Used by trizone.changes. Invariants: at most one page of each branch waits in memory; whatever fails, a shard is read
-on from the sequence number behind its last record, so nothing is skipped or read twice.
+Invariants: at most one page per branch is buffered. After any failure, a shard resumes at the sequence number that
+follows its last record, so no record is skipped or read twice.
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ from trizone.streams import Stream, shard_trimmed
 Record = dict[str, Any]
 
 POLL_S = 0.03
-# With so many shards that polls would exceed this, each is asked less often.
+# With many shards, the poll interval grows to keep the total rate below this.
 POLLS_A_SECOND_MAX = 2000
-# After a page with as much, more is likely to wait. After a smaller one, asking at once would only slow the writers.
+# A page of this size suggests a backlog. After a smaller page, polling immediately would only slow down the writers.
 BACKLOG_RECORDS = 500
 BACKLOG_BYTES = 128 * 1024
 
 
 def number_of(record: Record) -> int:
-    """Its sequence number."""
+    """Return the sequence number of a record."""
     return int(record["dynamodb"]["SequenceNumber"])
 
 
 class ShardPage(NamedTuple):
-    """Some records of a shard; or, with `successors`, its end and the positions that take its place."""
+    """A page of records from a shard. A page with `successors` ends the shard and lists the positions to read next."""
 
     shard_id: str
     records: list[Record]
@@ -52,9 +52,9 @@ class ShardPage(NamedTuple):
 class _Cursor:
     shard_id: str
     number: int
-    # Where a reader that does not follow stops.
+    # The last sequence number to read, or None to read to the end of the shard.
     end: int | None
-    # The first read of a reader without a checkpoint: what is trimmed until then was never promised to it.
+    # True for the first read of a reader without a checkpoint, which may skip records that were trimmed before it.
     skips_trimmed: bool
     iterator: str | None = None
     is_caught_up: bool = False
@@ -63,12 +63,12 @@ class _Cursor:
 
 
 class ShardReader:
-    """Made on the loop that uses it; it reads until `cancel`."""
+    """Prefetches pages from all current shards until `cancel`. Must be created on the event loop that uses it."""
 
     def __init__(
         self, ask: Ask, start: Checkpoint, ends: Mapping[str, int], *, skips_trimmed: bool, patience_s: float
     ) -> None:
-        """`ends`: where to stop in these shards and their descendants. Other shards are read to their end."""
+        """`ends` gives the last sequence number to read in some shards and their descendants. Others are read fully."""
         self.loop = asyncio.get_running_loop()
         self._call_once = ask
         self._stream = Stream(self._call, start.stream_arn)
@@ -77,18 +77,18 @@ class ShardReader:
         self._ends = ends
         self._branches = len(start.positions)
         self._reads: dict[asyncio.Task[ShardPage], _Cursor] = {}
-        # In the order in which they ended, so that a busy shard starves no other.
+        # Finished reads in order of completion, so that a busy shard cannot starve the others.
         self._ended: asyncio.Queue[asyncio.Task[ShardPage]] = asyncio.Queue()
         for shard_id, number in start.positions.items():
             self._begin(_Cursor(shard_id, number, ends.get(shard_id), skips_trimmed))
 
     async def next_page(self) -> ShardPage | None:
-        """Of whichever shard has one first; None when all have ended."""
+        """Return the next page from any shard, or None when all shards have ended."""
         while self._reads:
             read = await self._ended.get()
             cursor = self._reads.pop(read, None)
             if cursor is None:
-                break  # cancelled
+                break  # the reader was cancelled
             page = read.result()
             if page.successors is not None:
                 self._branches += len(page.successors) - 1
@@ -102,7 +102,7 @@ class ShardReader:
         return None
 
     def cancel(self) -> asyncio.Future[Any]:
-        """Stop reading; the result may be awaited for the end of all that was under way."""
+        """Stop reading. The returned future completes when all reads in flight have ended."""
         reads, self._reads = self._reads, {}
         for read in reads:
             read.cancel()
@@ -115,7 +115,7 @@ class ShardReader:
 
     def _on_read_done(self, read: asyncio.Task[ShardPage]) -> None:
         if not read.cancelled():
-            read.exception()  # else asyncio logs it when the program has stopped asking for pages
+            read.exception()  # otherwise asyncio logs the error if the program has stopped reading
         self._ended.put_nowait(read)
 
     async def _read(self, cursor: _Cursor) -> ShardPage:
@@ -142,13 +142,13 @@ class ShardReader:
                 cursor.iterator = None
         if cursor.end is None or not row_start(cursor.end) < cursor.number < cursor.end:
             return await self._records_at(cursor.shard_id, cursor.number)
-        # Within the last row an empty page may mean that nothing is left, or that the replica lags. Asking for the
-        # record before once more tells them apart.
+        # Within the last row, an empty page can mean that no records are left or that the replica lags. Rereading the
+        # previous record distinguishes the two cases.
         try:
             return await self._records_at(cursor.shard_id, cursor.number - 1)
         except TrimmedDataAccessException:
             response = await self._records_at(cursor.shard_id, cursor.number)
-            cursor.number = cursor.end  # rows are trimmed whole, and none of this one was missed
+            cursor.number = cursor.end  # rows are trimmed as a whole, and no record of this row was missed
             return response
 
     async def _records_at(self, shard_id: str, number: int) -> dict[str, Any]:
@@ -156,15 +156,20 @@ class ShardReader:
         return await self._call("GetRecords", {"ShardIterator": iterator})
 
     async def _children(self, shard_id: str) -> dict[str, int]:
-        """Children begin in the log entry that closes their parent. Without any, the stream ended or was trimmed."""
+        """Return the start positions of a shard's children, which begin in the log entry that closes the parent.
+
+        A shard without children either ends the stream or has been trimmed, which raises an error.
+        """
         children = await self._stream.shards(parent=shard_id)
         if not children and all(shard.id != shard_id for shard in await self._stream.shards()):
             raise shard_trimmed(shard_id)
-        # `first` moves behind the last trimmed record; from the start of its row the cluster reports the loss.
+        # `first` advances past trimmed records. Reading from the start of its row makes the cluster report the loss.
         return {child.id: row_start(child.first) for child in children}
 
     async def _call(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
-        """Beyond the deadline of one call: a reader outlives a restart of the cluster."""
+        """Retry a call for up to `patience_s`, beyond its own timeout, so that the reader survives a cluster
+        restart.
+        """
         until_s, attempt = self.loop.time() + self._patience_s, 0
         while True:
             try:
@@ -178,7 +183,7 @@ class ShardReader:
 
 
 def _advance(cursor: _Cursor, response: dict[str, Any]) -> list[Record]:
-    """Move the cursor behind an answer of GetRecords; the records that are wanted."""
+    """Advance the cursor past a GetRecords response, and return the records that are within the cursor's range."""
     records: list[Record] = response["Records"]
     cursor.iterator = response.get("NextShardIterator")
     cursor.is_drained = cursor.iterator is None
@@ -188,7 +193,8 @@ def _advance(cursor: _Cursor, response: dict[str, Any]) -> list[Record]:
     )
     end = cursor.end
     if end is not None:
-        # An empty page alone is no end: the replica may lag. A cursor is at a row's start only where a shard begins.
+        # An empty page alone does not prove the end, because the replica may lag. A cursor is at the start of a row
+        # only at the beginning of a shard.
         if cursor.iterator is not None:
             cursor.is_at_end = cursor.number == row_start(end) or cursor.number >= end
             cursor.is_at_end |= number_of_iterator(cursor.iterator) > end

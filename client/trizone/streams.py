@@ -1,6 +1,6 @@
-"""Asking about a stream: which one a table has, its shards, and where a reader begins.
+"""Looks up a table's stream, its shards, and the positions at which a reader starts and ends.
 
-Used by trizone.changes and trizone.shards. Invariant: all of it only reads, so any of it may be asked again.
+Invariant: all requests here are reads, so they are safe to retry.
 """
 
 from __future__ import annotations
@@ -29,12 +29,15 @@ Start = Literal["oldest", "latest"] | datetime
 
 ENABLING_S_MAX = 30.0
 _ENABLING_POLL_S = 0.05
-# The oldest shard may be trimmed between two questions about it.
+# The oldest shard may be trimmed between two requests that refer to it.
 _START_ATTEMPTS = 3
 
 
 async def find_stream(ask: Ask, source: str) -> str:
-    """The ARN of the newest stream of a table, deleted or not; an ARN as it is. Raises ResourceNotFoundException."""
+    """Return the ARN of a table's newest stream, even if the table was deleted. An ARN is returned unchanged.
+
+    Raises ResourceNotFoundException.
+    """
     if "/stream/" in source:
         return source
     request = {"TableName": source}
@@ -52,7 +55,7 @@ async def find_stream(ask: Ask, source: str) -> str:
 
 
 def shard_trimmed(shard_id: str) -> TrimmedDataAccessException:
-    """The error for a position in a shard that is gone."""
+    """Build the error for a position in a shard that no longer exists."""
     return TrimmedDataAccessException(f"{shard_id} is past the stream's retention period; changes may have been missed")
 
 
@@ -61,7 +64,7 @@ def _numbers_before(iterators: Mapping[str, str]) -> dict[str, int]:
 
 
 class Stream:
-    """One stream, by its ARN."""
+    """Looks up the shards and positions of one stream."""
 
     def __init__(self, ask: Ask, arn: str) -> None:
         self._call = ask
@@ -73,7 +76,7 @@ class Stream:
         return described
 
     async def shards(self, parent: str | None = None) -> list[Shard]:
-        """All of them, parents first; or the children of one."""
+        """List all shards, with parents before their children, or only the children of `parent`."""
         members: dict[str, Any] = {"ShardFilter": {"Type": "CHILD_SHARDS", "ShardId": parent}} if parent else {}
         found: list[Shard] = []
         while True:
@@ -84,7 +87,7 @@ class Stream:
             members["ExclusiveStartShardId"] = page["LastEvaluatedShardId"]
 
     async def iterator(self, shard_id: str, kind: str, **members: Any) -> str:
-        """Raises TrimmedDataAccessException, also when the whole shard or stream has expired."""
+        """Get a shard iterator. Raises TrimmedDataAccessException, even if the whole shard or stream has expired."""
         request = {"StreamArn": self._arn, "ShardId": shard_id, "ShardIteratorType": kind, **members}
         try:
             iterator: str = (await self._call("GetShardIterator", request))["ShardIterator"]
@@ -93,14 +96,14 @@ class Stream:
         return iterator
 
     async def ends(self) -> dict[str, int]:
-        """For the newest shard of each branch, a number after all that it has now and before all that will come."""
+        """For the newest shard of each branch, return a sequence number that separates existing from future records."""
         try:
             return (await self._shards_and_ends())[1]
         except ResourceNotFoundException as gone:
             raise shard_trimmed(self._arn) from gone
 
     async def _shards_and_ends(self) -> tuple[list[Shard], dict[str, int]]:
-        # Each further round follows a split, and the number of partitions is limited.
+        # The loop repeats only after a split, so it ends: the number of partitions is limited.
         while True:
             shards = without_latecomers(await self.shards())
             latest = await self._iterators(leaves(shards), "LATEST")
@@ -112,7 +115,7 @@ class Stream:
         return {shard.id: iterator for shard, iterator in zip(shards, iterators, strict=True)}
 
     async def positions_at(self, start: Start) -> dict[str, int]:
-        """The first shard to read of each lineage, and from which sequence number."""
+        """Return the first shard to read in each branch, with the sequence number to start at."""
         await self._wait_enabled()
         for _ in range(_START_ATTEMPTS - 1):
             try:
@@ -126,18 +129,20 @@ class Stream:
             return {shard.id: shard.first for shard in roots(await self.shards())}
         shards, wanted = await self._shards_and_ends()
         if isinstance(start, datetime):
-            # The cluster would round up, and leave out the rest of that second.
+            # Round down, because the cluster would round up and skip the rest of that second.
             timed = await self._iterators(roots(shards), "AT_TIMESTAMP", Timestamp=math.floor(start.timestamp()))
             located = locate(shards, _numbers_before(timed))
             wanted = {shard: min(number, wanted.get(shard, number)) for shard, number in located.items()}
-        # Described again: an end may lie in a child that has begun meanwhile.
+        # List the shards again, because an end may be in a child shard that was created in the meantime.
         shards = await self.shards()
         if gone := wanted.keys() - {shard.id for shard in shards}:
             raise shard_trimmed(min(gone))
         return locate(shards, wanted)
 
     async def _wait_enabled(self) -> None:
-        """Until then some partitions have no shard, and would never be read."""
+        """Wait until the stream is no longer ENABLING. Before that, some partitions have no shard and would be
+        missed.
+        """
         try:
             async with asyncio.timeout(ENABLING_S_MAX):
                 while True:

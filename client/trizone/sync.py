@@ -157,7 +157,7 @@ class Client:
         if loop is None or thread is None or closing is None:
             return
         self._loop = self._thread = self._closing = None
-        # In a forked child there is no such thread, and the loop's wake-up would reach the parent's.
+        # A forked child has no background thread, and waking the loop would wake the parent's loop instead.
         if not forks.is_spoilt():
             loop.call_soon_threadsafe(closing.set)
             thread.join()
@@ -173,7 +173,7 @@ class Client:
             work.close()
             forks.check()
             raise RuntimeError("the client is not open; use it in a `with` block")
-        # Not run_coroutine_threadsafe: Ctrl-C can leave the lock of its future taken, and the loop then waits for ever.
+        # Avoid run_coroutine_threadsafe: Ctrl-C can leave its future locked, which blocks the loop forever.
         ended: SimpleQueue[asyncio.Task[T]] = SimpleQueue()
         self._loop.call_soon_threadsafe(self._begin, work, ended)
         task = ended.get()
@@ -185,7 +185,7 @@ class Client:
         def end(task: asyncio.Task[T]) -> None:
             self._tasks.discard(task)
             if not task.cancelled():
-                # Or asyncio would log the failure of a call whose caller was interrupted.
+                # Otherwise asyncio would log the error of a call whose caller was interrupted.
                 task.exception()
             ended.put(task)
 

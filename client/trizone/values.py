@@ -18,7 +18,7 @@ from collections.abc import Callable, Mapping
 from decimal import Decimal
 from typing import Any
 
-# An attribute value as DynamoDB's JSON has it: {"S": "text"}.
+# An attribute value in DynamoDB JSON, such as {"S": "text"}.
 Encoded = dict[str, Any]
 Item = dict[str, Any]
 
@@ -73,7 +73,7 @@ def _encode_list(values: list[Any] | tuple[Any, ...]) -> Encoded:
     return {"L": [encode(value) for value in values]}
 
 
-# In the order in which subclasses are looked for: a bool is an int.
+# Subclasses are matched in this order, so bool must precede int.
 _ENCODERS: dict[type, Callable[[Any], Encoded]] = {
     str: lambda value: {"S": value},
     bool: lambda value: {"BOOL": value},

@@ -1,1 +1,1 @@
-"""Generated from proto/api.proto by `make stubs`; never edited."""
+"""Generated from proto/api.proto by `make stubs`. Do not edit."""
