@@ -1,4 +1,4 @@
-"""Finds the files of a seed, tells their syntax, and reads them as a stream of records. Blocking."""
+"""Finds the files of a seed, detects their syntax, and reads them as a stream of records. Blocking."""
 
 from __future__ import annotations
 
@@ -73,7 +73,9 @@ class SeedFile(NamedTuple):
 
 
 def find_files(paths: Sequence[Path]) -> list[SeedFile]:
-    """Each file once. A directory contributes the files with known extensions, at any depth. Raises CommandError."""
+    """Return the files in `paths` without duplicates, searching directories for known extensions. Raises
+    CommandError.
+    """
     found: dict[Path, SeedFile] = {}
     for path in paths:
         with _explained(str(path)):
@@ -161,7 +163,7 @@ def syntax_of(file: SeedFile) -> Syntax:
 
 
 def yaml_records(file: SeedFile, tolerates: Tolerates | None = None) -> list[Node]:
-    """The document, or the elements of the list that it is."""
+    """Return the elements of a YAML document if it is a list, and otherwise the document itself."""
     root = yaml_document(file, tolerates)
     return root.elements() if isinstance(root.value, list) else [root]
 

@@ -79,7 +79,7 @@ class Inputs:
         return self.used_files.setdefault(path, version_of(path)) is not None
 
     def warn(self, warning: str) -> None:
-        """Tell the user, once, about something that the seed leaves out."""
+        """Record a warning about something that the seed leaves out. Duplicates are shown once."""
         self.warnings[printable(warning)] = None
 
     def check_parameters(self) -> None:

@@ -35,7 +35,7 @@ _PSEUDO_PARAMETERS: Final = {
 
 
 class Unresolved(CommandError):
-    """A value is known only when the stack is deployed."""
+    """Raised for a value that is known only when the stack is deployed."""
 
 
 def unresolved(node: Node, reason: str, hint: str = "use a literal value, or a parameter") -> Unresolved:

@@ -26,7 +26,7 @@ _DEPTH_MAX: Final = 40
 
 
 class Budget:
-    """What the items of all tables may still take."""
+    """Tracks the remaining number and size of items that a seed may hold across all its tables."""
 
     def __init__(self, items_max: int = ITEMS_MAX, bytes_max: int = ITEMS_BYTES_MAX) -> None:
         self._reason = f"a seed can have at most {items_max} items and {bytes_max >> 20} MiB of DynamoDB JSON"

@@ -37,7 +37,7 @@ _NAMES_SHOWN_MAX: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class SeedReport:
-    """What a load did. `kept` are the tables that existed already."""
+    """The result of loading a seed. `kept` are the tables that already existed."""
 
     region: str
     created: tuple[str, ...] = ()
@@ -197,7 +197,9 @@ class _Load:
 
     @contextmanager
     def _unthrottled(self, table: str) -> Iterator[None]:
-        """Afterwards the table's buckets start anew. After a failure, the load that finishes the table does that."""
+        """Disable throttling during the block, and then reset the buckets. After a failure, the next load resets
+        them.
+        """
         if self._throttler is not None:
             self._throttler.set("off", region=self._client.region, table=table)
         yield
@@ -209,7 +211,9 @@ class _Load:
         return [tag["Key"] for page in pages for tag in page.get("Tags", ())]
 
     def _fill(self, table: SeedTable, regions: list[str]) -> None:
-        """Every step can be repeated."""
+        """Load a table's items and add its replicas. Every step is idempotent, so an interrupted load can be
+        retried.
+        """
         # A strongly consistent table gets all its replicas at once, while it is empty.
         if regions and table.replicas.is_strong:
             self._add_replicas(table, regions)

@@ -37,7 +37,6 @@ class SeedTable:
 
     @property
     def name(self) -> str:
-        """The table's name."""
         return str(self.request["TableName"])
 
 

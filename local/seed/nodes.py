@@ -36,7 +36,7 @@ def refusal(where: str, reason: str, hint: str = "") -> CommandError:
 
 
 def recast(error: CommandError, kind: type[_Error]) -> _Error:
-    """The same error as an instance of another class."""
+    """Return a copy of `error` as an instance of `kind`."""
     return kind(str(error), hint=error.hint, exit_code=error.exit_code)
 
 
@@ -87,7 +87,7 @@ class Node:
         return self
 
     def holding(self, value: Any) -> Node:
-        """Another value at the same place."""
+        """Return a node with another value at the same position."""
         return replace(self, value=value)
 
     def __getitem__(self, name: str) -> Node:

@@ -154,7 +154,7 @@ class _SeedReader:
         return bool(definitions)
 
     def _item_files_among(self, files: list[SeedFile]) -> list[SeedFile]:
-        """Those that have the name of a table. The user is told about the others, unless a module has read them."""
+        """Return the files that are named after a table, and warn about the others unless a module has read them."""
         files = [file for file in files if _absolute(file) not in self._inputs.included_files]
         named = [
             one for one in files if one.path.suffix not in (".yaml", ".yml") and self._named_table(SeedFile(one.path))
@@ -222,7 +222,7 @@ class _SeedReader:
 
     def _read_item_files(self, files: Sequence[SeedFile]) -> None:
         """Add the items of these files to their tables."""
-        # An only table takes files of any name, unless one has its name: then the others are for a missing table.
+        # A sole table accepts files of any name, unless a file has its name. Other files are then for a missing table.
         if len(self.tables) == 1 and not any(map(self._named_table, files)):
             (self._default,) = self.tables.values()
         for file in files:

@@ -32,7 +32,7 @@ class Source:
     upload: Path | None = None
 
     def overridden(self, parameters: Mapping[str, str]) -> Source:
-        """The same files, with these parameters added. Raises CommandError."""
+        """Return this source with the parameters added. Raises CommandError."""
         if parameters and not self.paths:
             message = f"the parameter {next(iter(parameters))!r} is given, but there is no seed"
             raise CommandError(message, hint="specify a seed, or omit the parameter", exit_code=EXIT_USAGE)

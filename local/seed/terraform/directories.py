@@ -37,7 +37,7 @@ def read_bytes(path: Path, inputs: Inputs) -> bytes:
 
 
 def text_of(data: bytes, path: Path) -> str:
-    """Raises CommandError."""
+    """Decode the content of a Terraform file. Raises CommandError if it is too large or not valid text."""
     if len(data) > FILE_BYTES_MAX:
         raise refusal(str(path), f"a file of a Terraform module can have at most {FILE_BYTES_MAX >> 20} MiB")
     try:
@@ -112,7 +112,7 @@ class VariableFile:
     """A .tfvars or .tfvars.json file."""
 
     def __init__(self, path: Path, inputs: Inputs) -> None:
-        """Raises CommandError."""
+        """Read the file. Raises CommandError."""
         # Expressions, or the values of a JSON file.
         self.values: dict[str, Any] = {}
         self._data = read_bytes(path, inputs)

@@ -41,13 +41,13 @@ Scope = Mapping[str, Any]
 
 
 class Steps:
-    """The work that is left for all modules of a seed."""
+    """The remaining evaluation budget, shared by all modules of a seed."""
 
     def __init__(self, steps_max: int = STEPS_MAX) -> None:
         self._left = steps_max
 
     def take(self, place: Part, value: Any = None) -> Any:
-        """Pay for a value by its size, and return it. Raises CommandError."""
+        """Charge the budget for the size of `value`, and return it. Raises CommandError if the budget is exhausted."""
         waiting = [value]
         while waiting:
             one = waiting.pop()
