@@ -1,7 +1,4 @@
-"""boto3 clients as a user makes them, with dummy credentials and without patience.
-
-Used by testbed.harness.cluster and the tests of the `trizone` command.
-"""
+"""Ordinary boto3 clients for tests. By default they use dummy credentials and short timeouts, and do not retry."""
 
 from __future__ import annotations
 
@@ -27,7 +24,7 @@ def client_of(
     credentials: Credentials | None = None,
     ca_file: Path | None = None,
 ) -> Any:
-    """A client of the router at `endpoint`; without `retries` every failure is seen."""
+    """Create a boto3 client for the router at `endpoint`. Unless `retries` is set, the caller sees every failure."""
     keys = CREDENTIALS
     if credentials is not None:
         keys = {"aws_access_key_id": credentials.access_key, "aws_secret_access_key": credentials.secret}
@@ -48,7 +45,7 @@ def client_of(
 
 
 def make_table(client: Any, name: str, *, active_within_s: int = 20, stream_view: str = "") -> None:
-    """A table with the text key `pk`; it is ACTIVE when this returns. Raises what boto3 raises."""
+    """Create a table with the string key `pk`, and wait until it is ACTIVE. Raises boto3's errors."""
     stream = {"StreamSpecification": {"StreamEnabled": True, "StreamViewType": stream_view}} if stream_view else {}
     client.create_table(
         TableName=name,

@@ -1,7 +1,7 @@
-"""A real cluster in a folder of its own: started, watched, hurt and stopped through the code behind `trizone`.
+"""A real cluster in its own folder, which tests start, inspect, disrupt and stop with the code behind `trizone`.
 
-Used by the fixtures of tests/conftest.py. Invariants: processes die with this one, so a killed test run leaves nothing
-behind; what `close` finds still running after it stopped everything is an error.
+Invariants: the cluster's processes die with this process, so a killed test run leaves nothing behind. A process that is
+still running after `close` has stopped the cluster is an error.
 """
 
 from __future__ import annotations
@@ -64,10 +64,10 @@ COMMAND_TIMEOUT_S = 90.0
 
 
 class LocalCluster:
-    """Three nodes or more in three AZs and some routers, as processes of this machine."""
+    """A cluster of local processes: three or more nodes in three AZs, and one or more routers."""
 
-    # The settings of this process's open clusters, by data folder. Their ports stay theirs while nothing listens there:
-    # before the start, and while a node is dead.
+    # The settings of this process's open clusters, by data folder. Their ports stay reserved even while nothing listens
+    # on them, as before the start or while a node is down.
     _open: ClassVar[dict[Path, ClusterSettings]] = {}
 
     def __init__(
@@ -83,10 +83,10 @@ class LocalCluster:
         access: str = "",
         security_folder: Path | None = None,
     ) -> None:
-        """Nothing runs yet; `folder` must not be another cluster's. The rest: testbed.harness.settings.settings_text.
+        """Write the configuration without starting anything. `folder` must not belong to another cluster.
 
-        `dax` is the number of cache nodes (d1, d2, ...).
-        `access` is YAML with the users, roles and policies of a secure cluster's first access file.
+        `dax` is the number of cache nodes (d1, d2, ...). `access` is YAML with the users, roles and policies of a
+        secure cluster's initial access file. For the other arguments, see testbed.harness.settings.
         """
         self.data = folder / "data"
         self._config = folder / "cluster.yaml"
@@ -106,10 +106,10 @@ class LocalCluster:
         self._settings: ClusterSettings | None = None
         self.said: list[str] = []
 
-    # --- life -------------------------------------------------------------------------------------------------------
+    # --- lifecycle --------------------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start what is missing and wait until the cluster serves."""
+        """Start all processes that are not running, and wait until the cluster serves requests."""
         settings = self.resolve()
         if self._supervisor is None:
             self._supervisor = Supervisor(
@@ -118,12 +118,12 @@ class LocalCluster:
         self._supervisor.up()
 
     def override(self, overrides: Overrides) -> None:
-        """Replace sections of its cluster.yaml, for the next `start`."""
+        """Replace top-level sections of cluster.yaml. The change takes effect at the next `start`."""
         document = yaml.safe_load(self._config.read_bytes()) | dict(overrides)
         self._config.write_text(yaml.safe_dump(document, sort_keys=False), encoding="utf-8")
 
     def resolve(self) -> ClusterSettings:
-        """Write the settings that its processes will read, with free ports that no other open cluster has."""
+        """Write the settings that the processes will read, with free ports that no other open cluster has reserved."""
         taken = self._ports_of_others()
         self._folder.create()
         previous = self._folder.previous()
@@ -150,14 +150,16 @@ class LocalCluster:
         return ports_of(ClusterFolder(data).members().applied_to(settings) for data, settings in others.items())
 
     def stop(self) -> None:
-        """Stop everything in order, as `trizone down` does; the data stays."""
+        """Stop all processes gracefully, as `trizone down` does, and keep the data."""
         self.supervisor.stop_all()
 
     def close(self) -> None:
-        """Kill everything and drop the data, keep settings and logs. Raises RuntimeError when a process is left."""
+        """Kill all processes and delete the data, but keep settings and logs. Raises RuntimeError if a process
+        leaked.
+        """
         if self._supervisor is not None:
             for name in sorted(self._supervisor.running()):
-                # Nobody needs the data any more: no drain.
+                # The data is about to be deleted, so there is no need to drain.
                 self._supervisor.stop_one(name, signal.SIGKILL)
         left = processes_below(self.data)
         for process in left:
@@ -171,36 +173,36 @@ class LocalCluster:
     # --- one process ------------------------------------------------------------------------------------------------
 
     def start_process(self, name: str) -> None:
-        """Start one process again and wait until it answers."""
+        """Restart one process and wait until it responds."""
         if not self.supervisor.start_one(name):
             raise RuntimeError(f"{name} is already running")
 
     def rebuild(self, name: str) -> None:
-        """`trizone start NAME --rebuild`: its data set aside, rebuilt from its peers."""
+        """Set a node's data aside and rebuild the node from its peers, as `trizone start NAME --rebuild` does."""
         self._folder.set_data_aside(self.settings.node(name).data_folder, SystemClock().wall_ms())
         if not self.supervisor.start_one(name, "--rebuild"):
             raise RuntimeError(f"{name} is already running")
 
     def kill(self, name: str) -> None:
-        """kill -9, and wait until the process has ended."""
+        """Send SIGKILL to a process and wait until it has exited."""
         if not self.supervisor.stop_one(name, signal.SIGKILL):
             raise RuntimeError(f"{name} is not running")
 
     def terminate(self, name: str) -> None:
-        """SIGTERM, and wait until the process has drained and ended (killed when it takes too long)."""
+        """Send SIGTERM to a process and wait until it has drained and exited. It is killed if that takes too long."""
         if not self.supervisor.stop_one(name):
             raise RuntimeError(f"{name} is not running")
 
     def pause(self, name: str) -> None:
-        """SIGSTOP: alive, its connections open, and silent."""
+        """Freeze a process with SIGSTOP. Its connections stay open, but it does not respond."""
         os.kill(self.pid(name), signal.SIGSTOP)
 
     def resume(self, name: str) -> None:
-        """SIGCONT."""
+        """Resume a paused process with SIGCONT."""
         os.kill(self.pid(name), signal.SIGCONT)
 
     def pid(self, name: str) -> int:
-        """The process id. Raises RuntimeError when it does not run."""
+        """Return the id of a process. Raises RuntimeError if the process is not running."""
         return self._record(name).pid
 
     def _record(self, name: str) -> ProcessRecord:
@@ -210,11 +212,11 @@ class LocalCluster:
         return record
 
     def wait_ended(self, timeout_s: float = END_TIMEOUT_S) -> None:
-        """Until no process of the cluster runs."""
+        """Wait until all processes of the cluster have exited."""
         wait_until(lambda: not self.supervisor.running(), timeout_s=timeout_s, what="every process has exited")
 
     def exit_status(self, name: str, record: ProcessRecord, timeout_s: float = END_TIMEOUT_S) -> int:
-        """Wait for the process of `record` to end by itself; its exit status, negative for a signal."""
+        """Wait for a process to exit on its own, and return its exit status, which is negative for a signal."""
         if not wait_for_end([record], timeout_s):
             raise RuntimeError(f"{name} (pid {record.pid}) did not exit within {timeout_s:g} s")
         code = self.supervisor.exit_code(record)
@@ -223,7 +225,7 @@ class LocalCluster:
         return code
 
     def record(self, name: str) -> ProcessRecord:
-        """The running process, to be waited for. Raises RuntimeError when it does not run."""
+        """Identify a running process for a later `exit_status`. Raises RuntimeError if the process is not running."""
         record = identify(name, self.pid(name))
         if record is None:
             raise RuntimeError(f"{name} has just exited")
@@ -244,7 +246,7 @@ class LocalCluster:
         resize.remove_node(Surveyor(self._folder), node_id, self.supervisor)
 
     def split(self, partition: int, first_hash: bytes = b"") -> int:
-        """Split a partition, by default in the middle. Returns the child's id once it is in the catalog and led."""
+        """Split a partition, by default in the middle. Returns the child's id once it is cataloged and has a leader."""
         surveyor = Surveyor(self._folder)
         split = start_split(surveyor, layout_to_split(surveyor), partition, first_hash)
         what = f"partition {partition} has split"
@@ -265,11 +267,11 @@ class LocalCluster:
 
         return wait_until(settled, timeout_s=timeout_s, what="no replica is moving and no node is joining or leaving")
 
-    # --- looking ----------------------------------------------------------------------------------------------------
+    # --- inspection -------------------------------------------------------------------------------------------------
 
     @property
     def supervisor(self) -> Supervisor:
-        """The supervisor. Raises RuntimeError before `start`."""
+        """The supervisor of the cluster's processes. Raises RuntimeError before `start`."""
         if self._supervisor is None:
             raise RuntimeError("the cluster was never started")
         return self._supervisor
@@ -283,25 +285,22 @@ class LocalCluster:
 
     @property
     def cluster_id(self) -> str:
-        """The cluster's uuid."""
         return self._folder.cluster_id()
 
     @property
     def router_names(self) -> list[str]:
-        """r1, r2, ..."""
         return [router.id for router in self.settings.routers]
 
     @property
     def cache_node_names(self) -> list[str]:
-        """d1, d2, ..."""
         return [node.id for node in self.settings.dax.nodes]
 
     def status(self) -> ClusterStatus:
-        """What the processes say now."""
+        """Query all processes for their current status."""
         return self.supervisor.status()
 
     def replicas(self, node: str) -> dict[int, data_pb2.ReplicaStatus]:
-        """What one node says of its replicas, by partition: more than the status shows (first index)."""
+        """Query a node for its replicas, by partition. This has more detail than `status`, such as the first index."""
         with NodeProbe(
             [self.settings.node(node)], self._folder.cluster_id(), operator_certificates(self.settings)
         ) as probe:
@@ -311,11 +310,11 @@ class LocalCluster:
         return {replica.partition: replica for replica in response.status.replicas}
 
     def wait_whole(self, timeout_s: float = WHOLE_TIMEOUT_S, lag_entries_max: int = 0) -> ClusterStatus:
-        """Until every process serves, every partition has a leader, no replica lags and none is being rebuilt.
+        """Wait until every process is serving, every partition has a leader, and no replica is lagging or rebuilding.
 
-        One that is counts for nothing until its leader has asked all others, however much it has.
-
-        Under writes some replica always does, for nodes are asked one after the other: allow for that.
+        A rebuilding replica does not count, however complete its log is, until its leader has checked with all other
+        members. Under write load, set `lag_entries_max`: the nodes are polled one after another, so some replica always
+        appears to lag.
         """
 
         def poll() -> ClusterStatus | None:
@@ -335,7 +334,7 @@ class LocalCluster:
         return wait_until(poll, timeout_s=timeout_s, what="all processes are serving and all replicas have caught up")
 
     def wait_spread(self, timeout_s: float = WHOLE_TIMEOUT_S) -> ClusterStatus:
-        """Whole, and the leaders of the data partitions are spread as evenly as their number allows."""
+        """Wait until the cluster is healthy and the data partitions' leaders are spread as evenly as possible."""
 
         def poll() -> ClusterStatus | None:
             status = self.wait_whole(timeout_s)
@@ -345,11 +344,11 @@ class LocalCluster:
         return wait_until(poll, timeout_s=timeout_s, what="leaders are spread over the nodes")
 
     def wait_preferred(self, timeout_s: float = WHOLE_TIMEOUT_S) -> None:
-        """Until every leader, the catalog's too, is where the catalog wants it: no transfer comes any more."""
+        """Wait until every partition, including the catalog, has its preferred leader, so no transfer is pending."""
 
         def is_preferred() -> bool:
             status = self.status()
-            # Older programs report no layout.
+            # Older releases do not report the layout.
             layout = status.layout or bootstrap_catalog(self._folder.founding_settings(), self.cluster_id)
             wanted = {one.id: one.preferred_leader for one in layout.partitions}
             return {one.id: one.leader for one in status.partitions} == wanted
@@ -357,7 +356,7 @@ class LocalCluster:
         wait_until(is_preferred, timeout_s=timeout_s, what="leaders are on their preferred nodes")
 
     def leaders(self) -> dict[int, str]:
-        """Leader by partition, "" for none; 0 is the catalog."""
+        """Return the leader of each partition, or "" if it has none. Partition 0 is the catalog."""
         return {partition.id: partition.leader for partition in self.status().partitions}
 
     def leader(self, partition: int, timeout_s: float = WHOLE_TIMEOUT_S) -> str:
@@ -387,7 +386,7 @@ class LocalCluster:
         return events
 
     def log_text(self, name: str) -> str:
-        """A process's whole log; empty when it has none."""
+        """Return the full log of a process, or "" if it has none."""
         path = self._folder.log_path(name)
         return path.read_text(encoding="utf-8", errors="replace") if path.exists() else ""
 
@@ -416,7 +415,7 @@ class LocalCluster:
         return client_environment(self.settings, user)
 
     def http(self, router: int = 0, *, user: str = "") -> HttpConnection:
-        """A raw connection to a router."""
+        """Create a raw HTTP connection to a router."""
         settings = self.settings
         credentials = self.credentials(user) if settings.security.access_file else None
         port = settings.routers[router].http_port
@@ -450,13 +449,15 @@ class LocalCluster:
         return self.client("dynamodb", **options)
 
     def command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Run `trizone ARGUMENTS --data ...` as a user would. Not for `down`, which would stop this process's own."""
+        """Run `trizone ARGUMENTS --data ...` as a user would. Do not run `down`: this process supervises the
+        cluster.
+        """
         command = [sys.executable, "-P", "-m", "trizone_server", *arguments, "--data", str(self.data)]
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_TIMEOUT_S)
 
 
 def processes_below(folder: Path) -> list[psutil.Process]:
-    """Live processes that were started with settings in `folder` or below."""
+    """Return the live processes whose command line has a `--config` option and a path under `folder`."""
     prefix = str(folder.resolve()) + os.sep
     found = []
     for process in psutil.process_iter():

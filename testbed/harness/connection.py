@@ -1,7 +1,7 @@
-"""One HTTP connection to a router on asyncio, and the pool of them: bytes out, bytes in, nothing retried.
+"""Minimal asyncio HTTP connections and connection pools for routers. They send raw bytes and never resend a request.
 
-Used by chaos.clients.session and testbed.load.drivers. Invariant: whether a request had left when its connection failed
-is never lost: `Unsent` says that it certainly had no effect, `Lost` that nobody knows.
+Invariant: a failure always shows whether the request was sent. `Unsent` means that it certainly had no effect, and
+`Lost` means that its outcome is unknown.
 """
 
 from __future__ import annotations
@@ -13,26 +13,26 @@ from typing import NamedTuple, cast
 
 import httptools
 
-# Open-loop clients open another connection when all wait for an answer; a router refuses at its own limit.
+# Open-loop clients open another connection whenever all are busy. A router enforces its own limit as well.
 CONNECTIONS_MAX = 1500
 CONNECT_TIMEOUT_S = 1.0
 HANDSHAKE_TIMEOUT_S = 5.0
-# Being connected to one router at a time: a storm of them would leave the clients no time for answers.
+# Limits concurrent connection attempts per router, because a burst of them would delay the handling of responses.
 CONNECTING_MAX = 32
-# A router that refused a connection is passed over for so long.
+# How long a router is skipped after it has refused a connection.
 DEAD_ROUTER_S = 0.2
 
 
 class Unsent(Exception):
-    """The request never left."""
+    """The request was never sent."""
 
 
 class Lost(Exception):
-    """The request left, and no answer came."""
+    """The request was sent, but no response arrived."""
 
 
 def short_reason(error: Exception) -> str:
-    """Why a connection failed, in the same few words each time, so that it can be counted."""
+    """Reduce a connection error to a short, stable phrase, so that equal errors can be counted together."""
     text = str(error)
     for known in ("Connection reset", "Connect call failed", "Connection refused", "Broken pipe"):
         if known.lower() in text.lower():
@@ -43,11 +43,11 @@ def short_reason(error: Exception) -> str:
 class Reply(NamedTuple):
     status: int
     body: bytes
-    served_by: str  # the node, of a request that asked for it
+    served_by: str  # the node that served the request, if the request asked for that header
 
 
 class Connection(asyncio.Protocol):
-    """One kept connection with at most one request under way."""
+    """A keep-alive connection with at most one request in flight."""
 
     def __init__(self) -> None:
         self._parser = httptools.HttpResponseParser(self)
@@ -58,19 +58,19 @@ class Connection(asyncio.Protocol):
         self.is_open = False
 
     async def call(self, data: bytes, timeout_s: float) -> Reply:
-        """Send one whole request and return its answer. Raises Unsent or Lost."""
+        """Send a complete HTTP request and return the response. Raises Unsent or Lost."""
         if not self.is_open or self._transport is None:
             raise Unsent("the connection is closed")
         loop = asyncio.get_running_loop()
         waiter: asyncio.Future[Reply] = loop.create_future()
         self._waiter = waiter
-        # Not asyncio.timeout: it costs a client of thousands of requests a second a tenth of its time.
+        # Avoid asyncio.timeout: at thousands of requests per second, it takes a tenth of the client's time.
         timer = loop.call_later(timeout_s, self._expire, timeout_s)
         self._transport.write(data)
         try:
             return await waiter
         except BaseException:
-            # An answer that comes later must not be taken for that of the next request.
+            # Close the connection so that a late response is not mistaken for the next request's.
             self.close()
             raise
         finally:
@@ -88,18 +88,15 @@ class Connection(asyncio.Protocol):
     # --- asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The connection is open."""
-        # uvloop's transports are not of asyncio's class.
+        # uvloop's transports do not inherit from asyncio.Transport, so isinstance would fail.
         self._transport = cast(asyncio.Transport, transport)
         self.is_open = True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The other side has ended it, or `close` did."""
         self.is_open = False
         self._fail(Lost(str(exc) if exc else "the server closed the connection"))
 
     def data_received(self, data: bytes) -> None:
-        """Bytes of an answer."""
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError as error:
@@ -113,21 +110,18 @@ class Connection(asyncio.Protocol):
     # --- httptools
 
     def on_message_begin(self) -> None:
-        """An answer begins."""
         self._body = b""
         self._served_by = ""
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if name.lower() == b"x-trizone-served-by":
-            # n1;az-a
+            # The value is the node and its AZ, such as "n1;az-a".
             self._served_by = value.decode("latin-1").partition(";")[0]
 
     def on_body(self, body: bytes) -> None:
-        """A piece of the body."""
         self._body += body
 
     def on_message_complete(self) -> None:
-        """The answer is whole."""
         if not self._parser.should_keep_alive():
             self.is_open = False
         if self._waiter is not None and not self._waiter.done():
@@ -135,7 +129,7 @@ class Connection(asyncio.Protocol):
 
 
 class Pool:
-    """Kept connections to one router."""
+    """A pool of keep-alive connections to one router."""
 
     def __init__(self, name: str, az: str, host: str, port: int, *, tls: SSLContext | None = None) -> None:
         self.name = name
@@ -147,7 +141,7 @@ class Pool:
         self._connecting = asyncio.Semaphore(CONNECTING_MAX)
 
     async def call(self, data: bytes, timeout_s: float) -> Reply:
-        """One request on a free connection. Raises Unsent or Lost."""
+        """Send a request on an idle or new connection. Raises Unsent or Lost."""
         connection = await self._take()
         try:
             return await connection.call(data, timeout_s)
@@ -181,23 +175,23 @@ class Pool:
         return connection
 
     def close(self) -> None:
-        """End all connections that nobody uses."""
+        """Close all idle connections."""
         for connection in self._idle:
             connection.close()
         self._idle.clear()
 
 
 class Routers:
-    """Several routers as their clients use them: each has its own, and another one when that takes no request."""
+    """Spreads clients over several routers. A client fails over to another router if a request cannot be sent."""
 
     def __init__(self, pools: Sequence[Pool]) -> None:
         self.pools = tuple(pools)
-        # For each client's router: that one, then the others.
+        # One failover order per router, starting with that router.
         self._orders = [self.pools[first:] + self.pools[:first] for first in range(len(self.pools))]
         self._dead_until_s: dict[str, float] = {}
 
     async def call(self, client: int, data: bytes, timeout_s: float) -> tuple[Pool, Reply]:
-        """Through the router of this client, or the first of the others that takes it. Raises Unsent or Lost."""
+        """Send a request to the client's own router, or else to the next that accepts it. Raises Unsent or Lost."""
         order = self._orders[client % len(self._orders)]
         last: Unsent | None = None
         for pool in self._alive(order) if self._dead_until_s else order:
@@ -209,7 +203,7 @@ class Routers:
         raise last or Unsent("no router is available")
 
     def _alive(self, order: Sequence[Pool]) -> Sequence[Pool]:
-        """Those that are not known to be dead; all, when all are."""
+        """Return the pools that have not failed recently, or all pools if every one has."""
         now_s = asyncio.get_running_loop().time()
         self._dead_until_s = {name: until_s for name, until_s in self._dead_until_s.items() if until_s > now_s}
         return [pool for pool in order if pool.name not in self._dead_until_s] or order

@@ -1,7 +1,6 @@
-"""A DynamoDB client of raw bytes: what an SDK hides (headers, checksums, connections), and faster than an SDK.
+"""A blocking DynamoDB client that is faster than an SDK and exposes headers, checksums and connections.
 
-Used by the cluster tests and chaos.clients.registers. Invariant: nothing is retried and nothing repaired: what came
-back is shown.
+Invariant: it never retries or corrects anything, so the caller sees exactly what the server sent.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ _READ_BYTES = 65536
 
 
 class ConnectionLost(Exception):
-    """The connection ended before the whole answer came; `sent` says whether the request had left."""
+    """The connection closed before the response was complete. If `sent` is true, the request may have arrived."""
 
     def __init__(self, reason: str, *, sent: bool) -> None:
         super().__init__(reason)
@@ -29,7 +28,7 @@ class ConnectionLost(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """One HTTP answer. Header names are in lower case."""
+    """An HTTP response. Header names are lowercase."""
 
     status: int
     headers: dict[str, str]
@@ -37,12 +36,11 @@ class Answer:
 
     @property
     def json(self) -> Any:
-        """The body as JSON values."""
         return json.loads(self.body)
 
     @property
     def error(self) -> tuple[str, str]:
-        """(short error code, message) of an error answer."""
+        """The error code, without its namespace, and the message of an error response."""
         document = self.json
         return document["__type"].rpartition("#")[2], document.get("message", document.get("Message", ""))
 
@@ -56,9 +54,10 @@ def request_bytes(
     host: str = "trizone",
     credentials: Credentials | None = None,
 ) -> bytes:
-    """A whole POST of one operation (`PutItem`, or with a dot the whole target). `headers`: further lines with CRLF.
+    """Build the HTTP request for an operation, given by name (`PutItem`) or as a full X-Amz-Target value.
 
-    Without `credentials`, the signature is a placeholder that only an open cluster accepts.
+    `headers` holds extra header lines, each ending in CRLF. Without `credentials`, the signature is a placeholder that
+    only an open cluster accepts.
     """
     target = operation if "." in operation else f"DynamoDB_20120810.{operation}"
     if credentials is not None:
@@ -80,7 +79,7 @@ def request_bytes(
 
 
 class HttpConnection:
-    """One kept connection to a router, opened with the first request."""
+    """A keep-alive connection to a router. It connects on the first request."""
 
     def __init__(
         self,
@@ -110,13 +109,16 @@ class HttpConnection:
         self._socket, self._received = None, b""
 
     def call(self, operation: str, request: object, *, region: str = "us-east-1", headers: str = "") -> Answer:
-        """Send one operation and return its answer. `request`: JSON values or the body; `headers`: with CRLF."""
+        """Send an operation and return the response.
+
+        `request` is a JSON value or the raw body. `headers` holds extra header lines, each ending in CRLF.
+        """
         body = request if isinstance(request, bytes) else json.dumps(request).encode()
         self.send(request_bytes(operation, body, region=region, headers=headers, credentials=self._credentials))
         return self.read_answer()
 
     def send(self, data: bytes) -> None:
-        """Send bytes as they are. Raises ConnectionLost."""
+        """Send raw bytes, connecting first if necessary. Raises ConnectionLost."""
         try:
             if self._socket is None:
                 self._socket = socket.create_connection(self._address, timeout=self._timeout_s)
@@ -133,7 +135,7 @@ class HttpConnection:
             raise ConnectionLost(str(error), sent=True) from error
 
     def read_answer(self) -> Answer:
-        """The next answer. Raises ConnectionLost."""
+        """Read the next response. Raises ConnectionLost."""
         while (end := self._received.find(b"\r\n\r\n")) < 0:
             self._receive()
         lines = self._received[:end].decode("latin-1").split("\r\n")

@@ -20,7 +20,7 @@ class MachineWatch:
     """Measures from its creation until `stop`."""
 
     def __init__(self, *, owns_cluster: bool) -> None:
-        """`owns_cluster`: the cluster's processes are descendants of this one, so all others are other programs."""
+        """If `owns_cluster`, the cluster's processes descend from this one, and the rest count as other programs."""
         self._owns_cluster = owns_cluster
         # CPU seconds by process. An entry stays when its process is killed.
         self._own_s: dict[psutil.Process, float] = {}

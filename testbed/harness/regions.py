@@ -1,4 +1,4 @@
-"""A real cluster for each of several regions, connected as `trizone up --regions` does it."""
+"""One real cluster per region, connected in the same way as by `trizone up --regions`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from testbed.harness.settings import Overrides, Secure
 
 
 class LocalRegions:
-    """The laws of testbed.harness.cluster hold. `regions[name]` is a region's cluster."""
+    """The clusters of several regions, as `regions[name]`. The invariants of testbed.harness.cluster apply."""
 
     def __init__(
         self,
@@ -27,7 +27,7 @@ class LocalRegions:
         secure: Secure = False,
         access: str = "",
     ) -> None:
-        """Nothing runs yet. `overrides` are for every region, and may have a section `regions`."""
+        """Configure the clusters without starting them. `overrides` apply to all, and may have a `regions` section."""
         self.clusters = {
             name: LocalCluster(
                 folder / name,
@@ -47,17 +47,17 @@ class LocalRegions:
         return self.clusters[name]
 
     def start(self) -> None:
-        """Start what is missing, also a region that was lost, and wait until all serve."""
+        """Start all processes that are not running, even of a killed region, and wait until all regions serve."""
         for cluster in self.clusters.values():
             cluster.start()
 
     def kill(self, name: str) -> None:
-        """Lose a region: kill -9 of all its processes at once. Its data stays."""
+        """Simulate the loss of a region by sending SIGKILL to all its processes at once. Its data is kept."""
         supervisor = self[name].supervisor
         supervisor.kill_some(sorted(supervisor.running()))
 
     def dynamodb(self, name: str, *, router: int = 0, retries: bool = False, user: str = "") -> Any:
-        """A boto3 client of a region."""
+        """Create a boto3 DynamoDB client for a region."""
         return self[name].dynamodb(router=router, region=name, retries=retries, user=user)
 
     def close(self) -> None:
@@ -76,7 +76,7 @@ def running_regions(
     secure: Secure = False,
     access: str = "",
 ) -> Iterator[LocalRegions]:
-    """Started, and closed at the end."""
+    """Start a cluster for each region, and close them all on exit."""
     regions = LocalRegions(folder, names, routers=routers, overrides=overrides, secure=secure, access=access)
     try:
         regions.start()

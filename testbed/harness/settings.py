@@ -1,7 +1,6 @@
-"""The cluster.yaml of a test's cluster, and ports for it.
+"""Generates the cluster.yaml of a test cluster and finds free ports for it.
 
-Called by testbed.harness.cluster. Invariant: no port is fixed: any number of test clusters run side by side, beside a
-user's own.
+Invariant: no port is fixed, so any number of test clusters can run alongside each other and the user's own cluster.
 """
 
 from __future__ import annotations
@@ -17,7 +16,8 @@ from local.settings.resolve import CACHE_NODE_PORTS
 
 HOST = "127.0.0.1"
 ZONES = ("az-a", "az-b", "az-c")
-# Never bound: a new folder started with another HTTP port gets free ports for all of these (local.settings.resolve).
+# A placeholder that is never bound. When a new data folder is started with a different HTTP port,
+# local.settings.resolve replaces all ports with free ones.
 _FILE_PORT = 1024
 
 Overrides = Mapping[str, object]
@@ -26,16 +26,16 @@ Secure = bool | Literal["tls", "signatures"]
 
 
 def node_names(count: int) -> list[str]:
-    """n1, n2, ..."""
+    """Return the node names n1, n2 and so on."""
     return [f"n{number + 1}" for number in range(count)]
 
 
 def settings_text(
     *, nodes: int, routers: int, overrides: Overrides, data_folders: Mapping[str, Path], first_port: int = _FILE_PORT
 ) -> str:
-    """A cluster.yaml of `nodes` nodes, one after the other in the three AZs, and `routers` routers.
+    """Generate a cluster.yaml with the given numbers of nodes and routers, assigned to three AZs in turn.
 
-    `overrides` are further top-level sections, `data_folders` data folders by node id where not the usual one. Ports
+    `overrides` are additional top-level sections, and `data_folders` overrides the data folders of some nodes. Ports
     count up from `first_port`, two for each process.
     """
     ports = iter(range(first_port, first_port + 100))
@@ -66,15 +66,17 @@ def settings_text(
 
 
 def with_leaders_spread(document: Mapping[str, object]) -> dict[str, object]:
-    """The same cluster.yaml, asking for spread leaders unless it says where: else the machine's cores would decide."""
+    """Default `partitions.leaders` to "spread", so that leader placement does not depend on the machine's core
+    count.
+    """
     partitions = document.get("partitions") or {}
     if not isinstance(partitions, Mapping):
-        return dict(document)  # whoever loads it says what is wrong
+        return dict(document)  # the settings loader reports the error
     return {**document, "partitions": {"leaders": "spread", **partitions}}
 
 
 def with_cache_nodes(overrides: Overrides, count: int) -> Overrides:
-    """The same sections with `count` cache nodes, spread over the AZs, unless `dax.nodes` is overridden."""
+    """Add `count` cache nodes, spread over the AZs, unless `overrides` already sets `dax.nodes`."""
     if not count:
         return overrides
     ports = iter(range(_FILE_PORT + 200, _FILE_PORT + 300))
@@ -87,7 +89,7 @@ def with_cache_nodes(overrides: Overrides, count: int) -> Overrides:
 
 
 def with_security(overrides: Overrides, secure: Secure, access_file: Path, certificates: Path) -> Overrides:
-    """The same sections with the `security` settings that `secure` stands for, unless they are overridden."""
+    """Add the `security` settings that `secure` selects. Settings in `overrides` take precedence."""
     if not secure:
         return overrides
     section = {"encryption": "all"} if secure is True else {}
@@ -98,5 +100,5 @@ def with_security(overrides: Overrides, secure: Secure, access_file: Path, certi
 
 
 def free_http_port(folder: Path, count: int, taken: Collection[int] = ()) -> int:
-    """The first of `count` consecutive free ports that a cluster may choose. Raises CommandError without any."""
+    """Return the first of `count` consecutive free ports. Raises CommandError if there is no such range."""
     return free_ports(folder, HOST, count, taken, lambda _port: True)

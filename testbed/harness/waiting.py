@@ -1,7 +1,6 @@
-"""Waiting for a fact about other processes.
+"""Polls until a condition about other processes holds.
 
-Used by testbed.harness.cluster and the cluster tests. Invariant: every wait has an end, and says what it waited for
-when it comes.
+Invariant: every wait has a timeout, and its error states what was being waited for.
 """
 
 from __future__ import annotations
@@ -11,17 +10,19 @@ from collections.abc import Callable
 from typing import TypeVar
 
 Fact = TypeVar("Fact")
-# Asking takes processor time from the processes that are waited for, so a long wait asks less often.
+# Polling takes CPU time from the processes being waited for, so the interval grows during a long wait.
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 0.5
 PAUSE_PER_SECOND_WAITED = 0.05
 
 
 class NeverHappened(AssertionError):
-    """The fact did not come true in time."""
+    """The condition did not become true before the timeout."""
 
 
 def wait_until(look: Callable[[], Fact | None], *, timeout_s: float, what: str) -> Fact:
-    """The first true value of `look`. Raises NeverHappened with `what` and the last value seen."""
+    """Poll `look` and return its first truthy result. On timeout, raise NeverHappened with `what` and the last
+    result.
+    """
     began = time.monotonic()
     while True:
         fact = look()
@@ -30,5 +31,5 @@ def wait_until(look: Callable[[], Fact | None], *, timeout_s: float, what: str) 
         waited_s = time.monotonic() - began
         if waited_s > timeout_s:
             raise NeverHappened(f"timed out after {timeout_s:g} s waiting for: {what} (last seen: {fact!r})")
-        # Another process tells nobody when its state changes: it has to be asked again.
+        # Other processes do not signal their state changes, so polling is the only option.
         time.sleep(min(max(PAUSE_PER_SECOND_WAITED * waited_s, PAUSE_MIN_S), PAUSE_MAX_S))
