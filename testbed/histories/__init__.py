@@ -1,1 +1,1 @@
-"""What clients asked and were told, and who judges it: see OVERVIEW.md."""
+"""Histories of client requests and responses, and the checkers that evaluate them. See OVERVIEW.md."""

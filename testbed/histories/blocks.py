@@ -1,16 +1,16 @@
-"""The order of blocks: which chain of a register's calls came when. Pure.
+"""Finds a valid order for the blocks that testbed.histories.chains builds from the calls on a register.
 
-Called by testbed.histories.linearizability with what testbed.histories.chains made. Blocks keep their order in time: a
-block comes after each that has a call which returned before one of its own was invoked; a block that no untaken one has
-to precede is ready. Beyond that only one thing of the past matters: whether there is a value, for those blocks that
-need none. Invariant: no choice is ever a mistake, so there is nothing to search:
+Blocks must respect real time: block A precedes block B if a call of A returned before a call of B was invoked. A block
+is ready when no unplaced block must precede it. The only other state is whether the register has a value, which matters
+to blocks that must start with an empty register.
 
-- Nobody needs a value (who does is inside a chain): having none is never worse. So what does not change that there is
-  a value, or that there is none, is taken as soon as it is ready.
-- Of ready blocks that need and leave the same, the one that must end first can come first: they can change places.
-- Without a value, a creation (needs nothing, leaves a value) goes before a write, and a write before a deletion. Take
-  an order that has them the other way and move the one to the front: it is ready, what it leaves is lost by the
-  deletion or the write that followed at once, and where it was the others now find nothing instead of a value.
+Invariant: the greedy choice is always safe, so no backtracking is needed:
+- No block requires a value, because calls that do are inside a chain. An empty register is therefore never worse, and a
+  block that does not change whether the register is empty is placed as soon as it is ready.
+- Among ready blocks of the same kind, the one with the earliest deadline can go first, because they can be swapped.
+- On an empty register, a creation (starts empty, leaves a value) goes before a write, and a write before a deletion. In
+  an order that has them reversed, the preferred block can be moved to the front: it is ready, the write or deletion
+  that then follows it discards its value, and the blocks after its old position find an empty register instead.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ _METHOD = "chains"
 
 @dataclass(slots=True)
 class _Order:
-    """Blocks in order of `ready_from`, and for each position who of those from there on must end first and second."""
+    """The blocks, sorted by `ready_from`.
+
+    `first[i]` and `second[i]` are the positions of the two blocks with the earliest deadlines from position i on.
+    """
 
     blocks: list[Block]
     ready_from: list[float] = field(default_factory=list)
@@ -37,13 +40,13 @@ class _Order:
     second: list[int] = field(default_factory=list)
 
     def must_end(self, position: int) -> float:
-        """When a block must end; never, for the position after the last."""
+        """Return a block's deadline, or infinity for the position after the last block."""
         return self.blocks[position].must_end if position < len(self.blocks) else math.inf
 
 
 @dataclass(frozen=True, slots=True)
 class _State:
-    """All blocks before `admitted` but for `waiting` are taken, and none after."""
+    """The progress of the ordering. The placed blocks are those before position `admitted` that are not `waiting`."""
 
     admitted: int
     waiting: tuple[int, ...]
@@ -51,7 +54,7 @@ class _State:
 
 
 def order_blocks(blocks: Sequence[Block]) -> CheckResult:
-    """Find an order of the blocks of a key that begins without a value."""
+    """Find a valid order for the blocks of a key that initially has no value, or report a violation."""
     order = _prepare(blocks)
     state = _admit_blocks(order, 0, [], has_value=False)
     while not _is_done(order, state):
@@ -76,12 +79,15 @@ def _prepare(blocks: Sequence[Block]) -> _Order:
 
 
 def _admit_blocks(order: _Order, admitted: int, waiting: list[int], *, has_value: bool) -> _State:
-    """Pass all blocks that no untaken block holds back, and the one that must end first, when only it is in its way."""
+    """Add to `waiting` all further blocks that may be ready, and return the new state.
+
+    A block is admitted if it began by the earliest deadline of the unplaced blocks, not counting its own.
+    """
     while True:
         one, two = _two_earliest(order, admitted, waiting)
         limit = order.must_end(one)
         if one >= admitted and one < len(order.blocks):
-            # A block does not hold back itself.
+            # A block's own deadline does not prevent it from being ready.
             limit = max(limit, min(order.ready_from[one], order.must_end(two)))
         up_to = bisect.bisect_right(order.ready_from, limit, lo=admitted)
         if up_to == admitted:
@@ -98,7 +104,7 @@ def _two_earliest(order: _Order, admitted: int, waiting: Sequence[int]) -> tuple
 
 
 def _ready(order: _Order, state: _State) -> list[int]:
-    """The waiting blocks that nothing untaken has to precede, in order of when they must end."""
+    """Return the waiting blocks that no unplaced block must precede, sorted by deadline."""
     one, two = _two_earliest(order, state.admitted, state.waiting)
     limit, own_limit = order.must_end(one), order.must_end(two)
     ready = [
@@ -110,7 +116,7 @@ def _ready(order: _Order, state: _State) -> list[int]:
 
 
 def _choose(order: _Order, state: _State) -> list[int]:
-    """The blocks to take next, all of which need and leave the same; none: there is no order."""
+    """Return the blocks to place next, which are all of one kind. An empty list means that no valid order exists."""
     ready = _ready(order, state)
     if state.has_value:
         keeping = _of_kind(order, ready, starts_empty=False, ends_empty=False)
@@ -120,7 +126,7 @@ def _choose(order: _Order, state: _State) -> list[int]:
         keeping
         or _of_kind(order, ready, starts_empty=True, ends_empty=False)[:1]
         or _of_kind(order, ready, starts_empty=False, ends_empty=False)[:1]
-        # An open deletion need not happen: where there is nothing, it is kept for later.
+        # A deletion with an unknown outcome is optional, so save it for later while the register is empty.
         or [one for one in ready if not order.blocks[one].is_optional][:1]
     )
 
@@ -135,7 +141,7 @@ def _is_done(order: _Order, state: _State) -> bool:
 
 
 def _violation(order: _Order, state: _State) -> CheckResult:
-    """The block that must end first of those left, and one that can come neither before nor after it."""
+    """Report the unplaced block with the earliest deadline, and any block that can go neither before nor after it."""
     left = [*state.waiting, *range(state.admitted, len(order.blocks))]
     mandatory = [position for position in left if not order.blocks[position].is_optional]
     first = min(mandatory, key=order.must_end)
@@ -164,7 +170,7 @@ def _violation(order: _Order, state: _State) -> CheckResult:
 
 
 def _bounding_calls(block: Block) -> list[Call]:
-    """The first call of a block, the one that returned first and the one that was invoked last: what binds it."""
+    """Return the calls that constrain a block: its first call, the first to return and the last to be invoked."""
     return [
         block.calls[0],
         min(block.calls, key=lambda call: call.returned_at),

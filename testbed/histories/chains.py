@@ -1,9 +1,9 @@
-"""Registers whose written values are unique: what calls saw ties them into chains that nothing can come between. Pure.
+"""Groups the calls on a register with unique values into chains that no other write can interrupt.
 
-Called by testbed.histories.linearizability. A call that saw a value, or swapped it for another, took effect after its
-writer and before any other write; so a chain (a write, its readers, the swap of it, the readers of that, ...) is one
-block of every order, and only blocks are to be ordered (testbed.histories.blocks). Source: Gibbons and Korach, "Testing
-Shared Memories" (1997), here with swaps, old values and deletions. Invariant: as in testbed.histories.search.
+A call that read or swapped a value took effect after that value's write and before any other write. So a chain (a
+write, its readers, the swap of its value, that swap's readers, and so on) is contiguous in every valid order, and only
+these blocks need ordering (testbed.histories.blocks). This follows Gibbons and Korach, "Testing Shared Memories"
+(1997), extended with swaps, returned old values and deletions. The invariant of testbed.histories.search applies.
 """
 
 from __future__ import annotations
@@ -20,10 +20,11 @@ from testbed.histories.results import NoValidOrder
 
 @dataclass(slots=True)
 class Block:
-    """Calls that take effect without another write between them.
+    """A group of calls that take effect with no other write between them.
 
-    `starts_empty`: it begins where there is no value; `ends_empty`: it ends so. `must_end` is the first return of
-    its calls: whatever was invoked later comes later. `ready_from` is the last invocation of its calls.
+    `starts_empty` means that the register must have no value before the block, and `ends_empty` that it has none
+    afterwards. `must_end` is the block's deadline: the earliest return of its calls, so any call invoked later comes
+    after the block. `ready_from` is the latest invocation of its calls.
     """
 
     calls: list[Call]
@@ -36,14 +37,14 @@ class Block:
 
 @dataclass(slots=True)
 class _CallsByValue:
-    """Who needs which value."""
+    """For each value, the calls that observed it and the one call that replaced it."""
 
     observers: dict[str, list[Call]] = field(default_factory=dict)
     changers: dict[str, Call] = field(default_factory=dict)
 
 
 def is_unique_register(calls: Sequence[Call]) -> bool:
-    """Whether these calls are of a register and no value is written twice."""
+    """Whether these are register operations (read, put, delete, swap) and no value is written twice."""
     written = set()
     for call in calls:
         if call.action not in (Action.READ, Action.PUT, Action.DELETE, Action.SWAP_IF):
@@ -57,7 +58,7 @@ def is_unique_register(calls: Sequence[Call]) -> bool:
 
 
 def make_blocks(calls: Sequence[Call]) -> list[Block]:
-    """The blocks of a register's calls; raises Impossible."""
+    """Group the calls on a register into blocks. Raises NoValidOrder."""
     writers = {call.value: call for call in calls if call.value is not None and not call.failed}
     kept = _relevant_calls(calls, writers)
     by_value, blocks, starts = _CallsByValue(), [], []
@@ -70,7 +71,7 @@ def make_blocks(calls: Sequence[Call]) -> list[Block]:
             if writes:
                 starts.append(call)
             else:
-                # A deletion of whatever is there, or one who saw nothing.
+                # An unconditional deletion, or a call that saw no value.
                 is_open = call.is_open
                 blocks.append(_with_time_bounds(Block([call], is_required, True, is_optional=is_open)))
         elif needed not in writers:
@@ -92,7 +93,9 @@ def make_blocks(calls: Sequence[Call]) -> list[Block]:
 
 
 def _relevant_calls(calls: Sequence[Call], writers: dict[str, Call]) -> list[Call]:
-    """The calls without open ones that cannot matter: reads, and writes of values that nobody kept saw."""
+    """Drop the calls that cannot affect the result: rejected calls, open reads, and open writes that no kept call
+    saw.
+    """
     completed = [call for call in calls if not call.is_open]
     kept = [call for call in calls if call.is_open and call.action is Action.DELETE]
     wanted: set[str] = set()
@@ -112,7 +115,7 @@ def _relevant_calls(calls: Sequence[Call], writers: dict[str, Call]) -> list[Cal
 
 
 def _chain(start: Call, by_value: _CallsByValue) -> Block:
-    """The block that begins with this write; raises Impossible when its calls cannot follow one another in time."""
+    """Build the block that begins with the write `start`. Raises NoValidOrder if its calls contradict real time."""
     block = Block([], required_value(start)[0], False)
     latest: Call | None = None
     changer: Call | None = start

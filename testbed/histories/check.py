@@ -1,7 +1,7 @@
-"""All checkers over one history: a finding for each, and the report of eventual reads. Pure.
+"""Runs all checkers on one history, for `trizone history check` and chaos runs.
 
-Called by `trizone history check` and by chaos runs. Invariant: which checker judges a key follows from what was done to
-it and from the header; a key that none judges is named, never passed over.
+Invariant: the actions on a key and the history's header determine its checker. Whatever cannot be checked is reported,
+never silently skipped.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from testbed.histories.sets import check_set
 from testbed.histories.staleness import SessionReport, to_text
 from testbed.histories.totals import check_bounds, check_total
 
-# Keys whose violations are explained at length.
+# The maximum number of keys whose violations are explained in detail.
 EXPLAINED_MAX = 5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckerFinding:
-    """What one checker says; `details` explains what is violated or undecided, in lines."""
+    """The result of one checker. `details` is a multi-line explanation of a violated or undecided result."""
 
     checker: str
     verdict: Verdict
@@ -34,14 +34,14 @@ class CheckerFinding:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HistoryFindings:
-    """What all checkers say of a history."""
+    """The results of all checkers for one history, and the report on its eventually consistent reads."""
 
     findings: tuple[CheckerFinding, ...]
     sessions: SessionReport
 
     @property
     def verdict(self) -> Verdict:
-        """The worst one; undecided when there was nothing to judge."""
+        """The worst verdict of any checker, or UNDECIDED if there was nothing to check."""
         verdicts = {finding.verdict for finding in self.findings}
         if Verdict.VIOLATED in verdicts:
             return Verdict.VIOLATED
@@ -49,7 +49,7 @@ class HistoryFindings:
 
 
 def check_history(calls: Iterable[Call], totals: Mapping[str, int] | None = None) -> HistoryFindings:
-    """Run every checker that has something to judge; `totals` are banks (`files.Header`)."""
+    """Run every checker that applies to the calls. `totals` maps each key that is a bank to its expected total."""
     keys = by_key(calls)
     banks = {key: own for key, own in keys.items() if key in (totals or {})}
     sets = {key: own for key, own in keys.items() if any(call.action is Action.INSERT for call in own)}

@@ -1,10 +1,10 @@
-"""Histories as files: JSON lines, written with gzip when the name ends in .gz. The only I/O of this package.
+"""Reads and writes history files: JSON lines, compressed with gzip if the name ends in .gz.
 
-Written by chaos runs while clients work, read by `trizone history check`. Invariant: every line is verified when it is
-read; a file that says nothing of its end (a run was cut off) is loaded but is not complete; damage is refused with
-its line.
+The first line is the header. Each call follows on its own line, without the fields that have default values. The last
+line is an end marker with the number of calls.
 
-The first line is the header, then one call a line with what is not the default, then a line with the number of calls.
+Invariants: every line is validated on reading, and a damaged file is rejected with the line number. A file without an
+end marker, as left by an interrupted run, is loaded but marked incomplete.
 """
 
 from __future__ import annotations
@@ -27,9 +27,8 @@ from testbed.histories.records import Action, Call
 
 FORMAT = 1
 FORMAT_KEY = "trizone_history"
-# Calls that a writer keeps before it writes them.
 BUFFERED_CALLS_MAX = 1000
-# A longer line is not read: a file that is something else must not fill the memory.
+# Longer lines are rejected, so that reading the wrong kind of file cannot exhaust memory.
 LINE_CHARACTERS_MAX = 16 << 20
 _GZIP_MAGIC = b"\x1f\x8b"
 
@@ -43,12 +42,12 @@ _BOOLEAN_FIELDS = frozenset(("sees_old", "sees_new", "failed", "is_strong"))
 
 
 class HistoryError(ValueError):
-    """A file is not a history, or is damaged; the text says in which line and why."""
+    """A file is not a history or is damaged. The message gives the line and the reason."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Header:
-    """Whence a history is. `totals` names the keys that are banks, with their total."""
+    """Describes the run that recorded a history. `totals` maps each key that is a bank to its expected total."""
 
     seed: int | None = None
     scenario: str = ""
@@ -58,7 +57,7 @@ class Header:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class History:
-    """A loaded file; `is_complete` is whether its writer was closed."""
+    """A loaded history file. `is_complete` is true if the file has an end marker."""
 
     header: Header
     calls: list[Call]
@@ -66,9 +65,9 @@ class History:
 
 
 class HistoryWriter:
-    """Writes calls while they are made; use it as a context manager, or call `close`.
+    """Writes calls to a history file during a run. Use it as a context manager, or call `close`.
 
-    Raises OSError from `add` and `close` when the file cannot be written.
+    `add` and `close` raise OSError if the file cannot be written.
     """
 
     def __init__(self, path: Path, header: Header) -> None:
@@ -85,14 +84,14 @@ class HistoryWriter:
         self._lines.append(orjson.dumps(first))
 
     def add(self, call: Call) -> None:
-        """Write the call, now or with later ones; it must not change any more."""
+        """Append a call to the buffered output. Later changes to the call are not recorded."""
         self.calls += 1
         self._lines.append(encode(call))
         if len(self._lines) >= BUFFERED_CALLS_MAX:
             self._flush()
 
     def close(self) -> None:
-        """Write what is left and the end."""
+        """Write the buffered calls and the end marker, and close the file."""
         self._lines.append(orjson.dumps({"calls": self.calls}))
         try:
             self._flush()
@@ -110,7 +109,7 @@ class HistoryWriter:
         if kind is None:
             self.close()
             return
-        # The run failed: keep what there is, without an end.
+        # The run failed, so keep the calls but omit the end marker.
         try:
             self._flush()
         finally:
@@ -118,21 +117,20 @@ class HistoryWriter:
 
 
 def save(path: Path, header: Header, calls: Iterable[Call]) -> None:
-    """Write a whole history."""
     with HistoryWriter(path, header) as writer:
         for call in calls:
             writer.add(call)
 
 
 def load(path: Path) -> History:
-    """Read and verify a history. Raises HistoryError, and OSError when there is no such file."""
+    """Read and validate a history file. Raises HistoryError, or OSError if the file cannot be read."""
     with numbered_lines(path) as lines:
         return parse_history(path, lines)
 
 
 @contextmanager
 def numbered_lines(path: Path) -> Iterator[Iterator[tuple[int, str]]]:
-    """The lines of a file, packed or not, in any encoding. Raises HistoryError, OSError."""
+    """Open a file, gzipped or not and in any supported encoding, as numbered lines. Raises HistoryError or OSError."""
 
     def read(file: io.BufferedReader | gzip.GzipFile) -> Iterator[tuple[int, str]]:
         number = 0
@@ -149,7 +147,7 @@ def numbered_lines(path: Path) -> Iterator[Iterator[tuple[int, str]]]:
 
 
 def parse_history(path: Path, lines: Iterable[tuple[int, str]]) -> History:
-    """The history in the numbered lines of `path`. Raises HistoryError."""
+    """Parse a history from the numbered lines of the file `path`. Raises HistoryError."""
     header: Header | None = None
     calls: list[Call] = []
     is_complete = False
@@ -176,7 +174,7 @@ def parse_history(path: Path, lines: Iterable[tuple[int, str]]) -> History:
 
 
 def encode(call: Call) -> bytes:
-    """The line of a call, without its end."""
+    """Encode a call as one line of JSON, without the newline."""
     document: dict[str, Any] = {}
     for name in _NAMES:
         value = getattr(call, name)
@@ -188,7 +186,7 @@ def encode(call: Call) -> bytes:
 
 
 def decode(document: Mapping[str, Any]) -> Call:
-    """The call in a line's object; raises HistoryError."""
+    """Validate and decode the JSON object of one call. Raises HistoryError."""
     missing = _REQUIRED - document.keys()
     if missing:
         raise HistoryError(f"the call is missing {', '.join(sorted(missing))}")
@@ -246,7 +244,7 @@ def _is_end(document: Mapping[str, Any], calls: int) -> bool:
 
 
 def _json(line: str) -> object:
-    """What a line says. Editors leave the end of the last line out: only one that is no JSON was cut off."""
+    """Parse one line. Editors may omit the final newline, so a line without one is truncated only if it is invalid."""
     try:
         return orjson.loads(line)
     except orjson.JSONDecodeError:
@@ -257,7 +255,7 @@ def _json(line: str) -> object:
 
 @contextmanager
 def _open_decompressed(path: Path) -> Iterator[io.BufferedReader | gzip.GzipFile]:
-    """The file to read. Its content says whether it is packed: browsers unpack what they save, and keep the name."""
+    """Open a file, detecting gzip by its content, because browsers decompress downloads but keep the .gz name."""
     with path.open("rb") as file:
         if file.peek(len(_GZIP_MAGIC)).startswith(_GZIP_MAGIC):
             with gzip.GzipFile(fileobj=file) as unpacked:

@@ -1,10 +1,12 @@
-"""Whether one key's history could have come from a single copy. Pure.
+"""Checks whether the history of one key is linearizable.
 
-Called by simulation.run and by testbed.histories.check for every key: linearizability is local, so a history is
-linearizable when that of each key is. Registers with unique values, counters and lists have methods of their own that
-hardly search (testbed.histories.chains, testbed.histories.stages); whatever else there is goes to the search of Wing,
-Gong and Lowe (testbed.histories.search), which is also what those methods are compared with. Invariant: a call takes
-effect once, between its invocation and its return; an open call takes effect at any time after its invocation or never.
+Linearizability is a local property: a history is linearizable if the history of each key is. Registers with unique
+values, counters and lists have specialized methods that need almost no search (testbed.histories.chains,
+testbed.histories.stages). Everything else uses the search of Wing, Gong and Lowe (testbed.histories.search), which is
+also the reference for testing those methods.
+
+Invariant: a call takes effect once, between its invocation and its return. An open call takes effect at any time after
+its invocation, or never.
 """
 
 from __future__ import annotations
@@ -18,7 +20,6 @@ from testbed.histories.results import CheckResult, NoValidOrder, Verdict, surrou
 
 __all__ = ["STATES_MAX", "CheckResult", "Verdict", "check_linearizability", "step", "verdict_of"]
 
-# States after which a key's history is called undecided rather than searched for hours.
 STATES_MAX = search.STATES_MAX
 
 
@@ -28,9 +29,9 @@ def verdict_of(calls: Sequence[Call]) -> Verdict:
 
 
 def check_linearizability(calls: Sequence[Call], states_max: int = STATES_MAX) -> CheckResult:
-    """Judge the calls of one key, which begins without a value; eventual reads and refused calls are left out.
+    """Check the calls on one key that initially has no value. Eventually consistent and rejected calls are ignored.
 
-    Raises ValueError for insertions into a set, which testbed.histories.sets judges.
+    Raises ValueError for insertions into a set, which testbed.histories.sets checks.
     """
     strong = [
         call for call in calls if not call.is_eventual and not (call.failed and call.action is not Action.SWAP_IF)
@@ -61,6 +62,6 @@ def check_linearizability(calls: Sequence[Call], states_max: int = STATES_MAX) -
 
 
 def _are_unique(calls: Sequence[Call]) -> bool:
-    """Whether no element is appended twice, and none would be taken for two."""
+    """Whether all appended elements are distinct and nonempty, and none contains the separator (a space)."""
     elements = [call.value for call in calls if call.action is Action.APPEND]
     return len(set(elements)) == len(elements) and all(element and " " not in element for element in elements)

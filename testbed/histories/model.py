@@ -1,7 +1,4 @@
-"""What one copy would answer: the sequential meaning of every call. Pure.
-
-Used by testbed.histories.search, which tries orders of calls, and by tests that make histories of a real single copy.
-"""
+"""The sequential specification of each action: how a single copy of the data would respond."""
 
 from __future__ import annotations
 
@@ -9,8 +6,10 @@ from testbed.histories.records import Action, Call, elements_of
 
 
 def step(value: str | None, call: Call) -> tuple[bool, str | None]:
-    """Whether `call` may take effect on `value`, and the value after it. Raises ValueError for an insertion into a set:
-    testbed.histories.sets judges those."""
+    """Return whether `call` can take effect on `value`, and the resulting value.
+
+    Raises ValueError for an insertion into a set, which testbed.histories.sets checks.
+    """
     action = call.action
     if action is Action.READ:
         return call.observed == value, value
@@ -31,7 +30,7 @@ def step(value: str | None, call: Call) -> tuple[bool, str | None]:
 
 
 def required_value(call: Call) -> tuple[bool, str | None]:
-    """Whether `call` can only take effect on one value, and which."""
+    """Return whether `call` can take effect on only one particular value, and that value."""
     action = call.action
     if action is Action.READ:
         return True, call.observed
@@ -50,5 +49,5 @@ def required_value(call: Call) -> tuple[bool, str | None]:
 
 
 def is_observer(call: Call) -> bool:
-    """Whether `call` changes nothing."""
+    """Whether `call` leaves the value unchanged, because it is a read or it failed."""
     return call.action is Action.READ or call.failed

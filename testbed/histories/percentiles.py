@@ -1,7 +1,4 @@
-"""Percentiles by nearest rank. Pure.
-
-Used by testbed.histories.staleness and by chaos for what clients saw. Invariant: a percentile is one of the values.
-"""
+"""Nearest-rank percentiles. The result is always one of the input values."""
 
 from __future__ import annotations
 
@@ -10,5 +7,5 @@ from collections.abc import Sequence
 
 
 def percentile(ordered: Sequence[float], share: float) -> float:
-    """Of ascending values, the least that `share` (0 to 1) of them do not exceed; 0 without any."""
+    """Return the nearest-rank percentile `share` (0 to 1) of an ascending sequence, or 0 if it is empty."""
     return ordered[max(0, math.ceil(share * len(ordered)) - 1)] if ordered else 0.0

@@ -1,8 +1,7 @@
-"""What clients asked, when, and what they were told: the values that the checkers judge. Pure.
+"""The records of a history: each client request, its timing and its response.
 
-Filled by clients of simulated and of real clusters, read by every checker of this package. Invariant: a call that was
-refused is not in a history at all, or it is `failed`: nothing happened. A call whose outcome is not known stays open
-for ever.
+The clients of simulated and real clusters write the same records. Invariants: a rejected call is either omitted or
+marked `failed`, and had no effect. A call with an unknown outcome stays open forever.
 """
 
 from __future__ import annotations
@@ -14,32 +13,30 @@ from dataclasses import dataclass
 
 
 class Action(enum.Enum):
-    """What a call does to its key, whose value is a text or nothing."""
+    """The operation that a call performs on its key, whose value is a string or None."""
 
-    READ = "read"  # observes
-    PUT = "put"  # writes `value`; observes the value before when `sees_old`
-    DELETE = "delete"  # writes nothing; the same
-    SWAP_IF = "swap_if"  # writes `value` if the value is `expected`; `failed`: it was `observed` instead
-    ADD = "add"  # adds one to a number; observes the sum when the client asked for it
-    APPEND = "append"  # adds `value` to the end of a list; observes the list after it when `sees_new`
-    INSERT = "insert"  # adds `value` to a set; observes nothing
+    READ = "read"  # observes the value
+    PUT = "put"  # writes `value`, and observes the previous value if `sees_old`
+    DELETE = "delete"  # removes the value, and observes the previous value if `sees_old`
+    SWAP_IF = "swap_if"  # writes `value` if the value is `expected`; if `failed`, it was `observed` instead
+    ADD = "add"  # increments a number, and observes the sum if the client requested it
+    APPEND = "append"  # appends `value` to a list, and observes the new list if `sees_new`
+    INSERT = "insert"  # adds `value` to a set, and observes nothing
 
 
 class Outcome(enum.Enum):
-    """The end of a call."""
-
     OK = "ok"
-    FAILED = "failed"  # nothing happened: a condition was false, or the call was refused
-    UNKNOWN = "unknown"  # it may have happened, may happen later, or never
+    FAILED = "failed"  # no effect: a condition was false, or the call was rejected
+    UNKNOWN = "unknown"  # may have taken effect, may still take effect, or may never do so
 
 
 @dataclass(slots=True, kw_only=True)
 class Call:
-    """One operation on one key as its client saw it; open until `returned_at` is set.
+    """One operation on one key, as seen by its client. The call is open until `returned_at` is set.
 
-    Times are seconds of one clock for the whole history. `is_strong` is about reads: an eventual one may be stale.
-    `client`, and whence the answer came (`router_az`, `served_by`, `served_az`), serve the session report; empty: not
-    known. The values of lists, sets and banks are texts too: `list_text`, `totals_text`.
+    Times are in seconds, from a single clock for the whole history. A read that is not `is_strong` may be stale.
+    `client`, `router_az`, `served_by` and `served_az` are used by the session report, and are empty if unknown. Lists,
+    sets and banks are encoded as strings with `list_text` and `totals_text`.
     """
 
     key: str
@@ -60,23 +57,22 @@ class Call:
 
     @property
     def is_open(self) -> bool:
-        """Whether the outcome is unknown: it may have happened, may happen later, or never."""
+        """Whether the call has not returned, so that its outcome is unknown."""
         return self.returned_at == math.inf
 
     @property
     def outcome(self) -> Outcome:
-        """The end of the call."""
         if self.returned_at == math.inf:
             return Outcome.UNKNOWN
         return Outcome.FAILED if self.failed else Outcome.OK
 
     @property
     def is_eventual(self) -> bool:
-        """Whether it is a read that may be stale: for the session report, not for an order of calls."""
+        """Whether this is an eventually consistent read, which the linearizability check ignores."""
         return self.action is Action.READ and not self.is_strong
 
     def describe(self) -> str:
-        """One line for a person."""
+        """Return a one-line description for reports."""
         end = "never returned" if self.is_open else f"{self.returned_at:.6f}"
         parts = [f"[{self.invoked_at:.6f} .. {end}]", self.client, self.action.value, self.key]
         if self.action is Action.SWAP_IF:
@@ -93,23 +89,22 @@ class Call:
 
 
 def list_text(elements: Iterable[str]) -> str:
-    """The text that stands for a list or a set: its elements, parted by single spaces. An empty one is None in
-    calls."""
+    """Encode a list or set as its space-separated elements. In a Call, an empty list or set is None."""
     return " ".join(elements)
 
 
 def elements_of(text: str | None) -> list[str]:
-    """The elements of a list or a set that a call observed."""
+    """Decode a list or set that was encoded with `list_text`."""
     return text.split(" ") if text else []
 
 
 def totals_text(amounts: Mapping[str, int]) -> str:
-    """The text that stands for what one snapshot of a bank showed: name=amount, parted by spaces."""
+    """Encode a snapshot of a bank's accounts as space-separated name=amount pairs."""
     return " ".join(f"{name}={amount}" for name, amount in sorted(amounts.items()))
 
 
 def amounts_of(text: str | None) -> dict[str, int]:
-    """The amounts in a text of `totals_text`; raises ValueError for any other text."""
+    """Decode the output of `totals_text`. Raises ValueError if an amount is not an integer."""
     amounts = {}
     for part in elements_of(text):
         name, _, amount = part.rpartition("=")
@@ -118,7 +113,7 @@ def amounts_of(text: str | None) -> dict[str, int]:
 
 
 def by_key(calls: Iterable[Call]) -> dict[str, list[Call]]:
-    """The calls of each key, keys in order."""
+    """Group calls by key, with the keys in sorted order."""
     keys: dict[str, list[Call]] = {}
     for call in calls:
         keys.setdefault(call.key, []).append(call)

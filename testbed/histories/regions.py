@@ -1,8 +1,7 @@
-"""Whether the regions of a global table could have told clients this, if the last writer wins. Pure.
+"""Checks the history of a global table against last-writer-wins semantics.
 
-Called by the simulation and by chaos. Invariants: in the end all regions are equal; what a region has replaced never
-shows there again, and is nowhere the end. Clocks need not agree for that: a write beats all that its region had before
-it.
+All regions must converge. A value that a region has replaced must never reappear there, and must not be the final value
+anywhere. These rules do not need synchronized clocks, because a write supersedes everything that its region had before.
 """
 
 from __future__ import annotations
@@ -22,11 +21,12 @@ def check_regions(
     lost: Collection[str] = (),
     clock_error_s: float = math.inf,
 ) -> list[str]:
-    """What cannot be, at most one text for each key; empty: all is well.
+    """Check the calls of all regions, and return at most one violation per key.
 
-    `calls`: by region, its reads, puts, deletes and swaps on a table that began empty; a value may be written again.
-    `final`: the values by key of each region that is left, at rest. `lost`: regions that went before they had sent all.
-    `clock_error_s`: of two writes that are further apart, the later one must win whatever their regions.
+    - `calls`: each region's reads, puts, deletes and swaps on an initially empty table. Values need not be unique.
+    - `final`: each surviving region's values by key, after replication has finished.
+    - `lost`: the regions that were lost before they had replicated all their writes.
+    - `clock_error_s`: if two writes are further apart than this, the later must win, regardless of their regions.
     """
     keyed = {region: by_key(of_region) for region, of_region in calls.items()}
     found = []
@@ -56,7 +56,7 @@ def _invoked_at(call: Call) -> float:
 
 
 class _Item:
-    """The calls on one key."""
+    """The calls on one key in all regions."""
 
     def __init__(self, key: str, calls: Mapping[str, list[Call]]) -> None:
         self._calls = {region: sorted(of_region, key=_invoked_at) for region, of_region in calls.items()}
@@ -64,7 +64,7 @@ class _Item:
         self._writers: defaultdict[str | None, list[Call]] = defaultdict(list, {None: [beginning]})
         for call in sorted((call for some in calls.values() for call in some if _writes(call)), key=_invoked_at):
             self._writers[call.value].append(call)
-        # By region and id of a write: the first answer which proves that the region had it.
+        # For each (region, id of a write), the earliest response that proves that the region had applied the write.
         self._proofs = {(region, id(beginning)): beginning for region in calls}
         for region, of_region in calls.items():
             for call in sorted(of_region, key=lambda call: call.returned_at):
@@ -74,12 +74,12 @@ class _Item:
                     self._proofs.setdefault((region, id(sources[0])), call)
 
     def _sources(self, observer: Call) -> list[Call]:
-        """The writes that it may have seen."""
+        """Return the writes whose value `observer` may have seen."""
         writers = self._writers[_seen_by(observer)]
         return writers[: bisect_right(writers, observer.returned_at, key=_invoked_at)]
 
     def _replacement(self, write: Call, region: str, before_s: float) -> Call | None:
-        """An answer which proves that the region was past `write` by then."""
+        """Return a call that proves that `region` had replaced `write` before `before_s`, if there is one."""
         proof = self._proofs.get((region, id(write)))
         if proof is None or proof.returned_at >= before_s:
             return None
@@ -96,7 +96,7 @@ class _Item:
         return None
 
     def problems(self, ends: Mapping[str, str | None], lost: Collection[str], clock_error_s: float) -> Iterator[str]:
-        """First those of the end, then those of answers."""
+        """Yield the violations for this key: first those in the final values, then those in the responses."""
         values = set(ends.values())
         if len(values) > 1:
             yield f"regions differ: {dict(ends)}"

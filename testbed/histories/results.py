@@ -1,4 +1,4 @@
-"""What a checker says of the calls of one key. Pure."""
+"""The result of checking the calls on one key."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from dataclasses import dataclass
 
 from testbed.histories.records import Call
 
-# Calls around the one that cannot be placed that an explanation lists.
+# The maximum number of surrounding calls that the explanation of a violation lists.
 SURROUNDING_CALLS_MAX = 12
 
 
 class Verdict(enum.Enum):
-    """The end of a check."""
+    """Whether a check passed (LINEARIZABLE), found a violation, or could not decide."""
 
     LINEARIZABLE = 1
     VIOLATED = 2
@@ -22,7 +22,7 @@ class Verdict(enum.Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckResult:
-    """A verdict, by which method, and why: the reason in a sentence and the few calls that show it."""
+    """A verdict, the method that reached it and, unless the check passed, the reason and the calls that show it."""
 
     verdict: Verdict
     method: str
@@ -32,7 +32,7 @@ class CheckResult:
     states: int = 0
 
     def text(self) -> str:
-        """The explanation, several lines; empty for a history that is linearizable."""
+        """Return a multi-line explanation, which is empty if the history is linearizable."""
         lines = [self.reason] if self.reason else []
         lines += [f"  {call.describe()}" for call in self.calls]
         if self.around:
@@ -42,7 +42,7 @@ class CheckResult:
 
 
 class NoValidOrder(Exception):
-    """No order of the calls exists: the reason, and the calls that show it."""
+    """The calls have no valid order. Carries the reason and the calls that demonstrate it."""
 
     def __init__(self, reason: str, calls: Iterable[Call]) -> None:
         super().__init__(reason)
@@ -51,7 +51,7 @@ class NoValidOrder(Exception):
 
 
 def surrounding_calls(calls: Sequence[Call], shown: Sequence[Call]) -> tuple[Call, ...]:
-    """The calls nearest in time to those shown, for an explanation."""
+    """Return the calls that overlap `shown` and are closest to it in time, as context for a violation."""
     if not shown:
         return ()
     start = min(call.invoked_at for call in shown)

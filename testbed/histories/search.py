@@ -1,12 +1,11 @@
-"""A search for an order of the calls of one key: the general method, for any mix of actions. Pure.
+"""The general linearizability check: a search for a valid order of any mix of calls on one key.
 
-Called by testbed.histories.linearizability where no faster method applies. Source: Wing and Gong, "Testing and
-Verifying Concurrent Objects" (1993), with the memory of visited states and the just-in-time order of Lowe, "Testing for
-linearizability" (2017): calls are put in order only when one of them returns and has to have happened. So at a moment
-when no call is under way nothing but the value is left of the past: the history is cut there by itself.
+It follows Wing and Gong, "Testing and Verifying Concurrent Objects" (1993), with the memoization and just-in-time
+ordering of Lowe, "Testing for linearizability" (2017). Calls are ordered only when one of them returns and so must have
+taken effect. Whenever no call is in flight, the state is just the value, which splits the history automatically.
 
-Invariant: a call takes effect once, between its invocation and its return; an open call takes effect at any time after
-its invocation or never.
+Invariant: a call takes effect once, between its invocation and its return. An open call takes effect at any time after
+its invocation, or never.
 """
 
 from __future__ import annotations
@@ -19,38 +18,38 @@ from testbed.histories.model import is_observer, required_value, step
 from testbed.histories.records import Action, Call
 from testbed.histories.results import SURROUNDING_CALLS_MAX, CheckResult, Verdict, surrounding_calls
 
-# Visited states after which a history is called undecided rather than searched for hours.
+# After visiting this many states, the search returns UNDECIDED instead of running for hours.
 STATES_MAX = 400_000
 
-# Events passed, which calls under way took effect, value.
+# (number of events processed, mask of the calls in flight that have taken effect, value)
 State = tuple[int, int, str | None]
 
 
 @dataclass(slots=True)
 class _Timeline:
-    """The history as events in order of time, and what is known of it before the search.
+    """A history as a sequence of invocation and return events, with data that is precomputed for the search.
 
-    A call keeps the slot that it gets at its invocation until it returns; a mask has a bit for each slot.
+    A call occupies a slot from its invocation until its return. A mask has one bit per slot.
     """
 
     calls: list[Call]
     bits: list[int] = field(default_factory=list)
     is_observer: list[bool] = field(default_factory=list)
-    # Overwrites whatever is there; and, of these, those whose value nobody saw.
+    # A blind write overwrites any value. An unseen write is a blind put whose value no call observed.
     is_blind: list[bool] = field(default_factory=list)
     is_unseen: list[bool] = field(default_factory=list)
-    # (whether it is a return, position of the call)
+    # (whether the event is a return, index of the call)
     events: list[tuple[bool, int]] = field(default_factory=list)
-    # Before each event: the calls under way.
+    # The calls that are in flight just before each event.
     in_flight: list[tuple[int, ...]] = field(default_factory=list)
-    # The value that a completed call needs, where that value is written once.
+    # The value that each completed call requires, if that value is written only once.
     needs: list[str | None] = field(default_factory=list)
-    # Such a value -> the last event that invokes a call which needs it.
+    # For each value in `needs`, the last event that invokes a call that requires it.
     needed_until: dict[str, int] = field(default_factory=dict)
 
 
 def search(calls: Sequence[Call], states_max: int = STATES_MAX) -> CheckResult:
-    """Search an order for the calls of one key, which begins without a value."""
+    """Search for a valid order of the calls on one key that initially has no value."""
     timeline = _build_timeline(relevant(calls))
     furthest = _advance(timeline, (0, 0, None))
     stack = [furthest]
@@ -73,10 +72,10 @@ def search(calls: Sequence[Call], states_max: int = STATES_MAX) -> CheckResult:
 
 
 def relevant(calls: Sequence[Call]) -> list[Call]:
-    """The calls in order of invocation, without those that cannot matter.
+    """Return the calls that can affect the result, in order of invocation.
 
-    Where written values are unique, an open write whose value nobody saw can be left out of every order that it is in;
-    where they are not, somebody saw it. An open read says nothing; neither does a call that was refused.
+    Open reads and rejected calls constrain nothing. An open write whose value no call observed can be removed from any
+    valid order. If the same value is written several times, an observation of it keeps all those writes.
     """
     seen = {call.observed for call in calls} | {call.expected for call in calls}
     kept = []
@@ -101,7 +100,7 @@ def _build_timeline(calls: list[Call]) -> _Timeline:
         timeline.is_unseen.append(timeline.is_blind[-1] and call.action is Action.PUT and call.value not in seen)
         value = required_value(call)[1]
         timeline.needs.append(value if value in once and not call.is_open else None)
-    # Of equal times the invocation comes first: calls that touch are concurrent.
+    # At equal times, invocations sort before returns, so calls that merely touch count as concurrent.
     timed = [(call.invoked_at, False, position) for position, call in enumerate(calls)]
     timed += [(call.returned_at, True, position) for position, call in enumerate(calls) if not call.is_open]
     timeline.events = [(is_return, position) for _, is_return, position in sorted(timed)]
@@ -124,16 +123,16 @@ def _build_timeline(calls: list[Call]) -> _Timeline:
 
 def _written_once(calls: Sequence[Call]) -> set[str | None]:
     if any(call.action in (Action.ADD, Action.APPEND) for call in calls):
-        return set()  # their values are made, not written
+        return set()  # these actions compute their values, so `value` does not identify them
     writers = Counter(call.value for call in calls if call.value is not None and not call.failed)
     return {value for value, count in writers.items() if count == 1}
 
 
 def _advance(timeline: _Timeline, state: State) -> State:
-    """Pass events until a call returns that has not taken effect.
+    """Process events up to the first return of a call that has not taken effect.
 
-    A call that only observes, and observes what is there, takes effect at once: every order stays one when it is moved
-    to the first place where it fits.
+    A read-only call that matches the current value takes effect immediately. This is safe because a valid order stays
+    valid when such a call is moved to the earliest point at which it fits.
     """
     number, mask, value = state
     for position in timeline.in_flight[number] if number < len(timeline.events) else ():
@@ -153,20 +152,20 @@ def _advance(timeline: _Timeline, state: State) -> State:
 
 
 def _successors(timeline: _Timeline, state: State) -> list[State]:
-    """What one more call under way makes of the state, while one that has not taken effect returns.
+    """Return the states that result from applying one more call in flight, when the next event is a blocked return.
 
-    The best guess is last, to be tried first: the returning call itself, then one that makes the value it needs, then
-    the others, those that return first before those that return last.
+    The most promising state is last, so that it is tried first. The priority is the returning call itself, then a call
+    that produces the value it requires, then the others by earliest return.
     """
     number, mask, value = state
     returning = timeline.events[number][1]
     is_required, wanted = required_value(timeline.calls[returning])
     untaken = [position for position in timeline.in_flight[number] if not mask & timeline.bits[position]]
-    # A value that nobody writes again cannot be lost before all who need it have seen it.
+    # A value that is written only once must survive until every call that requires it has been invoked.
     if value is not None and timeline.needed_until.get(value, -1) > number:
         return []
     needing = [position for position in untaken if value is not None and timeline.needs[position] == value]
-    # What nobody saw can have happened just before anything that overwrites it.
+    # Unobserved writes can be ordered immediately before any blind write.
     unseen = sum(timeline.bits[position] for position in untaken if timeline.is_unseen[position])
     found: list[tuple[int, float, State]] = []
     alike: set[tuple[Action, str | None, str | None]] = set()
@@ -175,7 +174,7 @@ def _successors(timeline: _Timeline, state: State) -> list[State]:
         if timeline.is_observer[position] or (needing and needing != [position]):
             continue
         if call.is_open:
-            # Of open calls that do the same, the first invoked can always stand for the others.
+            # Among identical open calls, it is enough to try the one that was invoked first.
             kind = (call.action, call.value, call.expected)
             if kind in alike:
                 continue

@@ -1,9 +1,8 @@
-"""What eventual reads owe their clients: how stale they were, whether they went back or missed the client's own writes.
-Pure.
+"""Measures eventually consistent reads: their staleness, and whether they went backwards or missed the client's writes.
 
-Called by testbed.histories.check. Invariant: only what the history proves is counted. A version is known from the
-moment on at which its write, or a call that saw it, returned; a version is newer than another one when its write was
-invoked after the other was known. What overlaps is nobody's staleness.
+Invariant: only what the history proves is counted. A version is known once its write, or a call that saw it, has
+returned. One version is newer than another if its write was invoked after the other was known. Concurrent calls never
+count as stale.
 """
 
 from __future__ import annotations
@@ -18,29 +17,28 @@ from testbed.histories import chains
 from testbed.histories.records import Action, Call, by_key, elements_of
 from testbed.histories.staleness import ReadStaleness, SessionReport, summarize, summarize_by_az
 
-# Newer versions that are counted one by one; a read that is further behind is reported as this far.
+# Limits the cost of counting newer versions. A read that is further behind is reported with this number.
 VERSIONS_COUNTED_MAX = 10_000
 
 
 class Versions(Protocol):
-    """The order of one key's versions, as numbers: a version of mark m is older than all of marks greater than its
-    limit."""
+    """Orders the versions of one key by numeric marks. A version is newer than a read if its mark exceeds the limit."""
 
     def phantom(self, read: Call) -> str:
-        """Why nobody can have written what the read saw; empty: somebody can."""
+        """Return why no write can have produced the value that `read` saw, or "" if one can."""
 
     def limit(self, read: Call) -> float:
-        """Marks above this are newer than what the read saw."""
+        """Return the mark above which versions are newer than the one that `read` saw."""
 
     def mark(self, call: Call) -> float | None:
-        """The mark of what a read saw or a write wrote."""
+        """Return the mark of the version that a call read or wrote, or None if it is unknown."""
 
     def behind(self, limit: float, at: float) -> tuple[int, float]:
-        """How many newer versions were known before `at`, and since when the first of them."""
+        """Return the number of versions above `limit` that were known before `at`, and when the first became known."""
 
 
 def report_sessions(calls: Iterable[Call]) -> SessionReport:
-    """Judge the eventual reads of a history; their clients' own writes count, whoever else wrote."""
+    """Measure the eventually consistent reads of a history against the writes of all clients."""
     rows: list[tuple[tuple[str, str], ReadStaleness]] = []
     phantoms: list[str] = []
     unjudged = 0
@@ -98,14 +96,13 @@ def _measure_reads(
 
 @dataclass(slots=True)
 class _ClientMarks:
-    """For each client: times of return, and the highest mark until then."""
+    """For each client, the return times of its calls and the highest mark up to each of those times."""
 
     times: dict[str, list[float]] = field(default_factory=dict)
     marks: dict[str, list[float]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, calls: Iterable[Call], versions: Versions) -> _ClientMarks:
-        """Collect the marks of these calls."""
         marks = cls()
         for call in sorted(calls, key=lambda call: call.returned_at):
             mark = versions.mark(call)
@@ -117,25 +114,26 @@ class _ClientMarks:
         return marks
 
     def highest(self, client: str, before: float) -> float:
-        """The highest mark of calls that had returned; of nobody's calls when the client has no name."""
+        """Return the highest mark of the client's calls that returned before `before`, or -inf for an unnamed
+        client.
+        """
         position = bisect.bisect_left(self.times.get(client, ()), before) if client else 0
         return self.marks[client][position - 1] if position else -math.inf
 
 
 @dataclass(slots=True)
 class _RegisterVersions:
-    """A register whose values are unique: a version's mark is when its write was invoked."""
+    """The versions of a register with unique values. A version's mark is the invocation time of its write."""
 
     invoked_at: dict[str, float]
     known_at: dict[str, float]
-    # (invoked, returned) of deletions
+    # (invocation time, return time) of each deletion
     deletions: list[tuple[float, float]]
-    # All versions in order of when they were known.
+    # (time when known, invocation time) of each version, sorted
     order: list[tuple[float, float]]
 
     @classmethod
     def of(cls, calls: Sequence[Call]) -> _RegisterVersions:
-        """The versions in these calls."""
         invoked_at: dict[str, float] = {}
         known_at: dict[str, float] = {}
         deletions = []
@@ -155,25 +153,22 @@ class _RegisterVersions:
         return cls(invoked_at, known_at, deletions, sorted(one for one in order if one[0] < math.inf))
 
     def phantom(self, read: Call) -> str:
-        """Why nobody can have written what the read saw; empty: somebody can."""
         if read.observed is None or self.invoked_at.get(read.observed, math.inf) <= read.returned_at:
             return ""
         return "written later" if read.observed in self.invoked_at else "never written"
 
     def limit(self, read: Call) -> float:
-        """When what the read saw was known; of deletions the last one that it may have seen."""
+        """Return when the value that `read` saw became known. For no value, use the last deletion it may have seen."""
         if read.observed is not None:
             return self.known_at[read.observed]
         return max((returned for invoked, returned in self.deletions if invoked <= read.returned_at), default=-math.inf)
 
     def mark(self, call: Call) -> float | None:
-        """The invocation of the write."""
         if call.action is Action.READ:
             return None if call.observed is None else self.invoked_at[call.observed]
         return call.invoked_at
 
     def behind(self, limit: float, at: float) -> tuple[int, float]:
-        """How many newer versions were known before `at`, and since when the first of them."""
         newer, since = 0, at
         for position in range(bisect.bisect_left(self.order, (at,)) - 1, -1, -1):
             known, invoked = self.order[position]
@@ -186,10 +181,10 @@ class _RegisterVersions:
 
 @dataclass(slots=True)
 class _CountedVersions:
-    """A counter, or a list by its length: a version's mark is its number."""
+    """The versions of a counter or an append-only list. A version's mark is the count or the list's length."""
 
     is_list: bool
-    # Times at which the number was known to be higher than before, and the number.
+    # Each time at which a higher count became known, and that count.
     times: list[float]
     numbers: list[float]
     attempts: list[float]
@@ -197,7 +192,6 @@ class _CountedVersions:
 
     @classmethod
     def of(cls, calls: Sequence[Call]) -> _CountedVersions:
-        """The versions in these calls."""
         is_list = any(call.action is Action.APPEND for call in calls)
         changes = [call for call in calls if call.action is not Action.READ and not call.failed]
         elements = {call.value or "": call.invoked_at for call in changes}
@@ -212,7 +206,6 @@ class _CountedVersions:
         return found
 
     def phantom(self, read: Call) -> str:
-        """Why nobody can have written what the read saw; empty: somebody can."""
         if self.is_list:
             phantoms = [
                 element
@@ -224,17 +217,14 @@ class _CountedVersions:
         return f"only {tried} additions had been attempted" if int(read.observed or "0") > tried else ""
 
     def limit(self, read: Call) -> float:
-        """The number itself."""
         return self.mark(read) or 0
 
     def mark(self, call: Call) -> float | None:
-        """The number that the call saw or made."""
         if call.observed is None:
             return 0 if call.action is Action.READ else None
         return len(elements_of(call.observed)) if self.is_list else int(call.observed)
 
     def behind(self, limit: float, at: float) -> tuple[int, float]:
-        """How many newer versions were known before `at`, and since when the first of them."""
         position = bisect.bisect_left(self.times, at)
         if not position or self.numbers[position - 1] <= limit:
             return 0, at

@@ -1,8 +1,7 @@
-"""Whether a set that only grows kept what it was given: lost, resurrected and phantom elements. Pure.
+"""Checks a grow-only set for lost, resurrected and phantom elements.
 
-Called by testbed.histories.check for keys that are inserted into. Invariant: an element whose insertion was
-acknowledged before a strong read began, or that a strong read had shown before, is in that read; an unknown one may be;
-nothing else is.
+A strongly consistent read must contain every element that was acknowledged, or returned by another such read, before it
+began. It may contain elements whose insertion has an unknown outcome, and must contain no others.
 """
 
 from __future__ import annotations
@@ -17,11 +16,12 @@ from testbed.histories.results import Verdict
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetReport:
-    """What became of the elements of one key.
+    """The result of checking one set.
 
-    `lost`: known to be there, and missing from the last read; `resurrected`: missing from a read and back in a later
-    one; `phantoms`: shown, but not inserted by anybody until then. `unread`: acknowledged after every strong read
-    began, so that nothing is known of them.
+    - `lost`: elements that were known to exist, but are missing from the last read.
+    - `resurrected`: elements that were missing from one read and present in a later one.
+    - `phantoms`: elements that a read returned before any client had tried to insert them.
+    - `unread`: the number of elements that were acknowledged after the last strong read began, and so are unchecked.
     """
 
     acknowledged: int
@@ -34,13 +34,13 @@ class SetReport:
 
     @property
     def verdict(self) -> Verdict:
-        """Undecided when something was acknowledged that no strong read could show."""
+        """The result of the check. It is UNDECIDED if there is no violation but some elements are unchecked."""
         if self.lost or self.resurrected or self.phantoms:
             return Verdict.VIOLATED
         return Verdict.UNDECIDED if self.unread else Verdict.LINEARIZABLE
 
     def text(self) -> str:
-        """What is wrong, in lines; empty when nothing is."""
+        """Describe the problems, one kind per line. Returns "" if there are none."""
         named = {"lost": self.lost, "resurrected": self.resurrected, "phantom": self.phantoms}
         lines = [f"{name}: {', '.join(elements[:20])}" for name, elements in named.items() if elements]
         if self.unread:
@@ -49,7 +49,7 @@ class SetReport:
 
 
 def check_set(calls: Sequence[Call]) -> SetReport:
-    """Judge the calls of one key: insertions and reads; what eventual reads show is only judged for phantoms."""
+    """Check the insertions and reads of one set. Eventually consistent reads are checked only for phantoms."""
     inserts = [call for call in calls if call.action is Action.INSERT and not call.failed]
     reads = [call for call in calls if call.action is Action.READ and not call.is_open]
     strong = sorted((call for call in reads if call.is_strong), key=lambda call: call.invoked_at)
@@ -78,8 +78,8 @@ def check_set(calls: Sequence[Call]) -> SetReport:
 
 
 def _missing_and_resurrected(strong: Sequence[Call], acknowledged: Sequence[Call]) -> tuple[list[str], list[str]]:
-    """Elements that are missing at the end, and those that were missing and came back."""
-    # When an element was known to be there: it was acknowledged, or a read that showed it had returned.
+    """Return the elements that are missing at the end, and the elements that went missing and reappeared."""
+    # An element is known to exist once its insertion is acknowledged or a read has returned it.
     facts: list[tuple[float, list[str]]] = [(call.returned_at, [call.value or ""]) for call in acknowledged]
     facts += [(call.returned_at, elements_of(call.observed)) for call in strong]
     facts.sort(key=lambda fact: fact[0], reverse=True)

@@ -1,9 +1,8 @@
-"""Whether counters and append lists could have come from a single copy: their values say which call came when. Pure.
+"""Checks the linearizability of counters and append-only lists, whose values reveal the order of the calls.
 
-Called by testbed.histories.linearizability for keys that are only added to, or only appended to, and read. The k-th
-addition makes stage k; whoever saw the number k, or a list of k elements, took effect in stage k. So there is one order
-of stages and nothing to search but which of the additions with an unknown sum fill the holes. Invariant: as in
-testbed.histories.search.
+The k-th addition starts stage k. A call that saw the number k, or a list of k elements, took effect in stage k. The
+order of the stages is therefore fixed, and the only choice is which additions with an unknown result fill the gaps. The
+invariant of testbed.histories.search applies.
 """
 
 from __future__ import annotations
@@ -21,10 +20,9 @@ from testbed.histories.results import NoValidOrder
 
 @dataclass(slots=True)
 class Stages:
-    """Stage k begins with `adders[k]`, when it is known, and goes on with those who saw its value.
+    """The calls of each stage. Stage k consists of `adders[k]`, if known, followed by `observers[k]`.
 
-    `unplaced` are additions of unknown place that must or may happen; `allows_gaps`: they may fill stages without
-    adder.
+    `unplaced` holds the additions whose stage is unknown. If `allows_gaps`, they may fill stages that have no adder.
     """
 
     adders: list[Call | None] = field(default_factory=lambda: [None])
@@ -33,19 +31,19 @@ class Stages:
     allows_gaps: bool = True
 
     def extend_to(self, stage: int) -> None:
-        """Make room for `stage`."""
+        """Add empty stages up to and including `stage`."""
         while len(self.adders) <= stage:
             self.adders.append(None)
             self.observers.append([])
 
     def calls_of(self, stage: int) -> list[Call]:
-        """The adder and those who saw its value."""
+        """Return the stage's adder, if known, followed by its observers."""
         adder = self.adders[stage]
         return self.observers[stage] if adder is None else [adder, *self.observers[stage]]
 
 
 def counter_stages(calls: Sequence[Call]) -> Stages:
-    """The stages of a counter that begins at nothing; raises Impossible."""
+    """Assign the calls on a counter that initially has no value to stages. Raises NoValidOrder."""
     stages = Stages()
     attempts = sum(call.action is Action.ADD for call in calls)
     for call in calls:
@@ -67,7 +65,7 @@ def counter_stages(calls: Sequence[Call]) -> Stages:
 
 
 def list_stages(calls: Sequence[Call]) -> Stages:
-    """The stages of a list that begins without an element, elements being unique; raises Impossible."""
+    """Assign the calls on an initially empty list with unique elements to stages. Raises NoValidOrder."""
     seen = [call for call in calls if call.action is Action.READ or (call.sees_new and not call.is_open)]
     longest = max(seen, key=lambda call: len(call.observed or ""), default=None)
     elements = elements_of(longest.observed) if longest is not None else []
@@ -82,7 +80,7 @@ def list_stages(calls: Sequence[Call]) -> Stages:
             why = "appears twice in a list" if element in elements[: number - 1] else "was never appended"
             raise NoValidOrder(f"the element {element!r} {why}", [longest])
         stages.adders[number] = adder
-    # Lengths of the texts of all prefixes, to find the stage of what a call saw without taking it apart.
+    # The text length of each prefix, which gives the stage of an observed list without splitting it.
     lengths = [0, *itertools.accumulate(len(element) + 1 for element in elements)]
     for call in seen:
         text = call.observed or ""
@@ -99,9 +97,9 @@ def list_stages(calls: Sequence[Call]) -> Stages:
 
 
 def check_stages(stages: Stages) -> None:
-    """Raises Impossible when the stages cannot follow one another in time."""
+    """Raise NoValidOrder if the order of the stages contradicts real time."""
     count = len(stages.adders)
-    # The call of earlier stages that was invoked last: nothing of a later stage may have returned before.
+    # For each stage, the last call invoked in any earlier stage. No call of the stage may return before that.
     latest: list[Call | None] = [None] * (count + 1)
     current: Call | None = None
     for stage in range(count):
@@ -126,9 +124,9 @@ def _later(one: Call | None, other: Call) -> Call:
 
 
 def _fill_gaps(stages: Stages, latest: Sequence[Call | None]) -> None:
-    """Give every stage without adder a loose addition: of those invoked in time, the one that returned first."""
+    """Assign an unplaced addition to each stage without an adder: the first to return among those invoked in time."""
     count = len(stages.adders)
-    # The call of this or a later stage that returned first: an addition has to be invoked before.
+    # For each stage, the first call to return in it or a later stage. Its adder must be invoked before that.
     first: list[Call | None] = [None] * (count + 1)
     for stage in range(count - 1, -1, -1):
         first[stage] = min(

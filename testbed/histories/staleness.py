@@ -1,7 +1,7 @@
-"""The report of what eventual reads showed: how stale, how often back in time, seen from which AZ. Pure.
+"""Aggregates and formats the report on eventually consistent reads, overall and by AZ.
 
-Made by testbed.histories.sessions, shown by `trizone history check`. Invariant: every figure is a lower bound that the
-history proves; what could have been concurrent is not counted as stale.
+Invariant: every figure is a lower bound that the history proves. Writes that may have been concurrent with a read do
+not make it stale.
 """
 
 from __future__ import annotations
@@ -14,15 +14,17 @@ from dataclasses import dataclass
 
 from testbed.histories.percentiles import percentile
 
-# Upper bounds of the histogram's buckets, in milliseconds; the last bucket has none.
+# The upper bounds of the histogram's buckets, in milliseconds. A final bucket holds all larger values.
 BUCKETS_MS = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10000)
 PHANTOMS_SHOWN_MAX = 20
 
 
 @dataclass(frozen=True, slots=True)
 class ReadStaleness:
-    """What one eventual read proves. `versions` newer ones had been acknowledged before it began, the first of them
-    `stale_ms` before."""
+    """The proven staleness of one eventually consistent read.
+
+    `versions` newer versions were known when the read began, the first of them for `stale_ms` milliseconds.
+    """
 
     versions: int
     stale_ms: float
@@ -32,11 +34,11 @@ class ReadStaleness:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReadStatistics:
-    """Figures of a group of eventual reads; a "" as AZ is one that was not written down.
+    """Statistics for a group of eventually consistent reads. An AZ is "" if it was not recorded or not grouped by.
 
-    `stale_ms` figures are over the stale reads: time from the acknowledgement of a newer value to the read's
-    invocation. `histogram` has one count for each of BUCKETS_MS and one for what is longer; `versions_behind` pairs a
-    number of newer acknowledged versions with a count of reads.
+    The `stale_ms` figures cover only stale reads, and measure the time from the acknowledgement of a newer value to the
+    read's invocation. `histogram` has one count for each bound in BUCKETS_MS and one for larger values.
+    `versions_behind` holds pairs of (number of newer versions, number of reads).
     """
 
     router_az: str
@@ -54,10 +56,10 @@ class ReadStatistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SessionReport:
-    """All eventual reads, those of each router's AZ, and of each pair of AZs; `phantoms` show what nobody had
-    written: a violation.
+    """Statistics for all eventually consistent reads: in total, by router AZ, and by router AZ and serving AZ.
 
-    `unjudged` reads are of keys whose versions have no order (sets, banks, values written again).
+    `phantoms` describes reads of values that had not been written, which are violations. `unjudged` counts the reads of
+    keys whose versions have no order, such as sets, banks and keys with repeated values.
     """
 
     total: ReadStatistics
@@ -68,12 +70,11 @@ class SessionReport:
 
     @property
     def is_sound(self) -> bool:
-        """Whether eventual reads only ever returned values that somebody wrote."""
+        """Whether every eventually consistent read returned a value that had been written."""
         return not self.phantoms
 
 
 def summarize(seen: Sequence[ReadStaleness], router_az: str = "", served_az: str = "") -> ReadStatistics:
-    """The figures of these reads."""
     ages = sorted(one.stale_ms for one in seen if one.versions)
     counts = Counter(bisect.bisect_left(BUCKETS_MS, age) for age in ages)
     versions = Counter(one.versions for one in seen if one.versions)
@@ -93,14 +94,13 @@ def summarize(seen: Sequence[ReadStaleness], router_az: str = "", served_az: str
 
 
 def bucket_names() -> list[str]:
-    """Labels of the histogram's buckets, in order."""
     bounds = [0, *BUCKETS_MS]
     named = [f"{low}-{high} ms" for low, high in itertools.pairwise(bounds)]
     return [*named, f"> {bounds[-1]} ms"]
 
 
 def to_text(report: SessionReport) -> str:
-    """The report for a terminal."""
+    """Format the report for a terminal."""
     lines = [_line("all", report.total)] if report.total.reads else ["no eventually consistent reads"]
     if report.total.stale:
         most = max(report.total.histogram)
@@ -126,7 +126,7 @@ def _line(name: str, row: ReadStatistics) -> str:
 
 
 def summarize_by_az(rows: Iterable[tuple[tuple[str, str], ReadStaleness]]) -> tuple[ReadStatistics, ...]:
-    """The figures of each pair of (router's AZ, answering AZ)."""
+    """Return the statistics for each pair of (router AZ, serving AZ)."""
     groups: dict[tuple[str, str], list[ReadStaleness]] = {}
     for pair, seen in rows:
         groups.setdefault(pair, []).append(seen)

@@ -1,8 +1,7 @@
-"""A consumer that reads a stream through faults, parents before children, and keeps all that it is given.
+"""A stream consumer for simulated and chaos runs. It reads parent shards before their children and keeps every record.
 
-Driven by simulated and chaos runs. Invariant: it mends nothing: a record that comes twice or late is kept as it came,
-for testbed.histories.streams to find. Now and then it drops its iterator and goes on from its checkpoint, as after a
-restart.
+Invariant: it corrects nothing. Duplicate and late records are kept as received, so that testbed.histories.streams can
+detect them. It occasionally discards its iterator and resumes from its checkpoint, as it would after a restart.
 """
 
 from __future__ import annotations
@@ -16,28 +15,28 @@ from testbed.histories.records import Outcome
 from testbed.histories.stream_records import Change, change_of
 from testbed.histories.stream_writer import Reply, SendRequest
 
-# As asyncio.gather: a partition that does not answer must not hold up the others.
+# Works like asyncio.gather. Partitions are read concurrently, so that an unresponsive one does not block the others.
 Gather = Callable[..., Awaitable[Sequence[object]]]
 
 _RESTART_PROBABILITY = 0.15
 _PAGE_RECORDS_MAX = 1000
-# Of one shard in one poll: writers may be faster than a reader of small pages.
+# The page limit per shard and poll, because writers may outpace a reader with small pages.
 _PAGES_MAX = 200
 _TRIMMED, _NOT_FOUND, _EXPIRED = "TrimmedDataAccessException", "ResourceNotFoundException", "ExpiredIteratorException"
 
 
 @dataclass(slots=True)
 class Lineage:
-    """Where the consumer stands in the shards of one partition."""
+    """The consumer's position in the shards of one partition."""
 
     partition: int
     shard: str = ""
     finished_shard: str = ""
     iterator: str | None = None
-    # The last record of this shard; empty: it is read from the trim horizon.
+    # The sequence number of the last record read from this shard. If empty, reading starts at the trim horizon.
     checkpoint: str = ""
     last_sequence: int = 0
-    # Records without a gap; another run begins where unread ones were trimmed.
+    # Runs of consecutive records. A new run starts wherever records were trimmed before they were read.
     runs: list[list[Change]] = field(default_factory=lambda: [[]])
 
 
@@ -54,7 +53,7 @@ class StreamConsumer:
         rng: random.Random,
         last_trimmed: Callable[[int], int] | None = None,
     ) -> None:
-        """`last_trimmed` knows a partition's last sequence number that is truly gone; None: nothing may go."""
+        """`last_trimmed` returns a partition's last trimmed sequence number. Without it, any trimming is a problem."""
         self.arn = arn
         self.status = ""
         self.is_gone = False
@@ -62,7 +61,7 @@ class StreamConsumer:
         self.lineages: dict[int, Lineage] = {}
         self.finished_shards = 0
         self.problems: list[str] = []
-        # By shard, what CHILD_SHARDS said when the shard had been read to its end.
+        # For each finished shard, the children that CHILD_SHARDS listed when the consumer reached its end.
         self._children: dict[str, list[str]] = {}
         self._send = send
         self._gather = gather
@@ -75,26 +74,26 @@ class StreamConsumer:
 
     @property
     def changes(self) -> list[Change]:
-        """All that was read, partition by partition. A split moves items to a partition with a higher id."""
+        """All records read, partition by partition. This keeps each item's order: splits move items to higher ids."""
         return [change for run in self.runs for change in run]
 
     @property
     def changes_as_read(self) -> list[Change]:
-        """The same in the order in which it was read."""
+        """All records, in the order in which they were read."""
         return [change_of(record) for record in self.records]
 
     @property
     def has_gaps(self) -> bool:
-        """Whether records may have gone before they were read."""
+        """Whether records may have been deleted before they were read."""
         return self.is_gone or len(self.runs) > len(self.lineages)
 
     async def poll(self, limit: int = _PAGE_RECORDS_MAX) -> bool:
-        """Read what there is. False: something was left, for a request failed."""
+        """Read all available records. Returns False if some may be left, for example because a request failed."""
         shards = await self.describe()
         return self.is_gone if shards is None else await self.read(shards, limit)
 
     async def describe(self) -> list[Json] | None:
-        """All shards, and `status` is renewed; None: a request failed."""
+        """List all shards and update `status`. Returns None if a request failed."""
         shards: list[Json] = []
         request = {"StreamArn": self.arn}
         while (reply := await self._call("DescribeStream", request)).outcome is Outcome.OK:
@@ -108,7 +107,7 @@ class StreamConsumer:
         return None
 
     async def read(self, shards: Sequence[Json], limit: int) -> bool:
-        """As `poll`, of shards that were described."""
+        """Read the available records of `shards`. Returns False if some may be left."""
         listed: dict[int, list[Json]] = {}
         for shard in shards:
             partition, parent = _partition_of(shard["ShardId"]), shard.get("ParentShardId", "")
@@ -122,7 +121,7 @@ class StreamConsumer:
         return all(are_read) and len(ready) == len(listed)
 
     def _must_wait(self, first: Json, listed: set[str]) -> bool:
-        """Whether the first shard of a partition has a parent in another one that has not been read yet."""
+        """Whether a partition's first shard has a parent in another partition that has not been fully read."""
         parent = first.get("ParentShardId", "")
         return parent in listed and not self._is_finished(parent)
 
@@ -146,7 +145,7 @@ class StreamConsumer:
             if not await self._drain(lineage, limit):
                 return False
             if lineage.finished_shard != name:
-                # Of a closed shard: the replica that answered is behind.
+                # If the shard is closed, the replica that responded is lagging, and records are left.
                 return "EndingSequenceNumber" not in shard["SequenceNumberRange"]
         return True
 
@@ -174,7 +173,7 @@ class StreamConsumer:
         return False
 
     async def _record_children(self, shard: str) -> None:
-        """Many consumers ask for them only once."""
+        """Record the children of a finished shard for later checks, because many real consumers list them only once."""
         request = {"StreamArn": self.arn, "ShardFilter": {"Type": "CHILD_SHARDS", "ShardId": shard}}
         reply = await self._call("DescribeStream", request)
         if reply.outcome is Outcome.OK:
@@ -192,7 +191,7 @@ class StreamConsumer:
         return await self._call("GetRecords", {"ShardIterator": lineage.iterator, "Limit": limit})
 
     def _store_records(self, lineage: Lineage, records: Sequence[Json]) -> None:
-        # Only the trim horizon may skip records without saying so.
+        # Only a read from the trim horizon may skip records silently.
         if not lineage.checkpoint and self._has_missed(lineage):
             lineage.runs.append([])
         for record in records:

@@ -1,7 +1,7 @@
-"""What a consumer of a stream saved: records, lists of them, answers of GetRecords or events of a function.
+"""Loads stream records that a consumer saved: single records, lists, GetRecords responses or Lambda events.
 
-Read by `trizone history check`. JSON documents follow each other, on one line each or indented. Invariant: nothing is
-passed over; what is no record is refused with its line.
+A file is a sequence of JSON documents, each on one line or indented. Invariant: nothing is skipped. Anything that is
+not a record is rejected with its line number.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from testbed.histories.files import (
 )
 from testbed.histories.stream_records import Change, NotARecord, change_of
 
-# An indented event of 6 MB fits.
+# Large enough for an indented 6 MB event.
 DOCUMENT_CHARACTERS_MAX = 64 << 20
 _HEAD_LINES = 10
 _STREAM_FIELD = re.compile(r"""["'](Records|dynamodb|eventName|eventID)["']\s*:""")
@@ -31,8 +31,8 @@ _NOT_SPACE = re.compile(r"\S")
 
 
 def load_any(path: Path) -> History | list[Change]:
-    """A history or a stream's records, as the first lines say. Raises HistoryError, OSError."""
-    # Opened once: it may be a pipe.
+    """Load a history or stream records, depending on the file's first lines. Raises HistoryError or OSError."""
+    # Open the file only once, because it may be a pipe.
     with numbered_lines(path) as lines:
         head = list(islice((numbered for numbered in lines if numbered[1].strip()), 1))
         if head and f'"{FORMAT_KEY}"' not in head[0][1]:
@@ -60,7 +60,7 @@ def _changes(path: Path, lines: Iterable[tuple[int, str]]) -> Iterator[Change]:
 
 
 def _balanced_chunks(path: Path, lines: Iterable[tuple[int, str]]) -> Iterator[tuple[int, str]]:
-    """Runs of lines that close the brackets which they open, each with the number of its first."""
+    """Group lines into chunks with balanced brackets, and yield each chunk with the number of its first line."""
     run: list[str] = []
     first = depth = characters = 0
     for number, line in lines:

@@ -1,7 +1,7 @@
-"""Records of a stream as testbed.histories.streams compares them, from the JSON of GetRecords. Pure.
+"""Parses the JSON of stream records into the form that testbed.histories.streams compares.
 
-Invariant: equal items have equal texts, whatever the order of their attributes and of their sets' elements; the texts
-are ASCII without control characters, so they can be printed.
+Invariant: equal items have equal texts, regardless of the order of their attributes and set elements. The texts are
+printable ASCII.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _SETS = ("SS", "NS", "BS")
 
 
 class NotARecord(ValueError):
-    """JSON that is no record of a stream; the text says why."""
+    """A JSON value is not a valid stream record. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,17 +30,17 @@ class Change:
     view: str
     old: str | None
     new: str | None
-    # Of its file, where its JSON document begins; 0 without a file.
+    # The line on which the record's JSON document begins, or 0 if it was not read from a file.
     line: int = 0
 
     @property
     def has_new(self) -> bool:
-        """Whether its view shows new images."""
+        """Whether the record's view type includes new images."""
         return "NEW" in self.view
 
     @property
     def has_old(self) -> bool:
-        """Whether its view shows old images."""
+        """Whether the record's view type includes old images."""
         return "OLD" in self.view
 
     def __str__(self) -> str:
@@ -48,16 +48,16 @@ class Change:
 
 
 def change_of(record: object, line: int = 0) -> Change:
-    """Raises NotARecord."""
+    """Parse the JSON of a stream record. Raises NotARecord."""
     if not isinstance(record, dict) or not isinstance(body := record.get("dynamodb"), dict):
         raise NotARecord('not a stream record: the "dynamodb" object is missing')
     number, key = body.get("SequenceNumber"), _item(body, "Keys")
-    # As a JSON number it would have been rounded by most programs on its way.
+    # Require a string, because most programs would have rounded a JSON number of this size.
     if not isinstance(number, str) or not _SEQUENCE_NUMBER.fullmatch(number):
         raise NotARecord(f"SequenceNumber must be a string of digits, not {_shown(number)}")
     if key is None:
         raise NotARecord("the record has no Keys")
-    # One function may be called for several streams.
+    # One function may receive records from several streams.
     if source := record.get("eventSourceARN"):
         key += f" of {json.dumps(source)}"
     return Change(
@@ -72,12 +72,12 @@ def change_of(record: object, line: int = 0) -> Change:
 
 
 def item_text(item: Mapping[str, object]) -> str:
-    """The text of an item, or of a key, in DynamoDB's JSON."""
+    """Return the canonical text of an item or key that is given in DynamoDB JSON."""
     return json.dumps(_ordered(dict(item)), sort_keys=True, separators=(",", ":"))
 
 
 def shortened(text: str, around: int = 0) -> str:
-    """As much of a text as a message shows."""
+    """Shorten a text for a message, keeping the part around the offset `around`."""
     start = max(0, min(around - SHOWN_CHARACTERS_MAX // 2, len(text) - SHOWN_CHARACTERS_MAX))
     end = start + SHOWN_CHARACTERS_MAX
     return "..." * (start > 0) + text[start:end] + "..." * (end < len(text))
@@ -95,7 +95,7 @@ def _item(body: Mapping[str, object], name: str) -> str | None:
     item = body.get(name)
     if item is not None and not isinstance(item, dict):
         raise NotARecord(f"{name} must be an object, not {_shown(item)}")
-    # Some SDKs write an image that is absent as null or {}.
+    # Some SDKs write a missing image as null or {}.
     return item_text(item) if item else None
 
 

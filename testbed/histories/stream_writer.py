@@ -1,7 +1,7 @@
-"""Writes of every kind to a few items, noted for testbed.histories.streams.
+"""A client that sends every kind of write to a few items, and records the writes for testbed.histories.streams.
 
-Driven by simulated and chaos runs, which pass in the way to a router, the clock and randomness. Invariant: no two
-writes make the same item, but for those that change nothing; so a record names its write.
+Simulated and chaos runs pass in the connection, the clock and randomness. Invariant: apart from deliberate no-op
+writes, no two writes produce the same item, so a stream record identifies its write.
 """
 
 from __future__ import annotations
@@ -17,19 +17,22 @@ from testbed.histories.streams import Write
 
 
 class Reply(NamedTuple):
-    """The end of a request. `error` begins with the code of a refusal that no fault, conflict or condition explains."""
+    """The result of a request.
+
+    `error` is set only for a rejection that no fault, conflict or condition explains. It begins with the error code.
+    """
 
     outcome: Outcome
     body: Json
     error: str = ""
 
 
-# Operation and request.
+# Sends a request, given the operation name and the request body.
 SendRequest = Callable[[str, Json], Awaitable[Reply]]
 
 
 class StreamWriter:
-    """For all clients of one table. Items have their key and the string `attribute`."""
+    """Shared by all writing clients of one table. Each item consists of its key and the string `attribute`."""
 
     def __init__(
         self,
@@ -50,7 +53,7 @@ class StreamWriter:
         self._last_item: Json | None = None
 
     async def step(self, send: SendRequest, rng: random.Random) -> None:
-        """One request, or a transaction and its repeat."""
+        """Send one random write. A transaction may be sent twice with the same token."""
 
         async def checked(action: str, request: Json) -> Reply:
             reply = await send(action, request)
@@ -100,7 +103,7 @@ class StreamWriter:
         await self._single(send, "DeleteItem", write, {"Key": key, "ReturnValues": "ALL_OLD"})
 
     async def _put_same(self, send: SendRequest, _rng: random.Random) -> None:
-        """The item as it is, with its attributes in another order: whatever the answer, there must be no record."""
+        """Rewrite an item with only its attribute order changed. Whatever the outcome, this must create no record."""
         if (item := self._last_item) is not None:
             condition = {"ConditionExpression": f"{self._attribute} = :v", **self._value_of(item)}
             await send("PutItem", {"TableName": self.table, "Item": dict(reversed(item.items())), **condition})
@@ -117,7 +120,7 @@ class StreamWriter:
         reply = await send("BatchWriteItem", {"RequestItems": {self.table: [request for _, request in parts]}})
         left = reply.body.get("UnprocessedItems", {}).get(self.table, [])
         for write, request in parts:
-            # A router also hands back what it does not know the end of.
+            # A router also returns writes with an unknown outcome as unprocessed.
             self._end(write, Outcome.UNKNOWN if request in left else reply.outcome)
 
     async def _transact(self, send: SendRequest, rng: random.Random) -> None:

@@ -1,8 +1,8 @@
-"""Whether records of a stream are every change of their items, once and in order. Pure.
+"""Checks that a stream has every change to each item, exactly once and in order.
 
-Called by simulated and chaos runs and by `trizone history check`. Invariant: the old image of a record is the new image
-of its item's record before it, so a record that is lost, doubled or swapped breaks a chain. What a chain cannot show
-(its two ends, changes that undo each other) is judged where the writes and the table are known.
+A record's old image must equal the new image of the item's previous record, so a lost, duplicated or reordered record
+breaks this chain. A chain cannot reveal losses at its ends, or changes that cancel out. Those are checked separately
+when the writes and the table's contents are known.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ PROBLEMS_SHOWN_MAX = 20
 
 @dataclass(slots=True, kw_only=True)
 class Write:
-    """What a client asked for one item. Items are texts of `stream_records.item_text`."""
+    """A client's write to one item. Keys and items are canonical texts from `stream_records.item_text`."""
 
     key: str
-    # What the item becomes, and no other write makes it; None: it is deleted.
+    # The item after the write, which no other write produces, or None for a deletion.
     image: str | None
     invoked_at: float
     returned_at: float = math.inf
     outcome: Outcome = Outcome.UNKNOWN
-    # The item before, if there was one and the client was told.
+    # The previous item, if there was one and the response returned it.
     replaced: str | None = None
 
 
 def by_item(changes: Iterable[Change]) -> dict[str, list[Change]]:
-    """The records of each item, in the order in which they were read."""
+    """Group records by item, keeping the order in which they were read."""
     items: dict[str, list[Change]] = {}
     for change in changes:
         items.setdefault(change.key, []).append(change)
@@ -45,7 +45,7 @@ def by_item(changes: Iterable[Change]) -> dict[str, list[Change]]:
 
 
 def check_chains(changes: Iterable[Change], *, began_empty: bool = False) -> list[str]:
-    """What the records alone show to be wrong. `began_empty`: no item was there before its first record."""
+    """Return the problems that the records alone reveal. If `began_empty`, each item must start with an INSERT."""
     problems = []
     for key, chain in by_item(changes).items():
         if began_empty and chain[0].event != "INSERT":
@@ -65,7 +65,7 @@ def _chain_problems(chain: Sequence[Change]) -> Iterator[str]:
     for before, change in pairwise(once.values()):
         if change.sequence < before.sequence:
             yield f"{change} is out of order: it came after {before}"
-    # By number, or one swap would also be told as three losses.
+    # Sort by sequence number, or a single swap would also be reported as three losses.
     for before, change in pairwise(once[sequence] for sequence in sorted(once)):
         if (before.event == "REMOVE") != (change.event == "INSERT"):
             yield f"the chain is broken: {change} cannot follow {before}"
@@ -88,14 +88,17 @@ def _record_problems(change: Change) -> Iterator[str]:
 
 
 def _difference(one: str | None, other: str | None) -> tuple[str, str]:
-    """Of long images, the parts where they begin to differ."""
+    """Shorten two images to the parts around their first difference."""
     one, other = one or "nothing", other or "nothing"
     place = next((place for place, (a, b) in enumerate(zip(one, other, strict=False)) if a != b), 0)
     return shortened(one, around=place), shortened(other, around=place)
 
 
 def check_writes(changes: Iterable[Change], writes: Iterable[Write]) -> list[str]:
-    """Acknowledged changes are there once and in their order, those in doubt at most once, and no others."""
+    """Compare records with the writes that clients sent, and return the problems.
+
+    An acknowledged change must appear once and in order, a write in doubt at most once, and no other write at all.
+    """
     chains = by_item(changes)
     writes_by_key: dict[str, list[Write]] = {key: [] for key in chains}
     for write in writes:
@@ -142,7 +145,7 @@ def _old_image_problems(chain: Sequence[Change], writes: Sequence[Write]) -> Ite
 
 
 def _count_problems(chain: Sequence[Change], writes: Sequence[Write]) -> Iterator[str]:
-    """All that can be said without images, and of deletes that were not told what they deleted."""
+    """Compare the numbers of records and writes. This is the only check without images, or for blind deletes."""
     found = Counter(change.event == "REMOVE" for change in chain)
     for removes, name in ((False, "puts and updates"), (True, "deletes")):
         possible = [one for one in writes if (one.image is None) == removes and one.outcome is not Outcome.FAILED]
@@ -152,7 +155,7 @@ def _count_problems(chain: Sequence[Change], writes: Sequence[Write]) -> Iterato
 
 
 def check_ends(changes: Iterable[Change], items: Mapping[str, str | None]) -> list[str]:
-    """The last record of each of `items` leaves what the table has; an item without records is not there."""
+    """Check that each item's last record matches the table's `items`. An item without records must not exist."""
     last = {change.key: change for change in changes}
     problems = []
     for key, item in items.items():
@@ -167,7 +170,7 @@ def check_ends(changes: Iterable[Change], items: Mapping[str, str | None]) -> li
 
 
 def check_saved_records(changes: Sequence[Change]) -> CheckerFinding:
-    """The verdict on what a consumer saved; undecided where a lost record would not show."""
+    """Check the records that a consumer saved. The result is UNDECIDED if a lost record could go unnoticed."""
     problems = check_chains(changes)
     items = len({change.key for change in changes})
     summary = f"{counted(len(changes), 'record')} of {counted(items, 'item')}, {counted(len(changes) - items, 'link')}"

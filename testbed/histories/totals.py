@@ -1,9 +1,7 @@
-"""Sums that must hold: the total of a bank, and the value of a counter between what was acknowledged and attempted.
-Pure.
+"""Checks that a bank's total is constant, and that a counter stays within its bounds.
 
-Called by testbed.histories.check, and by workloads for what they read. Invariant: every read is judged, not only the
-last one; a counter is bounded from below by additions acknowledged before the read began, from above by those invoked
-before it ended.
+Every read is checked, not only the last. A counter's lower bound is the number of additions acknowledged before the
+read began, and its upper bound is the number invoked before the read ended.
 """
 
 from __future__ import annotations
@@ -17,9 +15,9 @@ PROBLEMS_MAX = 20
 
 
 def check_total(calls: Sequence[Call], total: int) -> list[str]:
-    """What is wrong with the snapshots of a bank (`records.totals_text`): another total, or an overdrawn account.
+    """Return up to PROBLEMS_MAX snapshots of a bank (`records.totals_text`) with a wrong total or a negative balance.
 
-    Eventual reads are judged too: an old snapshot has the same total. The first PROBLEMS_MAX problems are listed.
+    Eventually consistent reads are checked too, because a stale snapshot has the same total.
     """
     problems = []
     for call in calls:
@@ -38,8 +36,10 @@ def check_total(calls: Sequence[Call], total: int) -> list[str]:
 
 
 def check_bounds(calls: Sequence[Call]) -> list[str]:
-    """What is wrong with the reads of a counter: fewer than were acknowledged (strong reads), more than were attempted
-    (all reads)."""
+    """Return the problems with a counter's reads.
+
+    A strong read must include all acknowledged additions, and no read may exceed the number of attempted additions.
+    """
     additions = [call for call in calls if call.action is Action.ADD and not call.failed]
     acknowledged = sorted(call.returned_at for call in additions if not call.is_open)
     attempted = sorted(call.invoked_at for call in additions)

@@ -1,14 +1,13 @@
-"""Transactions over several keys, beside reads and writes of single ones: could all have happened one after the other?
-Pure.
+"""Checks that multi-key transactions and single-item reads and writes are serializable.
 
-Every write appends an element of its own to lists, so the lists that are there in the end tell in which order the
-writes of each key happened, and every list that somebody saw tells behind which of them. From that and from the times
-of the calls follows who comes before whom; there is a serial order exactly when nobody comes before himself. Source:
-Adya, "Weak Consistency" (1999); Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies" (2020).
+Every write appends a unique element to lists. The final lists therefore give the order of the writes to each key, and
+each observed list places its reader in that order. Together with the times of the calls, this yields a dependency
+graph, and a serial order exists if and only if the graph has no cycle. See Adya, "Weak Consistency" (1999), and
+Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies" (2020).
 
-Invariant: what a client was told counts, and nothing that it cannot know. Times count between all calls but for reads
-of a single item: such a read never waits, so it may come before a transaction that is being applied; there they count
-among the calls on its own key.
+Invariant: only what clients observed is used. Real-time order applies between all calls except single-item reads. Such
+a read never waits, so it may precede a transaction that is still being applied. For these reads, real-time order
+applies only among the calls on the same key.
 """
 
 from __future__ import annotations
@@ -21,32 +20,32 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 Elements = Sequence[str]
-# Calls of a violation from which the shortest way back to themselves is looked for.
+# The maximum number of calls from which to search for the shortest cycle.
 _STARTS_MAX = 300
 
 
 @dataclass(slots=True, kw_only=True)
 class Transaction:
-    """What one client asked for as one: a transaction, or a read or write of a single item.
+    """One atomic client request: a transaction, or a read or write of a single item.
 
-    Open until `returned_at` is set: it may have happened, may happen later, or never. What was refused is left out.
+    Its outcome is unknown until `returned_at` is set. Rejected requests are not recorded.
     """
 
     name: str
     invoked_at: float
     returned_at: float = math.inf
-    # By key the element that it appends, which nobody else does.
+    # The unique element that the request appends to each key.
     appends: dict[str, str] = field(default_factory=dict)
-    # By key the list that it saw, or that its condition asked for, before its own append.
+    # For each key, the list that the request read or that its condition required, before its own append.
     reads: dict[str, Elements] = field(default_factory=dict)
     is_single_read: bool = False
-    # Where a single read found its list, if lists move: while a move is being applied, two items have the list.
+    # The item in which a single read found its list, if lists move between items. During a move, both items have it.
     item: str = ""
-    # An eventual read: an old list is as good as any.
+    # An eventually consistent read may return any older list.
     is_eventual: bool = False
 
     def describe(self) -> str:
-        """One line for a person."""
+        """Return a one-line description for reports."""
         end = "never returned" if self.returned_at == math.inf else f"{self.returned_at:.6f}"
         parts = [f"{key} + {element}" for key, element in self.appends.items()]
         parts += [f"{key} seen up to {seen[-1]}" if seen else f"{key} seen empty" for key, seen in self.reads.items()]
@@ -54,9 +53,9 @@ class Transaction:
 
 
 def check_transactions(calls: Sequence[Transaction], final: Mapping[str, Elements]) -> str:
-    """What is wrong, for a person to read; nothing when the calls have a serial order.
+    """Return a description of the first violation, or "" if the calls have a serial order.
 
-    `final` has the list of each key when nothing happens any more.
+    `final` holds each key's list after all activity has stopped.
     """
     writers = {(key, element): call for call in calls for key, element in call.appends.items()}
     return (
@@ -67,7 +66,8 @@ def check_transactions(calls: Sequence[Transaction], final: Mapping[str, Element
     )
 
 
-# ---------------------------------------------------------------------------------------------------- without an order
+# ------------------------------------------------------------------------------------------- checks that need no
+# ordering
 def _wrong_lists(writers: Mapping[tuple[str, str], Transaction], final: Mapping[str, Elements]) -> str:
     for key, elements in final.items():
         unknown = [element for element in elements if (key, element) not in writers]
@@ -100,13 +100,14 @@ def _wrong_reads(calls: Iterable[Transaction], final: Mapping[str, Elements]) ->
 
 
 def _happened(call: Transaction, final: Mapping[str, Elements]) -> bool:
-    """What was not answered and left nothing did not happen, or nobody can tell: its conditions say nothing."""
+    """Whether the call is known to have taken effect. An open call that left no element constrains nothing."""
     return call.returned_at < math.inf or any(element in final[key] for key, element in call.appends.items())
 
 
-# ---------------------------------------------------------------------------------------------------- who before whom
+# --------------------------------------------------------------------------------------------------- the dependency
+# graph
 class _DependencyGraph:
-    """A graph of calls, and of moments in time between them."""
+    """The required order of the calls, as a graph whose nodes are calls and points in time."""
 
     def __init__(
         self,
@@ -116,7 +117,7 @@ class _DependencyGraph:
     ) -> None:
         self.calls = [call for call in calls if not call.is_eventual and _happened(call, final)]
         self._numbers = {id(call): number for number, call in enumerate(self.calls)}
-        # By node who must come later, and why; nodes behind those of the calls are moments.
+        # For each node, its successors and the reason for each edge. The time nodes are numbered after the calls.
         self.later: list[dict[int, str]] = [{} for _ in self.calls]
         self._add_appends(writers, final)
         self._add_reads(writers, final)
@@ -141,8 +142,10 @@ class _DependencyGraph:
                     self._add(call, writers[key, elements[count]], f"{elements[count]} was not yet in {key}")
 
     def _add_real_time_order(self) -> None:
-        """Who had returned before another one was invoked comes before it: by way of moments, or there would be as many
-        edges as pairs."""
+        """Order each call before the calls that were invoked after it returned.
+
+        The edges go through time nodes, because direct edges would be quadratic in the number of calls.
+        """
         by_key: dict[str, list[int]] = defaultdict(list)
         for number, call in enumerate(self.calls):
             for key in {**call.appends, **call.reads}:
@@ -173,7 +176,7 @@ class _DependencyGraph:
 
 
 def _describe_cycle(graph: _DependencyGraph) -> str:
-    """The shortest one that is found, in words."""
+    """Describe the shortest cycle that is found, or return "" if there is none."""
     left = _cycle_candidates(graph.later)
     starts = [node for node in sorted(left) if node < len(graph.calls)][:_STARTS_MAX]
     paths = [path for path in (_shortest_cycle(graph.later, start, left) for start in starts) if path]
@@ -189,7 +192,7 @@ def _describe_cycle(graph: _DependencyGraph) -> str:
 
 
 def _cycle_candidates(later: Sequence[Mapping[int, str]]) -> set[int]:
-    """What is left when everybody goes before whom, or behind whom, nobody is: nothing when there is no cycle."""
+    """Repeatedly remove nodes without predecessors or successors. The rest is empty if the graph has no cycle."""
     earlier: list[dict[int, str]] = [{} for _ in later]
     for node, others in enumerate(later):
         for other in others:
@@ -210,7 +213,7 @@ def _cycle_candidates(later: Sequence[Mapping[int, str]]) -> set[int]:
 
 
 def _shortest_cycle(later: Sequence[Mapping[int, str]], start: int, allowed: set[int]) -> list[int]:
-    """The shortest way from a node to itself, without its end; empty without one."""
+    """Return the nodes of the shortest cycle through `start`, or an empty list if there is none."""
     came_from: dict[int, int] = {}
     waiting = deque([start])
     while waiting:

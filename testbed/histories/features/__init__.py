@@ -27,19 +27,19 @@ class AllFeatures:
         self._features = [feature(table) for feature in features]
 
     async def enable(self) -> None:
-        """Enable them before the load starts. Raises GaveUp."""
+        """Enable all features before the load starts. Raises GaveUp."""
         for feature in self._features:
             await feature.enable()
 
     def steps(self) -> list[Step]:
-        """One for each client. The caller repeats it, with pauses, until the load ends."""
+        """Return one step function per client. The caller repeats each, with pauses, until the load ends."""
         return [step for feature in self._features for step in feature.steps()]
 
     async def check(self) -> list[FeatureFinding]:
-        """One finding for each feature, after the load has ended and the faults are healed. Raises GaveUp.
+        """Return one finding per feature. Call this after the load has ended and the faults are healed. Raises GaveUp.
 
-        Indexes, functions, expiry and replication all lag behind the writes. So the checks are repeated until they hold
-        together, and what is still wrong after `patience_s` is reported.
+        Indexes, functions, expiry and replication all lag behind the writes, so the checks are repeated until they all
+        pass together. Problems that remain after `patience_s` are reported.
         """
         table = self.table
         deadline_s = table.now_s() + table.patience_s

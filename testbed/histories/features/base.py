@@ -1,4 +1,4 @@
-"""What a feature of the shared table consists of: a way to enable it, clients, and a check."""
+"""The interface of a feature of the shared table: how to enable it, its clients and its check."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from typing import NamedTuple
 from runtime.json_type import Json
 from testbed.histories.features.table import SharedTable
 
-# What one client does next.
+# Runs one iteration of a client.
 Step = Callable[[], Awaitable[object]]
 # All items of the table, by region.
 Contents = Mapping[str, Sequence[Json]]
 
 
 class FeatureFinding(NamedTuple):
-    """The result of one feature's check. It holds if there are no problems."""
+    """The result of one feature's check, which passes if there are no problems."""
 
     name: str
     problems: list[str]
@@ -25,7 +25,7 @@ class FeatureFinding(NamedTuple):
 
 
 class Feature:
-    """The base class. Only `check` is required."""
+    """The base class of the features of the shared table. Subclasses must implement `check`."""
 
     def __init__(self, table: SharedTable) -> None:
         self.table = table
@@ -34,7 +34,7 @@ class Feature:
         """Enable the feature before the load starts."""
 
     def steps(self) -> list[Step]:
-        """One for each client that this feature needs."""
+        """Return one step function for each client that this feature needs."""
         return []
 
     async def check(self, contents: Contents) -> FeatureFinding:

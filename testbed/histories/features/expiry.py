@@ -1,7 +1,7 @@
-"""Time to live deletes every expired item in every region, and no other item.
+"""Checks that time to live deletes every expired item in every region, and no other item.
 
-A region may delete an item by the expiry time that it knows, although another region has just extended it. So an item
-counts as wrongly deleted if no region's stream shows an expiry of it, or if the expired image was not due.
+A region may delete an item based on its own copy of the expiry time, although another region has just extended it. So
+an item counts as wrongly deleted only if no region's stream shows its expiry, or if the expired image was not yet due.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Expiry(Feature):
         """Enable time to live in the home region. The other regions must follow."""
         members = {"TimeToLiveSpecification": {"Enabled": True, "AttributeName": ATTRIBUTE}}
         await self.table.change("UpdateTimeToLive", members, self._is_enabled)
-        # One item that expires, however few writes succeed during the faults.
+        # Ensure that at least one item expires, however few writes succeed during the faults.
         item = {**self.table.key_of("expired"), ATTRIBUTE: {"N": str(int(self.table.wall_s()))}}
         await self.table.request(self.table.home, "PutItem", Item=item)
 
@@ -42,7 +42,7 @@ class Expiry(Feature):
         return bool(description["TimeToLiveStatus"] == "ENABLED")
 
     def steps(self) -> list[Step]:
-        """One client, which uses all regions."""
+        """Return a single client, which writes to all regions."""
         return [self._write]
 
     async def _write(self) -> None:

@@ -1,6 +1,6 @@
-"""The function is called with every record of the home region's stream, in order for each item.
+"""Checks that the function receives every record of the home region's stream, in order for each item.
 
-Delivery is at least once: after a fault a trigger continues from its checkpoint, so records may be repeated.
+Delivery is at least once: after a fault, a trigger resumes from its checkpoint, so records may be repeated.
 """
 
 from __future__ import annotations
@@ -14,16 +14,15 @@ from testbed.histories.streams import by_item
 
 
 class Function(Feature):
-    """A trigger on the stream."""
+    """Attaches a function to the home region's stream and checks the records that it receives."""
 
     async def enable(self) -> None:
-        """Create the trigger."""
         await self.table.function.attach(self.table.consumers[self.table.home].arn)
 
     async def check(self, contents: Contents) -> FeatureFinding:
         """Compare what the function received with what the stream's consumer read."""
         del contents
-        # With the ARN of its source, a record's key would not equal that of the same record from GetRecords.
+        # Clear the source ARN, which would make a record's key differ from that of the same record from GetRecords.
         received = [change_of(record | {"eventSourceARN": ""}) for record in await self.table.function.received()]
         problems = delivery_problems(self.table.consumers[self.table.home].changes, received)
         return FeatureFinding("the function saw every change", problems, len(received), "delivered record")

@@ -1,4 +1,4 @@
-"""In every region, each global index has exactly the items that have its key attribute."""
+"""Checks that each global index, in every region, contains exactly the items that have its key attribute."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from testbed.histories.stream_records import item_text, shortened
 
 
 class Indexes(Feature):
-    """Two indexes whose entries move between partitions: by single writes, transactions, expiry and replication."""
+    """Two global indexes whose entries are moved by single writes, transactions, expiry and replication."""
 
     @property
     def _key_types(self) -> dict[str, str]:
@@ -36,7 +36,7 @@ class Indexes(Feature):
         return any(index["IndexName"] == name and index["IndexStatus"] == "ACTIVE" for index in indexes)
 
     async def check(self, contents: Contents) -> FeatureFinding:
-        """Scan each index."""
+        """Scan each index in each region, and compare it with the table."""
         problems, entries = [], 0
         for region, items in contents.items():
             for attribute in self._key_types:

@@ -1,7 +1,7 @@
-"""A table that was restored to a point in time has every item as it was at that moment.
+"""Checks that a table restored to a point in time has every item as it was at that time.
 
-The home region's stream says what that was. The workload of backups makes the restores, and checks that no transaction
-is restored in part.
+The expected items are derived from the home region's stream. The backup workload performs the restores, and checks that
+no transaction is partially restored.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The stream of each region has every change of that region's table, once and in order.
+"""Checks that each region's stream has every change to that region's table, exactly once and in order.
 
-Each region has a writer with keys of its own, and a consumer that reads during the faults.
+Each region has a writer with its own keys, and a consumer that keeps reading during the faults.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _PAGE_LIMITS = (5, 100, 1000)
 
 
 class Stream(Feature):
-    """Uses the stream that every replica of a global table has."""
+    """Writes to each replica of the global table and reads that replica's stream."""
 
     def __init__(self, table: SharedTable) -> None:
         super().__init__(table)
@@ -28,7 +28,7 @@ class Stream(Feature):
         self._initial: dict[str, dict[str, str]] = {}
 
     async def enable(self) -> None:
-        """Find the streams."""
+        """Look up each region's stream, create its consumer and writer, and record the initial items."""
         table = self.table
         for region, send in table.regions.items():
             arn = (await table.request(region, "DescribeTable"))["Table"]["LatestStreamArn"]
@@ -39,7 +39,7 @@ class Stream(Feature):
             self._initial[region] = table.texts(await table.scan(region))
 
     def steps(self) -> list[Step]:
-        """A writer and a consumer in each region."""
+        """Return a writer and a consumer for each region."""
         table = self.table
         writes: list[Step] = [
             partial(self._writers[name].step, send, table.rng) for name, send in table.regions.items()

@@ -1,4 +1,4 @@
-"""The table that all features share, and how they reach it.
+"""The table that all features share, with helpers for sending requests to it.
 
 The simulation and chaos runs pass in the network, the clocks and randomness, so the same code runs in both.
 """
@@ -39,7 +39,7 @@ class FunctionHost(Protocol):
 
 
 class Restored(NamedTuple):
-    """The items of a table that was restored to the end of a millisecond."""
+    """The items of a table that was restored to the end of the millisecond `moment_ms`."""
 
     moment_ms: int
     items: Sequence[Json]
@@ -73,15 +73,15 @@ class SharedTable:
 
     @property
     def home(self) -> str:
-        """The first region."""
+        """The home region, which runs the function and the restores."""
         return next(iter(self.regions))
 
     def key_text(self, item: Json) -> str:
-        """The text of an item's key."""
+        """Return the canonical text of an item's key."""
         return item_text({name: item[name] for name in self.key_of("any")})
 
     async def request(self, region: str, action: str, **members: object) -> Json:
-        """Repeat a request about this table until it succeeds, and return the response. Raises GaveUp."""
+        """Retry a request for this table until it succeeds, and return the response. Raises GaveUp."""
         deadline_s = self.now_s() + self.patience_s
         while True:
             reply = await self.regions[region](action, {"TableName": self.name, **members})
@@ -111,5 +111,5 @@ class SharedTable:
         return [item async for page in pages for item in page["Items"]]
 
     def texts(self, items: Sequence[Json]) -> dict[str, str]:
-        """The text of each item by the text of its key."""
+        """Map the canonical text of each item's key to the canonical text of the item."""
         return {self.key_text(item): item_text(item) for item in items}
