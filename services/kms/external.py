@@ -40,7 +40,7 @@ _KEY_ERROR_CODES: Final = frozenset(
 
 
 def is_key_error(status: int, code: str, message: str) -> bool:
-    """Whether an error response concerns the key itself. Access denials count only if the key's policy caused them."""
+    """Whether an error concerns the key. Only a denial by the key's policy does; others may be due to credentials."""
     is_revoked = code == "AccessDeniedException" and "resource-based policy" in message
     return status == 400 and (is_revoked or code in _KEY_ERROR_CODES)
 
@@ -122,7 +122,7 @@ class ExternalKms:
             raise KmsUnavailable(f"the KMS at {self._settings.endpoint} {error}") from None
 
     async def _load(self, region: str) -> None:
-        """Load botocore under its own timeout. That can take seconds on a busy machine, and is not the KMS's fault."""
+        """Load botocore under a separate timeout from KMS calls, because loading can take seconds on a busy machine."""
         try:
             async with asyncio.timeout(_LOAD_TIMEOUT_S):
                 await self._offload(self._client, region)

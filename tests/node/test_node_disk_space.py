@@ -116,7 +116,7 @@ def test_a_follower_takes_a_snapshot_only_with_half_of_its_reserve(cluster: Movi
 
 # ------------------------------------------------------------------ compactions
 class SmallDisk:
-    """A real store with two tables of 1 MB, on a disk with `budget_bytes` per node beyond what a flush needs."""
+    """A real store with two tables of 1 MB, on a disk with `room_bytes` per node beyond what a flush needs."""
 
     def __init__(self, store: RocksStore) -> None:
         self.store, self.room_bytes = store, MIB // 2

@@ -67,9 +67,7 @@ class ClusterSite:
         self._own_id = table.global_table.own_id
         self._members = ordered_members(table.global_table)
         self.own_index = [member.id for member in self._members].index(self._own_id)
-        self.replica_members: Sequence[int] = [
-            member_index for member_index, one in enumerate(self._members) if not one.is_witness
-        ]
+        self.replica_members: Sequence[int] = [index for index, one in enumerate(self._members) if not one.is_witness]
         self.rng = rng
 
     def _current(self) -> TableInfo:

@@ -200,10 +200,7 @@ class Forwarder:
         site, rival = self._site, failed_ballot % MEMBER_COUNT
         if not failed_ballot or self._preempted.setdefault(rival, failed_ballot) >= failed_ballot:
             return site.own_index
-        return next(
-            (member_index for member_index in site.replica_members if member_index not in (site.own_index, rival)),
-            site.own_index,
-        )
+        return next((index for index in site.replica_members if index not in (site.own_index, rival)), site.own_index)
 
     async def _carry(self, writes: list[_Write]) -> None:
         site, quorum = self._site, self._quorum

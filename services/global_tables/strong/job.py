@@ -46,10 +46,8 @@ async def run(context: Context, lease: Lease, table_id: int) -> None:
         group.create_task(
             _repeat(follower.drop_old_versions, context.settings.regions.horizon_interval_ms / 1000), name="forget"
         )
-        for member_index in range(MEMBER_COUNT):
-            group.create_task(
-                _repeat(partial(follower.poll_acceptor, member_index), POLL_S), name=f"seat:{member_index}"
-            )
+        for index in range(MEMBER_COUNT):
+            group.create_task(_repeat(partial(follower.poll_acceptor, index), POLL_S), name=f"seat:{index}")
 
 
 async def _repeat(step: Callable[[], Awaitable[object]], pause_s: float) -> None:
@@ -117,12 +115,12 @@ class _Follower:
 
     async def follow(self) -> None:
         """Apply all entries known to be chosen, copying another replica if they have been trimmed."""
-        member_index, quorum, learner = self._site.own_index, self._quorum, self._learner
+        index, quorum, learner = self._site.own_index, self._quorum, self._learner
         await learner.save()
-        if not learner.applied_slot and not self._members[member_index].source_id:
+        if not learner.applied_slot and not self._members[index].source_id:
             base_time = await _end_of_direct_writes(self._cluster, outbox_id_of(self._cluster, self._table))
             await quorum.call(
-                member_index, pb.JournalRequest(news=pb.JournalHead(applied_slot=BASE_SLOT, base_time=base_time))
+                index, pb.JournalRequest(news=pb.JournalHead(applied_slot=BASE_SLOT, base_time=base_time))
             )
         slot = quorum.chosen.slot
         while learner.applied_slot < slot:
@@ -132,37 +130,36 @@ class _Follower:
                 await learner.copy_replica()
             await learner.save()
 
-    async def poll_acceptor(self, member_index: int) -> None:
+    async def poll_acceptor(self, index: int) -> None:
         """Send the trimmable slot to a member's acceptor, and record how far that member's replica has applied."""
         quorum, site = self._quorum, self._site
         news = pb.JournalHead(trimmed_slot=slot_to_trim(quorum.heads, site.replica_members, self._problems))
         try:
-            await quorum.call(member_index, pb.JournalRequest(news=news))
-            self._problems.pop(member_index, None)
+            await quorum.call(index, pb.JournalRequest(news=news))
+            self._problems.pop(index, None)
         except DynamoError as error:
-            self._problems[member_index] = error.message
-        if member_index != site.own_index and member_index in site.replica_members:
-            self._report(member_index)
+            self._problems[index] = error.message
+        if index != site.own_index and index in site.replica_members:
+            self._report(index)
 
-    def _report(self, member_index: int) -> None:
+    def _report(self, index: int) -> None:
         quorum, now_s = self._quorum, self._site.now_s()
-        applied_slot = quorum.heads[member_index].applied_slot
-        if member_index not in self._lacking or applied_slot >= self._lacking[member_index][0]:
-            self._lacking[member_index] = quorum.chosen.slot, now_s
-        self._lease.job.progress.setdefault("peers", {})[peer_key(self._members[member_index])] = {
-            "region": self._members[member_index].region,
-            "lag_ms": round(1000 * (now_s - self._lacking[member_index][1])),
-            "is_copying": member_index not in self._problems
-            and applied_slot < max(one.trimmed_slot for one in quorum.heads),
+        applied_slot = quorum.heads[index].applied_slot
+        if index not in self._lacking or applied_slot >= self._lacking[index][0]:
+            self._lacking[index] = quorum.chosen.slot, now_s
+        self._lease.job.progress.setdefault("peers", {})[peer_key(self._members[index])] = {
+            "region": self._members[index].region,
+            "lag_ms": round(1000 * (now_s - self._lacking[index][1])),
+            "is_copying": index not in self._problems and applied_slot < max(one.trimmed_slot for one in quorum.heads),
             "copied_items": 0,
-            "problem": self._problems.get(member_index, ""),
+            "problem": self._problems.get(index, ""),
         }
 
     async def drop_old_versions(self) -> None:
         """Drop the item versions that all replicas have applied. Newer ones must stay so that a copy includes
         deletes.
         """
-        horizon = min(self._quorum.heads[member_index].applied_slot for member_index in self._site.replica_members)
+        horizon = min(self._quorum.heads[index].applied_slot for index in self._site.replica_members)
         if horizon > self._horizon:
             await drop_versions(self._cluster, outbox_id_of(self._cluster, self._table), horizon)
             self._horizon = horizon

@@ -75,11 +75,7 @@ class Learner:
         """Copy the items of a replica that has applied all trimmed entries. Raises Trimmed if there is none."""
         heads = self._quorum.heads
         needed_slot = max(self.applied_slot + 1, *(head.trimmed_slot for head in heads))
-        sources = [
-            member_index
-            for member_index in self._site.replica_members
-            if heads[member_index].applied_slot >= needed_slot
-        ]
+        sources = [index for index in self._site.replica_members if heads[index].applied_slot >= needed_slot]
         if not sources:
             raise Trimmed
         # Choose at random, because the most advanced replica may have failed since it last reported.

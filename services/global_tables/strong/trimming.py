@@ -19,10 +19,8 @@ BEHIND_BYTES_MAX: Final = JOURNAL_BYTES_MAX // 2
 
 def slot_to_trim(heads: Sequence[pb.JournalHead], replica_members: Sequence[int], unreachable: Container[int]) -> int:
     """Return the highest slot that can be trimmed, based on each member's last known head, which may be stale."""
-    by_progress = sorted(replica_members, key=lambda member_index: heads[member_index].applied_slot)
+    by_progress = sorted(replica_members, key=lambda index: heads[index].applied_slot)
     bytes_max = UNREACHABLE_BYTES_MAX if by_progress[0] in unreachable else BEHIND_BYTES_MAX
-    size_bytes = max(
-        (head.size_bytes for member_index, head in enumerate(heads) if member_index not in unreachable), default=0
-    )
+    size_bytes = max((head.size_bytes for index, head in enumerate(heads) if index not in unreachable), default=0)
     waited_for = by_progress[0 if size_bytes < bytes_max else -2]
     return min(heads[waited_for].applied_slot, max(head.forgotten_slot for head in heads))
