@@ -1,1 +1,1 @@
-"""load: see OVERVIEW.md."""
+"""The load tester behind `trizone load`. See OVERVIEW.md."""

@@ -1,7 +1,7 @@
-"""The clients of one worker: each waits for an operation to be due, sends it, has the answer counted, and goes on.
+"""The clients of one worker. Each waits until an operation is due, sends it and records the result, in a loop.
 
-Run by testbed.load.worker. Invariants: a client has one operation under way; when `run` returns every operation has
-been counted, also those that were due and never sent.
+Invariants: a client has at most one operation in flight. When `run` returns, every operation has been counted,
+including those that were due but never sent.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ from testbed.load.result import NO_CLIENT, NOT_SENT
 from testbed.load.schedule import Schedule
 from testbed.load.throttling import unprocessed_items
 
-# An open loop's due operations are sent at this step when the next is near: far below a millisecond.
+# The polling interval of an open loop when the next operation is almost due.
 TICK_US = 200
-# Timers of the event loop are exact to a millisecond only.
+# Event loop timers are only accurate to a millisecond, so shorter gaps than this use TICK_US.
 COARSE_S = 0.002
-# After the end of an open loop its late operations are still sent for so long.
+# How long an open loop keeps sending overdue operations after the run has ended.
 LATE_S = 5.0
-# A closed loop would ask a dead endpoint thousands of times a second.
+# Without a pause, a closed loop would try a dead endpoint thousands of times per second.
 NO_CONNECTION_PAUSE_S = 0.05
 
 
 class Dispatcher:
-    """Hands the due operations of a schedule to the clients that wait, first come, first served."""
+    """Assigns the due operations of a schedule to waiting clients, in FIFO order."""
 
     def __init__(self, schedule: Schedule, now: Callable[[], float]) -> None:
         self._schedule = schedule
@@ -39,7 +39,7 @@ class Dispatcher:
         self._wanted = asyncio.Event()
 
     async def next(self) -> float | None:
-        """When the caller's operation was due; None when the run is over."""
+        """Wait for an operation and return the time at which it was due, or None if the run is over."""
         now_s = self._now()
         if not self._waiting and (due_s := self._schedule.take(now_s)) is not None:
             return due_s
@@ -51,7 +51,7 @@ class Dispatcher:
         return await waiter
 
     async def run(self) -> None:
-        """Wake clients when something is due, until nothing will be."""
+        """Wake waiting clients as operations become due, until the schedule is over."""
         pacer = Pacer(TICK_US)
         try:
             while not self._schedule.is_over(self._now()):
@@ -70,7 +70,7 @@ class Dispatcher:
             self.end()
 
     def end(self) -> None:
-        """Nobody gets another operation by waiting."""
+        """Release all waiting clients without an operation."""
         while self._waiting:
             waiter = self._waiting.popleft()
             if not waiter.done():
@@ -78,7 +78,7 @@ class Dispatcher:
 
 
 class Clients:
-    """All clients of one worker."""
+    """Runs the concurrent clients of one worker and records their results."""
 
     def __init__(
         self,
@@ -100,7 +100,7 @@ class Clients:
         self.first_messages: dict[str, str] = {}
 
     async def run(self, schedule: Schedule, clients: int, late_until_s: float) -> None:
-        """Until the schedule is over; what is late then is sent until `late_until_s`."""
+        """Run `clients` clients until the schedule is over. Overdue operations are still sent until `late_until_s`."""
         self._schedule = schedule
         dispatcher = Dispatcher(schedule, self._now)
         waking = asyncio.create_task(dispatcher.run())
@@ -114,12 +114,12 @@ class Clients:
                 task.cancel()
             ended = await asyncio.gather(waking, late, return_exceptions=True)
         for error in ended:
-            # Cancelled is how they end; anything else is a defect, and the run is not what it seems.
+            # These tasks normally end by cancellation. Any other error is a bug that invalidates the run.
             if isinstance(error, Exception):
                 raise error
 
     def stop(self) -> None:
-        """End as soon as everybody has an answer."""
+        """End the run as soon as the operations in flight have completed."""
         if self._schedule is not None:
             self._schedule.stop(self._now())
         self._stopped.set()
@@ -146,7 +146,7 @@ class Clients:
                 await asyncio.sleep(NO_CONNECTION_PAUSE_S)
 
     async def _perform(self, client: int, operation: Operation, due_s: float) -> bool:
-        """One operation; False when no endpoint took it."""
+        """Run and record one operation. Returns False if it could not be sent to any endpoint."""
         for request in operation.requests:
             try:
                 response = await self._driver.call(client, request.action, request.body)
@@ -180,7 +180,7 @@ class Clients:
     def _record_writes(ledger: Ledger, request: Request, inserted: Sequence[int]) -> None:
         written = frozenset(inserted)
         for number in request.inserts:
-            # Nobody promises that what a batch left out has had no effect.
+            # There is no guarantee that an unprocessed item of a batch was not written.
             ledger.insert(number, WRITTEN if number in written else UNKNOWN)
         for number in request.updates:
             ledger.update(number, is_known=True)

@@ -1,7 +1,7 @@
-"""Two results side by side, and which of their differences are more than noise. Pure.
+"""Compares two load results, and determines which differences exceed the noise. No I/O.
 
-Called by cli.load.commands. Invariant: a difference is called real only when it exceeds what the seconds of both runs
-differ among themselves; runs that are too short to know their noise are said to be so.
+Invariant: a difference counts as real only if it exceeds the variation between the seconds within each run. Runs that
+are too short to estimate that variation are reported as such.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from statistics import fmean, variance
 
 from testbed.load.result import LoadResult, Second
 
-# Fewer seconds say too little about their own noise.
+# The minimum number of one-second samples for estimating the noise.
 SECONDS_MIN = 8
-# So many standard errors apart: by chance once in some hundred comparisons.
+# Means that differ by this many standard errors do so by chance only once in several hundred comparisons.
 STANDARD_ERRORS_MIN = 3.0
-# What must be the same for a comparison to say something of the endpoint alone.
+# The settings that must match for a difference to be attributable to the endpoint alone.
 SETTINGS = (
     "workload",
     "via",
@@ -33,19 +33,19 @@ SETTINGS = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Difference:
-    """One figure of one kind of operation in both runs."""
+    """One metric of one kind of operation, in both runs."""
 
     kind: str
     figure: str
     first: float
     second: float
-    ratio: float | None  # second / first; None when the first is 0
-    is_real: bool | None  # None: the runs are too short to say
+    ratio: float | None  # second / first, or None if first is 0
+    is_real: bool | None  # None if the runs are too short to decide
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Comparison:
-    """All of them, and what was not the same about the runs."""
+    """The differences between two runs. `unlike` lists the settings and conditions that did not match."""
 
     differences: tuple[Difference, ...]
     unlike: tuple[str, ...]
@@ -63,7 +63,8 @@ def _p99(one: Second) -> float:
     return math.log(one.p99_ms)
 
 
-# Figure -> (its name in a KindTotal, the same of one second). Latencies by their logarithm: their noise is a factor.
+# Maps each metric to its field in KindTotal and a function that samples it from one second. Latencies are sampled as
+# logarithms, because their noise is multiplicative.
 FIGURES: dict[str, tuple[str, Callable[[Second], float]]] = {
     "per s": ("per_s", _rate),
     "p50 ms": ("p50_ms", _p50),
@@ -72,7 +73,7 @@ FIGURES: dict[str, tuple[str, Callable[[Second], float]]] = {
 
 
 def compare(first: LoadResult, second: LoadResult) -> Comparison:
-    """What differs from the first run to the second."""
+    """Compare the throughput and latency of each kind of operation that succeeded in both runs."""
     totals = {one.kind: one for one in second.totals}
     found = []
     for total in first.totals:
@@ -104,7 +105,7 @@ def compare(first: LoadResult, second: LoadResult) -> Comparison:
 
 
 def _samples(run: LoadResult, kind: str, of_second: Callable[[Second], float]) -> list[float]:
-    """One figure of every whole measured second in which the operation was done."""
+    """Sample a metric from each complete measured second in which an operation of this kind succeeded."""
     return [
         of_second(one)
         for one in run.series
@@ -113,7 +114,7 @@ def _samples(run: LoadResult, kind: str, of_second: Callable[[Second], float]) -
 
 
 def differ(first: Sequence[float], second: Sequence[float]) -> bool | None:
-    """Are the means of two series further apart than their noise? None when one is too short."""
+    """Whether the means of two series differ by more than their noise, or None if either series is too short."""
     if min(len(first), len(second)) < SECONDS_MIN:
         return None
     error = math.sqrt(squared_error(first) + squared_error(second))
@@ -121,9 +122,10 @@ def differ(first: Sequence[float], second: Sequence[float]) -> bool | None:
 
 
 def squared_error(series: Sequence[float]) -> float:
-    """The squared standard error of a series' mean.
+    """Return the squared standard error of a series' mean, corrected for autocorrelation.
 
-    Neighbouring seconds are alike (a compaction, a busy neighbour): such a series knows less than its length says.
+    Adjacent seconds are correlated, for example by a compaction or a noisy neighbor, so the series holds less
+    information than its length suggests.
     """
     spread = variance(series)
     if not spread:

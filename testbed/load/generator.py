@@ -1,8 +1,8 @@
-"""From a workload and a seed to requests: what the next operation is, and what its answers change. Pure.
+"""Generates the requests of one worker from a workload and a seed. No I/O.
 
-Used by testbed.load.client, one generator for each worker. Invariants: a seed decides all choices; an item is asked for
-only when its insert was acknowledged; every write but an insert adds 1 to the item's `rev`, so that what was
-acknowledged can be counted in the table whoever wrote at the same time (testbed.load.ledger).
+Invariants: the seed determines all choices. An item is accessed only after its insert was acknowledged. Every write
+except an insert increments the item's `rev`, so acknowledged writes can be counted in the table despite concurrent
+writers (testbed.load.ledger).
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from testbed.load.values import Values
 from testbed.load.workload import Workload
 
 REVISION = "rev"
-# Revisions that conditional updates remember; all are forgotten when there are more.
+# The size of the cache of revisions for conditional updates. The cache is cleared when it is full.
 REVISIONS_MAX = 100_000
-# So often another item is drawn for a transaction about two.
+# The number of attempts to sample a second, different item for a transaction.
 CHOICES_MAX = 50
 CONDITION_FAILED = "ConditionalCheckFailedException"
 
@@ -32,7 +32,7 @@ Document = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One API call. `inserts` and `updates`: the numbers of the items that it writes."""
+    """One API call. `inserts` and `updates` hold the numbers of the items that it writes."""
 
     action: str
     body: dict[str, Any]
@@ -42,16 +42,16 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """What is measured as one: a request, or the two of a read-modify-write."""
+    """The unit of measurement: one request, or the two requests of a read-modify-write."""
 
     kind: str
     requests: Sequence[Request]
 
 
 class ItemNumbers:
-    """Which items exist, by number: those loaded first, then those that this worker has inserted.
+    """The numbers of the items that a worker may access: the initial items, followed by its own inserts.
 
-    Every worker has numbers of its own for what it inserts, so that no two write the same new item.
+    Each worker inserts from a disjoint set of numbers, so no two workers write the same new item.
     """
 
     def __init__(self, records: int, worker: int, workers: int) -> None:
@@ -62,15 +62,14 @@ class ItemNumbers:
 
     @property
     def count(self) -> int:
-        """How many may be asked for."""
         return self.records + len(self._inserted)
 
     def at(self, position: int) -> int:
-        """The number of the item at a position, 0 the oldest."""
+        """Return the number of the item at `position`, where 0 is the oldest item."""
         return position if position < self.records else self._inserted[position - self.records]
 
     def new(self) -> int:
-        """A number that nobody has used."""
+        """Allocate an unused item number for an insert."""
         number = self._next
         self._next += self._step
         return number
@@ -80,25 +79,24 @@ class ItemNumbers:
 
 
 class Table:
-    """How a number becomes a key, and what the table looks like."""
+    """The schema of the workload's table, and the mapping between item numbers and keys."""
 
     def __init__(self, name: str, workload: Workload) -> None:
         self.name = name
-        # What every item is put with, beside its key and revision.
+        # The attributes that every item has in addition to its key and revision.
         self.fields = [f"field{number}" for number in range(workload.fields.count)]
         self._capacity = workload.table
         self._has_sort_key = workload.items_per_partition > 1
         self._partitions = -(-workload.records // workload.items_per_partition)
 
     def key(self, number: int) -> dict[str, Any]:
-        """The key of an item."""
         if not self._has_sort_key:
             return {"pk": {"S": f"user{number}"}}
         sort, partition = divmod(number, self._partitions)
         return {"pk": {"S": f"user{partition}"}, "sk": {"N": str(sort)}}
 
     def number(self, item: Document) -> int:
-        """The number of an item that was read."""
+        """Return the number of an item, derived from its key."""
         partition = int(item["pk"]["S"].removeprefix("user"))
         return int(item["sk"]["N"]) * self._partitions + partition if self._has_sort_key else partition
 
@@ -113,7 +111,7 @@ class Table:
 
 
 class Generator:
-    """The operations of one worker."""
+    """Generates the operations of one worker."""
 
     def __init__(self, workload: Workload, table: Table, values: Values, seed: int, worker: int, workers: int) -> None:
         self.numbers = ItemNumbers(workload.records, worker, workers)
@@ -140,7 +138,7 @@ class Generator:
         self._bounds = list(accumulate(workload.weights.values()))
 
     def vary_hot_items(self, hot_items: Callable[[], float]) -> None:
-        """From now on let the hot items be the share of all that this says whenever one is chosen."""
+        """Switch to a hotspot distribution that calls `hot_items` for the current hot fraction at each choice."""
         operations = self._workload.keys.hot_operations
         self._chooser = MovingHotspot(self._keys_random, hot_items, operations=operations)
 
@@ -150,14 +148,14 @@ class Generator:
         return Operation(kind, make())
 
     def on_success(self, request: Request, response: Document) -> None:
-        """Learn from a success."""
+        """Record the items that a successful request inserted, and any revision that it returned."""
         for number in acknowledged_inserts(request, response, self._table):
             self.numbers.add(number)
         if "Attributes" in response:
             self._cache_revision(request.updates[0], response["Attributes"])
 
     def on_failure(self, request: Request, code: str, response: Document) -> None:
-        """Learn from a refusal: a condition that failed shows the item as it is."""
+        """Update the cached revision from a failed condition check, which returns the current item."""
         if code == CONDITION_FAILED and request.updates:
             self._cache_revision(request.updates[0], response.get("Item") or {})
 
@@ -168,7 +166,7 @@ class Generator:
             self._revisions[number] = attributes[REVISION]["N"]
 
     def load(self, numbers: Iterator[int], *, once: bool) -> Iterator[Request]:
-        """What writes the first items: batches, or with `once` puts that never write an item again."""
+        """Yield the requests that write the initial items: batches or, with `once`, puts that never overwrite."""
         if once:
             for number in numbers:
                 yield self._put(number, once=True)
@@ -198,7 +196,7 @@ class Generator:
         return Request("GetItem", self._key_members(number) | self._consistent())
 
     def _update_of(self, number: int) -> Request:
-        # `rev` and its step are written out in each request: that is what makes an update count.
+        # Every update increments `rev`, which lets verification count the updates.
         body = self._key_members(number) | {
             "UpdateExpression": f"SET {self._random.choice(self._table.fields)} = :v ADD {REVISION} :one",
             "ExpressionAttributeValues": {":v": {"S": self._values.make(number)}, ":one": {"N": "1"}},
@@ -219,7 +217,7 @@ class Generator:
         return (self._put(self.numbers.new(), once=False),)
 
     def _conditional_update(self) -> Sequence[Request]:
-        """Optimistic locking: it holds when nobody has changed the item since this worker saw it last."""
+        """Build an update with optimistic locking, which fails if the item changed since this worker last saw it."""
         number = self._choose()
         request = self._update_of(number)
         body = request.body | {"ReturnValues": "UPDATED_NEW", "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}
@@ -240,7 +238,7 @@ class Generator:
         return (Request("Query", body | self._consistent()),)
 
     def _batch_get(self) -> Sequence[Request]:
-        # The same key twice in one request would be refused.
+        # Use a set, because DynamoDB rejects a request with duplicate keys.
         numbers = {self._choose() for _ in range(self._workload.batch_get_items)}
         keys = {"Keys": [self._table.key(number) for number in numbers]}
         return (Request("BatchGetItem", {"RequestItems": {self._table.name: keys | self._consistent()}}),)
@@ -249,12 +247,12 @@ class Generator:
         return (self._batch_put([self.numbers.new() for _ in range(self._workload.batch_write_items)]),)
 
     def _choose_two(self) -> tuple[int, int]:
-        """Two different items."""
+        """Return the numbers of two different items."""
         first = self._choose()
         for _ in range(CHOICES_MAX):
             if (second := self._choose()) != first:
                 return first, second
-        # Only one is hot.
+        # The distribution has only one hot item, so take any other.
         return first, next(number for number in map(self.numbers.at, (0, 1)) if number != first)
 
     def _transfer(self) -> Sequence[Request]:
@@ -284,7 +282,7 @@ class Generator:
 
 
 def acknowledged_inserts(request: Request, response: Document, table: Table) -> Sequence[int]:
-    """The items of a request that its answer says are written: a batch may be done in part."""
+    """Return the numbers of the items that the response confirms as inserted. A batch may succeed partially."""
     left = (response.get("UnprocessedItems") or {}).get(table.name)
     if not left:
         return request.inserts

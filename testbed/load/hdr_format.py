@@ -1,10 +1,10 @@
-"""The text of HDR histograms, as every tool for them reads and writes it: format V2, compressed, in base64.
+"""Encodes and decodes the standard text format of HDR histograms: V2, compressed, in base64.
 
-Called by testbed.load.histogram. Pure. The counters of the buckets are numbers of variable length, and a negative one
-stands for that many empty buckets. Invariant: what is read may come from anywhere, so it is bounded, and refused with
-ValueError.
+Bucket counts are variable-length integers, and a negative number stands for a run of empty buckets. Invariant: input is
+untrusted, so its size is bounded and invalid data raises ValueError.
 
-Ours, because the package for it has wheels for one kind of processor only: elsewhere installing needed a compiler.
+The PyPI package for this format is not used because it has wheels for only one CPU architecture, and needs a compiler
+on the others.
 """
 
 from __future__ import annotations
@@ -15,22 +15,22 @@ import zlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-# The upper half of the lowest byte says the size of a counter: 1 stands for a variable one.
+# The high four bits of the lowest byte give the size of a count. The value 1 means variable length.
 _PAYLOAD_COOKIE = 0x1C849313
 _COMPRESSED_COOKIE = 0x1C849314
 _SIZE_BITS = 0xF0
 _OUTER = struct.Struct(">II")
-# Cookie, bytes of counters, offset, significant digits, lowest and highest value, ratio to floating-point values.
+# Cookie, size of the counts in bytes, offset, significant digits, lowest and highest value, integer-to-float ratio.
 _HEADER = struct.Struct(">IIIIQQd")
-# Far more than the finest histogram of latencies needs: five digits up to an hour are 2 MB.
+# Well above what any latency histogram needs: five significant digits up to one hour take 2 MB.
 _PAYLOAD_BYTES_MAX = 4 * 1024 * 1024
-# A counter has at most 9 bytes, and all bits of the last one count.
+# A count has at most 9 bytes, and the ninth uses all 8 bits for data.
 _LAST_SHIFT = 56
 
 
 @dataclass(frozen=True, slots=True)
 class Scale:
-    """Which values a histogram can tell apart."""
+    """The range and the precision, in significant digits, of a histogram."""
 
     lowest: int
     highest: int
@@ -38,7 +38,7 @@ class Scale:
 
 
 def to_text(scale: Scale, counts: Mapping[int, int]) -> str:
-    """A histogram whose buckets have these counts, by index; buckets without any are left out."""
+    """Encode a histogram. `counts` maps the index of each nonempty bucket to its count."""
     counters = bytearray()
     following = 0
     for index in sorted(counts):
@@ -52,7 +52,7 @@ def to_text(scale: Scale, counts: Mapping[int, int]) -> str:
 
 
 def from_text(text: str) -> tuple[Scale, dict[int, int]]:
-    """Scale and counts of a histogram. Raises ValueError."""
+    """Decode a histogram into its scale and its counts by bucket index. Raises ValueError."""
     payload = _payload(text)
     cookie, size, _, digits, lowest, highest, _ = _HEADER.unpack_from(payload)
     if cookie & ~_SIZE_BITS != _PAYLOAD_COOKIE & ~_SIZE_BITS or not 1 <= digits <= 5 or lowest < 1:
@@ -64,7 +64,7 @@ def from_text(text: str) -> tuple[Scale, dict[int, int]]:
     for number in _numbers(payload[_HEADER.size :]):
         if number > 0:
             counts[index] = number
-        # An empty bucket may stand alone, as 0.
+        # A single empty bucket may be encoded as 0.
         index += -number if number < 0 else 1
     return Scale(lowest, highest, digits), counts
 
@@ -87,7 +87,7 @@ def _payload(text: str) -> bytes:
 
 
 def _put(counters: bytearray, number: int) -> None:
-    """Zigzag first: small numbers are short, whatever their sign."""
+    """Append a zigzag-encoded varint, which is short for small numbers of either sign."""
     rest = number << 1 if number >= 0 else (-number << 1) - 1
     for _ in range(_LAST_SHIFT // 7):
         if rest < 0x80:

@@ -1,11 +1,10 @@
-"""Latencies in HDR histograms: the only module that knows how their buckets lie.
+"""Records latencies in HDR histograms. No other module depends on the layout of the buckets.
 
-Used by workers, which record, and by the command, which merges. Invariants: a latency is never dropped: one beyond the
-largest that can be told apart counts as that one; what is saved can be read by any tool for HDR histograms (format V2,
-base64, values in microseconds: testbed.load.hdr_format).
+Bucket widths are powers of two. There are 1,024 buckets of each width, and 2,048 of the smallest (one microsecond),
+which gives three significant digits throughout.
 
-A bucket is as wide as a power of two, and there are 1,024 of each width (2,048 of the first, of one microsecond): three
-significant digits everywhere.
+Invariants: a latency is never dropped, and one above the maximum is recorded as the maximum. Saved histograms are
+readable by any HDR histogram tool (format V2, base64, in microseconds; see testbed.load.hdr_format).
 """
 
 from __future__ import annotations
@@ -14,14 +13,14 @@ from collections.abc import Sequence
 
 from testbed.load.hdr_format import Scale, from_text, to_text
 
-# An hour: far beyond every time-out of ours.
+# One hour, which is far longer than any timeout in Trizone.
 LATENCY_US_MAX = 3_600_000_000
 VALUE_BITS_MAX = 64
 SCALE = Scale(lowest=1, highest=LATENCY_US_MAX, digits=3)
 
 
 def _half_bits(digits: int) -> int:
-    """The binary logarithm of how many buckets there are of each width."""
+    """Return log2 of the number of buckets of each width, for a precision of `digits` significant digits."""
     distinct_values: int = 2 * 10**digits
     return (distinct_values - 1).bit_length() - 1
 
@@ -30,19 +29,19 @@ HALF_BITS = _half_bits(SCALE.digits)
 
 
 def _index(value: int) -> int:
-    """The bucket of a value."""
+    """Return the index of the bucket that contains `value`."""
     width_bits = max(value.bit_length() - HALF_BITS - 1, 0)
     return (width_bits << HALF_BITS) + (value >> width_bits)
 
 
 def _bounds(index: int, half_bits: int = HALF_BITS) -> tuple[int, int]:
-    """The lowest value of a bucket, and how many it holds."""
+    """Return the lowest value and the width of a bucket."""
     width_bits = max((index >> half_bits) - 1, 0)
     return index - (width_bits << half_bits) << width_bits, 1 << width_bits
 
 
 class Latencies:
-    """How many operations took how long."""
+    """An HDR histogram of operation latencies."""
 
     __slots__ = ("_counts", "count")
 
@@ -51,7 +50,6 @@ class Latencies:
         self.count = 0
 
     def record(self, seconds: float) -> None:
-        """Count one."""
         self._add(_index(min(max(int(seconds * 1e6), 1), LATENCY_US_MAX)), 1)
 
     def _add(self, index: int, count: int) -> None:
@@ -59,12 +57,12 @@ class Latencies:
         self.count += count
 
     def add(self, other: Latencies) -> None:
-        """Count all that the other has counted."""
+        """Merge another histogram into this one."""
         for index, count in other._counts.items():
             self._add(index, count)
 
     def percentiles_ms(self, shares: Sequence[float]) -> list[float]:
-        """For each share (0 to 1) the latency that it does not exceed, in ms; zeros without any."""
+        """Return the latency in ms at each quantile (0 to 1) in `shares`, or zeros if the histogram is empty."""
         if not self.count:
             return [0.0] * len(shares)
         found = {}
@@ -97,23 +95,23 @@ class Latencies:
         return total / self.count / 1000
 
     def encode(self) -> str:
-        """Its text, for files and pipes."""
+        """Encode the histogram in the standard HDR text format."""
         return to_text(SCALE, self._counts)
 
     @classmethod
     def decode(cls, text: str) -> Latencies:
-        """What `encode`, or another tool, has written. Raises ValueError."""
+        """Decode a histogram written by `encode` or by another HDR tool. Raises ValueError."""
         made = cls()
         try:
             scale, counts = from_text(text)
         except (ValueError, TypeError) as error:
             raise ValueError(f"not an HDR histogram: {error}") from error
         half_bits, unit_bits = _half_bits(scale.digits), scale.lowest.bit_length() - 1
-        # Values have 64 bits. A damaged text may name a bucket whose lowest value fills the memory.
+        # Values have at most 64 bits. In damaged data, a bucket's lowest value could be large enough to exhaust memory.
         if counts and max(counts) >> half_bits > VALUE_BITS_MAX:
             raise ValueError("not an HDR histogram: it has too many buckets")
         for index, count in counts.items():
             lowest, _ = _bounds(index, half_bits)
-            # Of the same scale this is the same bucket.
+            # If the scales are equal, this yields the original bucket.
             made._add(_index(min(lowest << unit_bits, LATENCY_US_MAX)), count)
         return made

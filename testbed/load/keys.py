@@ -1,10 +1,10 @@
-"""Which item the next operation is about: uniform, zipfian, latest, hotspot and hotkey choices. Pure.
+"""The key distributions that choose each operation's item: uniform, zipfian, latest, hotspot and hotkey. No I/O.
 
-Used by testbed.load.generator. A position is a rank among the items that exist, 0 the oldest. Invariants: randomness is
-an argument; every choice is one of 0 to count - 1, also while `count` grows.
+A position is a rank among the existing items, where 0 is the oldest. Invariants: randomness is passed in, and every
+choice is between 0 and count - 1, even while `count` grows.
 
 The distributions are those of YCSB's core package (Cooper et al., "Benchmarking Cloud Serving Systems with YCSB",
-2010); the zipfian one is drawn as in Gray et al., "Quickly Generating Billion-Record Synthetic Databases" (1994).
+2010). Zipfian sampling follows Gray et al., "Quickly Generating Billion-Record Synthetic Databases" (1994).
 """
 
 from __future__ import annotations
@@ -14,45 +14,44 @@ from random import Random
 from typing import Protocol
 
 ZIPFIAN_CONSTANT = 0.99
-# The scrambled distribution draws from so many ranks and folds them onto the items, as YCSB does.
+# As in YCSB, the scrambled distribution samples from this many ranks and hashes them onto the items.
 SCRAMBLED_RANKS = 10_000_000_000
-# The sum of 1 / rank ** 0.99 over these ranks, which takes minutes to add up; YCSB gives it as a constant as well.
+# The sum of 1 / rank ** 0.99 over SCRAMBLED_RANKS ranks. It takes minutes to compute, so YCSB also hardcodes it.
 SCRAMBLED_ZETA = 26.46902820178302
 _FNV_OFFSET, _FNV_PRIME, _MASK = 0xCBF29CE484222325, 0x100000001B3, (1 << 64) - 1
 
 
 class Chooser(Protocol):
     def choose(self, count: int) -> int:
-        """A position among `count` items (at least one)."""
+        """Return a position from 0 to `count` - 1. `count` must be at least 1."""
         ...
 
 
 def scramble(value: int) -> int:
-    """FNV-1a over the eight bytes of a number, made positive as YCSB makes it: neighbours end far apart."""
+    """Hash a number as YCSB does: the absolute value of FNV-1a over its eight bytes. This scatters adjacent numbers."""
     hashed = _FNV_OFFSET
     for _ in range(8):
         hashed = ((hashed ^ (value & 0xFF)) * _FNV_PRIME) & _MASK
         value >>= 8
-    # What Java's Math.abs makes of the same 64 bits read as a signed number.
+    # Equivalent to Java's Math.abs on the same bits as a signed 64-bit integer.
     return (1 << 64) - hashed if hashed >> 63 else hashed
 
 
 class Uniform:
-    """Every item alike."""
+    """Chooses every item with equal probability."""
 
     def __init__(self, random: Random) -> None:
         self._random = random.random
 
     def choose(self, count: int) -> int:
-        """Any position."""
         return int(self._random() * count)
 
 
 class Zipfian:
-    """Position n as often as 1 / (n + 1) ** theta says: the first are the popular ones."""
+    """Chooses position n with a probability proportional to 1 / (n + 1) ** theta, which favors the first items."""
 
     def __init__(self, random: Random, theta: float = ZIPFIAN_CONSTANT, *, count: int = 0, zeta: float = 0.0) -> None:
-        """`zeta`, the sum of 1 / rank ** theta over `count` ranks, is added up here when it is not known."""
+        """`zeta` is the sum of 1 / rank ** theta over `count` ranks. It is computed if it is not given."""
         self._random = random.random
         self._theta = theta
         self._alpha = 1.0 / (1.0 - theta)
@@ -66,12 +65,14 @@ class Zipfian:
             self._grow(count)
 
     def _eta_of(self, count: int) -> float:
-        # Of one or two items the first two branches of `choose` take all.
+        # With one or two items, `choose` returns before it uses eta.
         rest = 1.0 - self._two / self._zeta
         return (1.0 - (2.0 / count) ** (1.0 - self._theta)) / rest if count > 2 else 0.0
 
     def _grow(self, count: int) -> None:
-        """Go on adding up where the last sum ended; from the beginning only when there are fewer items than before."""
+        """Update zeta for a new count. The sum is extended incrementally, and restarted only if the count has
+        shrunk.
+        """
         if count < self._count:
             self._count, self._zeta = 0, 0.0
         theta = self._theta
@@ -80,7 +81,6 @@ class Zipfian:
         self._eta = self._eta_of(count)
 
     def choose(self, count: int) -> int:
-        """A position; small ones are likely."""
         if count != self._count:
             self._grow(count)
         sample = self._random()
@@ -93,15 +93,14 @@ class Zipfian:
 
 
 class ScrambledZipfian:
-    """Popular items, but strewn over all positions: YCSB's `zipfian`."""
+    """A zipfian distribution whose popular items are scattered over all positions. This is YCSB's `zipfian`."""
 
     def __init__(self, random: Random) -> None:
         self._zipfian = Zipfian(random, count=SCRAMBLED_RANKS, zeta=SCRAMBLED_ZETA)
-        # Positions, with room for items that are still to come: a rank keeps its position while items are added.
+        # The size of the hash range. It leaves spare positions, so that a rank keeps its position as items are added.
         self._places = 0
 
     def choose(self, count: int) -> int:
-        """A position; some are far likelier than others."""
         if count > self._places:
             self._places = max(count, 2 * self._places)
         while True:
@@ -111,18 +110,17 @@ class ScrambledZipfian:
 
 
 class Latest:
-    """What was added last is the most popular."""
+    """A zipfian distribution that favors the most recently inserted items."""
 
     def __init__(self, random: Random) -> None:
         self._zipfian = Zipfian(random)
 
     def choose(self, count: int) -> int:
-        """A position; the last are likely."""
         return count - 1 - self._zipfian.choose(count)
 
 
 class Hotspot:
-    """The first items, a share of `items`, get a share of `operations`; the others get the rest."""
+    """Sends the fraction `operations` of all operations to the first fraction `items` of the items."""
 
     def __init__(self, random: Random, *, items: float = 0.2, operations: float = 0.8) -> None:
         self._random = random.random
@@ -130,7 +128,6 @@ class Hotspot:
         self._operations = operations
 
     def choose(self, count: int) -> int:
-        """A position: hot, or any other."""
         hot = min(max(1, int(count * self._items)), count)
         if hot == count or self._random() < self._operations:
             return int(self._random() * hot)
@@ -138,19 +135,18 @@ class Hotspot:
 
 
 class MovingHotspot(Hotspot):
-    """The same, with a share of hot items that changes while the load runs."""
+    """A hotspot whose fraction of hot items changes during the run."""
 
     def __init__(self, random: Random, share_now: Callable[[], float], *, operations: float) -> None:
         super().__init__(random, operations=operations)
         self._share_now = share_now
 
     def choose(self, count: int) -> int:
-        """A position: hot by the share of this moment, or any other."""
         self._items = self._share_now()
         return super().choose(count)
 
 
-# What a workload file may name; a hotspot's shares are arguments of its own.
+# The distributions by their names in workload files. The generator builds hotspots itself, to pass their fractions.
 CHOOSERS: dict[str, Callable[[Random], Chooser]] = {
     "uniform": Uniform,
     "zipfian": ScrambledZipfian,

@@ -1,11 +1,10 @@
-"""What a worker was told about its writes, compactly: a few bytes an item. Pure but for its file.
+"""Records the outcomes of a worker's writes for testbed.load.verify, in a few bytes per item.
 
-Filled by testbed.load.client, judged by testbed.load.verify. Invariants: an acknowledged write is counted once; one
-without a clear answer is counted as unknown, which may have happened or not; what was refused is not counted, for it
-must not have happened.
+Invariants: an acknowledged write is counted once. A write without a definite response is counted as unknown. A rejected
+write is not counted, because it must have had no effect.
 
-Every update adds 1 to its item's `rev`. So the item must hold at least the acknowledged ones, and at most these and the
-unknown ones, whoever wrote at the same time.
+Every update increments its item's `rev`. So regardless of concurrent writers, `rev` must be at least the number of
+acknowledged updates, and at most that number plus the unknown updates.
 """
 
 from __future__ import annotations
@@ -14,13 +13,16 @@ import json
 from array import array
 from pathlib import Path
 
-# States of an item that a worker has inserted.
+# The possible outcomes of an insert.
 ABSENT, UNKNOWN, WRITTEN = 0, 1, 2
 _COUNT, _STATE = "I", "B"
 
 
 class Ledger:
-    """One worker's. Items up to `records` were there before; of the others this worker owns every `workers`th."""
+    """The write counts of one worker.
+
+    All workers share the first `records` items. Of the items inserted later, this worker owns one in every `workers`.
+    """
 
     def __init__(self, records: int, worker: int, workers: int) -> None:
         self.records, self.worker, self.workers = records, worker, workers
@@ -29,15 +31,15 @@ class Ledger:
         self.inserted = array(_STATE)
 
     def index(self, number: int) -> int:
-        """Where an item is in the counts."""
+        """Convert an item number to its index in the count arrays."""
         return number if number < self.records else self.records + (number - self.records) // self.workers
 
     def number(self, index: int) -> int:
-        """The item at an index."""
+        """Convert an index in the count arrays to its item number."""
         return index if index < self.records else self.records + self.worker + (index - self.records) * self.workers
 
     def insert(self, number: int, state: int) -> None:
-        """An insert was answered (WRITTEN), refused (ABSENT) or neither (UNKNOWN)."""
+        """Record that an insert was acknowledged (WRITTEN), was rejected (ABSENT) or has an UNKNOWN outcome."""
         position = self.index(number) - self.records
         missing = position + 1 - len(self.inserted)
         if missing > 0:
@@ -47,19 +49,18 @@ class Ledger:
         self.inserted[position] = state
 
     def update(self, number: int, *, is_known: bool) -> None:
-        """An update was acknowledged, or may have happened."""
+        """Count an update as acknowledged if `is_known`, and otherwise as having an unknown outcome."""
         counts = self.acknowledged if is_known else self.unknown
         counts[self.index(number)] += 1
 
     def merge(self, other: Ledger) -> None:
-        """Add what another worker knows of the items that all write."""
+        """Add another worker's counts for the initial items, which all workers share."""
         for mine, theirs in ((self.acknowledged, other.acknowledged), (self.unknown, other.unknown)):
             for index in range(self.records):
                 if theirs[index]:
                     mine[index] += theirs[index]
 
     def save(self, path: Path) -> None:
-        """Write it for `load`."""
         head = {"records": self.records, "worker": self.worker, "workers": self.workers, "items": len(self.inserted)}
         with path.open("wb") as file:
             file.write(json.dumps(head).encode() + b"\n")
@@ -68,7 +69,7 @@ class Ledger:
 
     @classmethod
     def load(cls, path: Path) -> Ledger:
-        """What `save` has written. Raises ValueError or EOFError when it is not whole."""
+        """Read a ledger written by `save`. Raises ValueError or EOFError if the file is incomplete."""
         with path.open("rb") as file:
             head = json.loads(file.readline())
             made = cls(head["records"], head["worker"], head["workers"])

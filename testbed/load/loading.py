@@ -1,7 +1,7 @@
-"""Writes the items that a workload begins with.
+"""Writes a workload's initial items before the measurement starts.
 
-Run by testbed.load.worker before the clock starts. Invariant: every item is there at the end, or LoadingFailed says
-why; with `once` an item is never written a second time, so that a request that was given up cannot undo a later update.
+Invariants: either every item is written, or LoadingFailed gives the reason. With `once`, an item is never overwritten,
+so a delayed attempt cannot undo a later update.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ from testbed.load.generator import CONDITION_FAILED, Generator, Request, Table
 from testbed.load.throttling import PATIENCE_S, unprocessed_items
 
 WRITERS = 16
-# An election or a restart is waited for; a wrong request is not.
+# Transient failures are retried for this long, to outlast an election or a restart.
 RETRY_S = 30.0
 PAUSE_S = 0.1
 
 
 class LoadingFailed(Exception):
-    """The items could not be written."""
+    """The initial items could not be written."""
 
 
 class InitialLoader:
-    """One worker's share of the items."""
+    """Writes one worker's share of the initial items."""
 
     def __init__(self, driver: Driver, table: Table, now: Callable[[], float]) -> None:
         self._driver = driver
@@ -35,7 +35,7 @@ class InitialLoader:
         self._progressed_s = now()
 
     async def run(self, generator: Generator, numbers: Iterator[int], *, once: bool) -> None:
-        """Write all. Raises LoadingFailed."""
+        """Write the items with the given numbers. Raises LoadingFailed."""
         requests = generator.load(numbers, once=once)
         broken: BaseException | None = None
         try:
@@ -44,7 +44,7 @@ class InitialLoader:
                     group.create_task(self._writer(writer, requests))
         except* LoadingFailed as errors:
             broken = errors.exceptions[0]
-        # What is raised within `except*` would come out in a group.
+        # Raise outside `except*`, where the error would be wrapped in an ExceptionGroup.
         if broken is not None:
             raise broken
 
@@ -58,7 +58,7 @@ class InitialLoader:
             self._progressed_s = self._now()
 
     async def _write(self, writer: int, request: Request) -> None:
-        """Until it is done: what a batch left out is sent again, and so is what failed for a reason that may pass."""
+        """Send a request until all its items are written, retrying unprocessed items and transient failures."""
         until_s = self._now() + RETRY_S
         body, left, maybe_written = request.body, len(request.inserts), False
         while True:
@@ -90,6 +90,6 @@ class InitialLoader:
             await asyncio.sleep(PAUSE_S)
 
     def _require_progress(self, cause: str) -> None:
-        """One request may wait for capacity as long as others succeed."""
+        """Raise LoadingFailed if no request has succeeded for PATIENCE_S. A single request may wait for longer."""
         if self._now() > self._progressed_s + PATIENCE_S:
             raise LoadingFailed(f"table {self._table.name} has accepted no items for {PATIENCE_S:g} s: {cause}")

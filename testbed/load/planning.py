@@ -1,6 +1,6 @@
-"""From what a person typed to what a run needs. Every mistake is a CommandError (usage) that says what to type instead.
+"""Resolves the options of `trizone load` into a workload, endpoints and credentials.
 
-Called by cli.load.commands.
+Every invalid option raises a CommandError whose hint explains how to correct it.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from testbed.reports.results import ResultUnreadable
 
 
 def workload_of(what: str) -> Workload:
-    """The workload of this name, or in this file. Raises CommandError (usage)."""
+    """Load a built-in workload by name, or a workload file by path. Raises CommandError (usage)."""
     path = Path(what) if what.endswith((".yaml", ".yml")) or "/" in what else workload.FOLDER / f"{what}.yaml"
     try:
         return workload.load_file(path)
@@ -37,7 +37,7 @@ def workload_of(what: str) -> Workload:
 
 
 def result_of(path: Path) -> LoadResult:
-    """The result in a file or a run's folder. Raises CommandError (usage)."""
+    """Load a result from a file or from a run's folder. Raises CommandError (usage)."""
     file = path / saved.RESULT if path.is_dir() else path
     try:
         return results.load(file)
@@ -60,7 +60,7 @@ def with_overrides(
     consistent: bool,
     hot_share: float | None = None,
 ) -> Workload:
-    """The workload with what the command line says otherwise."""
+    """Return a copy of the workload with the command-line overrides applied. Raises CommandError (usage)."""
     changes: dict[str, Any] = {}
     if records is not None:
         changes["records"] = records
@@ -92,7 +92,7 @@ def with_overrides(
 
 
 def endpoints_of(given: list[str] | None, data: Path, via: str) -> tuple[str, ...]:
-    """Where the load goes: what was asked for, or all routers of the cluster in `data`."""
+    """Validate and return the given endpoints or, by default, those of all routers of the cluster in `data`."""
     for url in given or ():
         try:
             if via == "http":
@@ -115,7 +115,7 @@ def endpoints_of(given: list[str] | None, data: Path, via: str) -> tuple[str, ..
 
 
 def access_of(given: list[str] | None, data: Path, *, sign: bool) -> Access:
-    """The key and the authority of the cluster in `data`. Neither is used for endpoints that the user has named."""
+    """Return the credentials and CA file of the cluster in `data`. Neither is used for user-specified endpoints."""
     if given:
         return OPEN
     settings = ClusterFolder(data).settings()

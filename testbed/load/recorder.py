@@ -1,7 +1,7 @@
-"""What a worker has seen of each operation, second by second. Pure.
+"""Records a worker's latencies and errors for each second. No I/O.
 
-Filled by testbed.load.client; every full second leaves it as one JSON document, which testbed.load.totals adds up.
-Invariant: an operation is either in the latencies or among the errors, never in neither.
+Each completed second is sent to testbed.load.totals as one JSON document. Invariant: every operation is counted either
+in the latencies or as an error.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ _COUNTERS = ("errors", "throttled", "other_errors", "retried")
 
 @dataclass(slots=True)
 class Slice:
-    """One kind of operation in one second."""
+    """The latencies and error counts of one kind of operation, for one second or summed over several."""
 
     latencies: Latencies = field(default_factory=Latencies)
-    # What was answered instead, by DynamoDB's code or, without an answer, by what the connection said.
+    # Failed operations, by DynamoDB error code or, if there was no response, by connection error.
     errors: Counter[str] = field(default_factory=Counter)
     # The same operations again, in two groups: throttled ones by reason, and the others by code.
     throttled: Counter[str] = field(default_factory=Counter)
@@ -32,13 +32,12 @@ class Slice:
     unprocessed_items: int = 0
 
     def to_json(self) -> dict[str, Any]:
-        """For the pipe to the command."""
+        """Encode the slice for the pipe to the parent process."""
         counts = {name: getattr(self, name) for name in (*_COUNTERS, "unprocessed_items")}
         return {"latencies": self.latencies.encode() if self.latencies.count else "", **counts}
 
     @classmethod
     def from_json(cls, document: dict[str, Any]) -> Slice:
-        """What `to_json` has made."""
         text = document["latencies"]
         return cls(
             latencies=Latencies.decode(text) if text else Latencies(),
@@ -47,7 +46,7 @@ class Slice:
         )
 
     def add(self, other: Slice) -> None:
-        """Count what the other has counted."""
+        """Merge another slice into this one."""
         self.latencies.add(other.latencies)
         self.unprocessed_items += other.unprocessed_items
         for name in _COUNTERS:
@@ -55,14 +54,14 @@ class Slice:
 
 
 class Recorder:
-    """Counts operations by the second in which they ended. Seconds before `measured_from_s` are negative: warm-up."""
+    """Counts operations by the second in which they ended. Warm-up seconds, before `measured_from_s`, are negative."""
 
     def __init__(self, measured_from_s: float) -> None:
         self._from_s = measured_from_s
         self._slices: dict[int, dict[str, Slice]] = {}
 
     def _slice(self, kind: str, due_s: float, ended_s: float) -> Slice:
-        # What was due in the warm-up belongs to it, however late its answer came.
+        # An operation that was due during the warm-up belongs to the warm-up, however late it completed.
         second = (
             int((ended_s - self._from_s) // 1) if due_s >= self._from_s else min(-1, int((ended_s - self._from_s) // 1))
         )
@@ -73,11 +72,11 @@ class Recorder:
         return found
 
     def done(self, kind: str, due_s: float, ended_s: float) -> None:
-        """It was answered as it was asked."""
+        """Record the latency of a successful operation, measured from the time when it was due."""
         self._slice(kind, due_s, ended_s).latencies.record(ended_s - due_s)
 
     def failed(self, kind: str, due_s: float, ended_s: float, code: str, throttling_reason: str = "") -> None:
-        """It was not."""
+        """Count a failed operation under its error code, and also under its throttling reason if it has one."""
         found = self._slice(kind, due_s, ended_s)
         found.errors[code] += 1
         if throttling_reason:
@@ -86,16 +85,16 @@ class Recorder:
             found.other_errors[code] += 1
 
     def done_in_part(self, kind: str, due_s: float, ended_s: float, unprocessed_items: int) -> None:
-        """A batch returned some of its items as unprocessed."""
+        """Count a batch that returned unprocessed items as a throttled operation."""
         self.failed(kind, due_s, ended_s, DONE_IN_PART, UNPROCESSED)
         self._slice(kind, due_s, ended_s).unprocessed_items += unprocessed_items
 
     def retried(self, kind: str, due_s: float, now_s: float, reason: str) -> None:
-        """An attempt was throttled, and the operation continues."""
+        """Count a throttled attempt that the driver is retrying."""
         self._slice(kind, due_s, now_s).retried[reason] += 1
 
     def take(self, before_s: float) -> list[dict[str, Any]]:
-        """The seconds that were over at this moment, oldest first; they are forgotten here."""
+        """Remove and return the seconds that had ended by `before_s`, oldest first."""
         over = sorted(second for second in self._slices if self._from_s + second + 1 <= before_s)
         return [
             {"second": second, "kinds": {kind: one.to_json() for kind, one in self._slices.pop(second).items()}}

@@ -1,7 +1,6 @@
-"""What one load saw: the values that are saved as result.json and result.csv and drawn as report.html. Pure.
+"""The result of a load test, which is saved as result.json and result.csv and rendered as report.html.
 
-Filled by testbed.load.totals and testbed.load.runner, read by testbed.load.report and testbed.load.compare. Invariant:
-everything a reader needs is in here.
+Invariant: the result is self-contained, so reports and comparisons need no other input.
 """
 
 from __future__ import annotations
@@ -17,19 +16,19 @@ from pydantic import TypeAdapter
 from testbed.reports.machine_load import MachineLoad
 from testbed.reports.results import ResultUnreadable, read_result
 
-# Version of result.json. A file of another one is refused instead of being misread.
+# The version of result.json. Files with another version are rejected instead of being misread.
 FORMAT = 1
-# The kind that stands for all kinds together.
+# The pseudo-kind for the total over all kinds of operation.
 ALL = "all"
-# The kind of the operations that were due in an open loop and never started. Also the beginning of the error of an
-# operation that reached no endpoint.
+# The pseudo-kind for operations that were due in an open loop but never started. It is also the prefix of the error
+# code of an operation that reached no endpoint.
 NOT_SENT = "not sent"
 NO_CLIENT = "no client was free until the end"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KindTotal:
-    """One kind of operation over the whole run. Latencies are of those that were answered as asked."""
+    """The totals of one kind of operation over the whole run. The latencies cover only successful operations."""
 
     kind: str
     done: int
@@ -40,7 +39,7 @@ class KindTotal:
     p99_ms: float
     p999_ms: float
     max_ms: float
-    # All unsuccessful operations, by DynamoDB's code or by what the connection said.
+    # All unsuccessful operations, by DynamoDB error code or connection error.
     errors: dict[str, int]
     # The same operations in two groups: throttled ones by reason, and the others by code. Older results lack both.
     throttled: dict[str, int] = field(default_factory=dict)
@@ -48,12 +47,12 @@ class KindTotal:
     # Throttled attempts that the SDK retried, by reason.
     retried: dict[str, int] = field(default_factory=dict)
     unprocessed_items: int = 0
-    # The whole histogram: HDR format V2 in base64, in microseconds.
+    # The full latency histogram in microseconds, in HDR format V2 and base64.
     histogram: str = ""
 
     @property
     def failed(self) -> int:
-        """All errors."""
+        """The number of unsuccessful operations, including throttled and unsent ones."""
         return sum(self.errors.values())
 
     @property
@@ -76,18 +75,18 @@ class KindTotal:
 
     @property
     def throttling_reasons(self) -> list[str]:
-        """Those of throttled operations and of retried attempts."""
+        """The distinct reasons for which operations or retried attempts were throttled."""
         return list(self.throttled | self.retried)
 
     @property
     def not_sent(self) -> int:
-        """Those of the errors that the endpoint has never seen."""
+        """The number of failed operations that never reached an endpoint."""
         return sum(count for code, count in self.errors.items() if code.startswith((NOT_SENT, NO_CLIENT)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Second:
-    """One kind of operation in one second; those of the warm-up are negative."""
+    """The statistics of one kind of operation in one second. `second` is negative during the warm-up."""
 
     second: int
     kind: str
@@ -96,45 +95,45 @@ class Second:
     p50_ms: float
     p99_ms: float
     max_ms: float
-    # Those of the failed operations that were throttled, and the throttled attempts that the SDK retried.
+    # The number of failed operations that were throttled, and of throttled attempts that the SDK retried.
     throttled: int = 0
     retried: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verification:
-    """What was found when everything was read back."""
+    """The result of reading all items back after the run."""
 
     items: int
-    acknowledged: int  # writes that had to be there
-    unknown: int  # writes without an answer, which may be there
+    acknowledged: int  # writes that must have been applied
+    unknown: int  # writes with an unknown outcome, which may have been applied
     missing_items: int
     missing_updates: int
-    wrong: int  # items with values that nobody wrote, or more updates than there were
+    wrong: int  # items with values that were never written, or with too many updates
     unread: int  # items that could not be read
     seconds: float
     examples: tuple[str, ...] = ()
 
     @property
     def held(self) -> bool:
-        """Is everything there, and nothing else?"""
+        """Whether all items could be read, and none is missing or wrong."""
         return not (self.is_violated or self.unread)
 
     @property
     def is_violated(self) -> bool:
-        """Whether something is known to be missing or wrong. Items that could not be read show neither."""
+        """Whether something is known to be missing or wrong. Unreadable items do not count as a violation."""
         return bool(self.missing_items or self.missing_updates or self.wrong)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Contention:
-    """Transactions of one kind while a certain share of the items was hot."""
+    """The statistics of one kind of transaction while the fraction `hot_items` of the items was hot."""
 
     kind: str
     hot_items: float
     seconds: int
     done: int
-    cancelled: int  # for a conflict with another one
+    cancelled: int  # because of a conflict with another transaction
     failed: int  # for any other reason
     p50_ms: float
     p99_ms: float
@@ -142,7 +141,7 @@ class Contention:
 
     @property
     def cancelled_share(self) -> float:
-        """Of all that were answered."""
+        """Cancelled transactions as a fraction of those that succeeded or were cancelled."""
         completed = self.done + self.cancelled
         return self.cancelled / completed if completed else 0.0
 
@@ -161,9 +160,9 @@ class LoadResult:
     format: int = FORMAT
     workload: str
     about: str
-    command: str  # runs it again
+    command: str  # the command line that repeats the run
     began_at: str  # ISO 8601, UTC
-    seconds: float  # measured, without the warm-up
+    seconds: float  # the measured duration, excluding the warm-up
     warmup_s: float
     interrupted: bool
     via: str
@@ -172,26 +171,27 @@ class LoadResult:
     version: str
     workers: int
     clients: int
-    rate: float | None  # asked for; None: a closed loop
+    rate: float | None  # the target rate, or None for a closed loop
     seed: int
     records: int
     distribution: str
-    totals: tuple[KindTotal, ...]  # the last one is of all kinds together
+    totals: tuple[KindTotal, ...]  # the last element is the total over all kinds
     series: tuple[Second, ...]
-    # The first message that came with each error.
+    # The first message received for each error code or throttling reason.
     messages: dict[str, str]
     verification: Verification | None = None
-    # By kind, then by the share of hot items; empty: the workload has no steps of it.
+    # Sorted by kind and then by step. Empty if the workload has no `hot_items_steps`.
     contention: tuple[Contention, ...] = ()
-    # Of the machine that ran the clients.
+    # The load on the machine that ran the clients.
     machine_load: MachineLoad | None = None
     table: str = ""
-    # Shows which limit the table reached. Empty if the table was deleted or is not in a cluster that the user runs.
+    # The command that shows which limit the table reached. Empty if the table was deleted or is not in a cluster that
+    # the user runs.
     keys_command: str = ""
 
     @property
     def all(self) -> KindTotal:
-        """All kinds together."""
+        """The total over all kinds of operation."""
         return self.totals[-1]
 
     @property
@@ -209,12 +209,11 @@ _ADAPTER = TypeAdapter(LoadResult)
 
 
 def to_json(result: LoadResult) -> bytes:
-    """The whole result as a JSON document."""
     return _ADAPTER.dump_json(result, indent=1)
 
 
 def to_csv(result: LoadResult) -> str:
-    """A line for each second and kind of operation."""
+    """Format the series as CSV, with one row for each second and kind of operation."""
     text = io.StringIO()
     writer = csv.writer(text, lineterminator="\n")
     names = [column.name for column in fields(Second)]
@@ -224,7 +223,7 @@ def to_csv(result: LoadResult) -> str:
 
 
 def load(path: Path) -> LoadResult:
-    """The result saved in `path`. Raises ResultUnreadable, or OSError."""
+    """Read a result.json file. Raises ResultUnreadable or OSError."""
     result = read_result(path, _ADAPTER, "a load test", FORMAT)
     if not result.totals:
         raise ResultUnreadable(f"{path} has no totals, which are required in result format {FORMAT}")

@@ -1,8 +1,7 @@
-"""One load from the empty table to the result.
+"""Runs one load test, from creating the table to building the result.
 
-Called by cli.load.commands with a Plan. Invariants: whatever happens, no worker is left running and a table that was
-made for the run is removed, unless `trizone keys` needs it; an interrupted run gives the result of what was measured
-until then.
+Invariants: however the run ends, no worker is left running. A table that was created for the run is deleted, unless the
+user keeps it or `trizone keys` needs it. An interrupted run returns what it has measured so far.
 """
 
 from __future__ import annotations
@@ -41,18 +40,18 @@ from testbed.load.worker_pool import PoolFailed, WorkerPool
 from testbed.load.workload import TableOptions, Workload
 from testbed.reports.machine_load import MachineLoad
 
-# Between the order to begin and the beginning: every worker has heard it by then.
+# The delay between the start command and the start, so that every worker receives the command in time.
 HEAD_START_S = 0.2
 now = SystemClock.monotonic
 
 
 class RunFailed(Exception):
-    """There is no result."""
+    """The run failed without producing a result."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoadPlan:
-    """What to do."""
+    """The parameters of one load test."""
 
     workload: Workload
     table: str
@@ -75,7 +74,7 @@ class LoadPlan:
 
 
 class Run:
-    """One load. `phase`, `loaded` and `totals` may be read while it runs."""
+    """One load test. `phase`, `loaded` and `totals` may be read during the run to show progress."""
 
     def __init__(self, plan: LoadPlan, warn: Callable[[str], None]) -> None:
         self.plan = plan
@@ -95,11 +94,11 @@ class Run:
 
     @property
     def loaded(self) -> int:
-        """Items that are written before the run."""
+        """The number of initial items written so far."""
         return sum(self._loaded)
 
     def interrupt(self) -> bool:
-        """End what is under way, so that there is a result; False when there is none yet."""
+        """End the measurement or verification early, keeping a partial result. Returns False if neither is running."""
         if self._reader is not None:
             self._reader.stop()
         elif self.phase == "running" and not self._interrupted_s:
@@ -110,7 +109,7 @@ class Run:
         return True
 
     async def run(self) -> LoadResult:
-        """Do it all. Raises RunFailed."""
+        """Create the table, run the load, clean up and return the result. Raises RunFailed."""
         plan = self.plan
         try:
             driver = await make_driver(plan.via, plan.endpoints, region=plan.region, sign=plan.sign, access=plan.access)
@@ -119,7 +118,7 @@ class Run:
         table = Table(plan.table, plan.workload)
         creation = asyncio.create_task(tables.create(driver, table))
         try:
-            # Shielded: also who is interrupted here has to know whether the table is ours.
+            # Shielded, because even after an interruption the cleanup must know whether this run created the table.
             is_own = await asyncio.shield(creation)
             self.table_region = await tables.wait_until_active(driver, table, now)
             switches = self._switches_throttling(is_own=is_own)
@@ -128,7 +127,7 @@ class Run:
         except (TableFailed, PoolFailed) as error:
             raise RunFailed(str(error)) from error
         finally:
-            # Shielded by being short: a second Ctrl-C must not leave half of it.
+            # This cleanup is not shielded. It must stay short, so that a second Ctrl-C does not leave it half done.
             await self._pool.close()
             await self._remove_own_table(driver, table, creation)
             await driver.close()
@@ -151,7 +150,7 @@ class Run:
         return is_own and options.throttling and plan.cluster is not None
 
     async def _set_throttling(self, state: State) -> None:
-        """Raises CommandError."""
+        """Switch throttling on or off for the run's table. Raises CommandError."""
         assert self.plan.cluster is not None, "only the user's own cluster has a switch"
         throttler = Throttler(self.plan.cluster)
         await asyncio.to_thread(throttler.set, state, table=self.plan.table, region=self.table_region)
@@ -183,14 +182,15 @@ class Run:
             verification = await self._verify(driver, table, [file for file in files if file])
         self.phase = "done"
         result = self._result(began_at, verification, machine_load)
-        # The history of a table's consumption is deleted with it. Elsewhere, a table that is kept may cost money.
+        # Keep a throttled table, because its consumption history is deleted with it. Do this only in the user's own
+        # cluster: elsewhere, a table may cost money.
         if plan.cluster is not None and any(map(is_capacity_limit, result.all.throttling_reasons)):
             self.keeps_table = True
         return result
 
     def _config(self, number: int, ledger: Path | None) -> WorkerConfig:
         plan = self.plan
-        # The clients that do not divide go to the first workers.
+        # The first workers each get one client of the remainder.
         clients = plan.clients // plan.workers + (number < plan.clients % plan.workers)
         return WorkerConfig(
             workload=plan.workload,

@@ -1,7 +1,4 @@
-"""What a load leaves in its folder: result.json, result.csv and report.html.
-
-Used by cli.load.commands. Invariant: a file appears whole.
-"""
+"""Saves the files of a load test: result.json, result.csv and report.html. Each is written atomically."""
 
 from __future__ import annotations
 
@@ -15,7 +12,7 @@ RESULT, SERIES, REPORT = "result.json", "result.csv", "report.html"
 
 
 def save(folder: Path, result: LoadResult) -> None:
-    """Write all three."""
+    """Write result.json, result.csv and report.html to `folder`."""
     folder.mkdir(parents=True, exist_ok=True)
     write_atomically(folder / RESULT, to_json(result).decode())
     write_atomically(folder / SERIES, to_csv(result))
@@ -23,5 +20,4 @@ def save(folder: Path, result: LoadResult) -> None:
 
 
 def save_report(folder: Path, result: LoadResult) -> None:
-    """Write the report, or write it again."""
     write_atomically(folder / REPORT, render(result))

@@ -1,9 +1,8 @@
-"""When a client sends its next operation: at once (closed loop), or when it is due (open loop). Pure.
+"""Decides when the next operation is sent: immediately (closed loop) or at a scheduled time (open loop). No I/O.
 
-Used by testbed.load.client; time is an argument. Invariant of the open loop: the moment an operation is due is drawn
-beforehand and never moved by an answer, and its latency counts from there. A server that stalls for a second is seen by
-every operation that was due in that second, not only by those that waited in it (the coordinated omission of closed
-loops).
+Invariant: in an open loop, an operation's due time is sampled in advance and never depends on responses, and its
+latency is measured from that time. A server stall of one second therefore affects every operation that was due in that
+second, not only those in flight. This avoids the coordinated omission of closed loops.
 """
 
 from __future__ import annotations
@@ -14,60 +13,59 @@ from typing import Protocol
 
 
 class Schedule(Protocol):
-    """What a worker's clients take their operations from."""
+    """The times at which a worker's operations are due."""
 
     def take(self, now_s: float) -> float | None:
-        """When the next operation was due, no later than now: it is the caller's. None: nothing is due."""
+        """Claim the next operation that is due by `now_s` and return its due time, or None if none is due."""
         ...
 
     def next_s(self) -> float:
-        """When something is due next, at the earliest."""
+        """Return the earliest time at which the next operation can be due."""
         ...
 
     def is_over(self, now_s: float) -> bool:
-        """Will nothing be due any more?"""
+        """Whether no operations are left to take."""
         ...
 
     def stop(self, now_s: float) -> None:
-        """End now instead of later."""
+        """End the schedule early, at `now_s`."""
         ...
 
     def drop(self) -> int:
-        """How many were due and are not taken: they never will be."""
+        """Discard the operations that have not been taken, and return their number."""
         ...
 
 
 class ClosedLoop:
-    """Always now, until the end."""
+    """A schedule in which an operation is always due, from the start of the run until its end."""
 
     def __init__(self, begins_s: float, ends_s: float) -> None:
         self._begins_s = begins_s
         self._ends_s = ends_s
 
     def take(self, now_s: float) -> float | None:
-        """Now, while the run lasts."""
         return now_s if self._begins_s <= now_s < self._ends_s else None
 
     def next_s(self) -> float:
-        """The beginning: whoever waits, waits for that."""
+        """Return the start of the run, which is the only time that a client waits for."""
         return self._begins_s
 
     def is_over(self, now_s: float) -> bool:
-        """After the end."""
         return now_s >= self._ends_s
 
     def stop(self, now_s: float) -> None:
-        """End now."""
         self._ends_s = min(self._ends_s, now_s)
 
     def drop(self) -> int:
-        """None: nothing is ever late."""
+        """Return 0, because a closed loop never has overdue operations."""
         return 0
 
 
 class OpenLoop:
-    """At random moments, `rate` a second on average: a Poisson process, as from many clients who know nothing of each
-    other. Those of several workers make one of the sum of their rates."""
+    """A Poisson process with a mean of `rate` operations per second, which models many independent clients.
+
+    The schedules of several workers add up to a Poisson process with the sum of their rates.
+    """
 
     def __init__(self, begins_s: float, ends_s: float, rate: float, random: Random) -> None:
         self._ends_s = ends_s
@@ -80,7 +78,7 @@ class OpenLoop:
         self._due_s -= math.log(1.0 - self._random()) / self._rate
 
     def take(self, now_s: float) -> float | None:
-        """The operation that has waited longest."""
+        """Claim the oldest due operation and return its due time, or None if none is due."""
         due_s = self._due_s
         if due_s > now_s or due_s >= self._ends_s:
             return None
@@ -88,20 +86,17 @@ class OpenLoop:
         return due_s
 
     def next_s(self) -> float:
-        """When the next one is due."""
         return self._due_s
 
     def is_over(self, now_s: float) -> bool:
-        """When all that was due has been taken: it may be long after the end."""
+        """Whether all operations have been taken, which may be long after the scheduled end."""
         del now_s
         return self._due_s >= self._ends_s
 
     def stop(self, now_s: float) -> None:
-        """Nothing is due from now on."""
         self._ends_s = min(self._ends_s, now_s)
 
     def drop(self) -> int:
-        """Forget what is late."""
         count = 0
         while self._due_s < self._ends_s:
             self._step()

@@ -1,7 +1,6 @@
-"""Shares of hot items that take turns in one run, so that its report shows what contention does. Pure.
+"""Steps through several fractions of hot items in one run, so that the report shows the effect of contention.
 
-Made from a workload by testbed.load.worker, which asks for the hot items of the moment, and by testbed.load.runner,
-which puts each second to its step. Invariant: a step begins with a whole second, so that no second belongs to two.
+Invariant: each step begins at a whole second, so no second belongs to two steps.
 """
 
 from __future__ import annotations
@@ -10,22 +9,22 @@ from collections.abc import Sequence
 
 
 class Steps:
-    """Each share for an equal part of the measured time."""
+    """Divides the measured time equally among the given fractions of hot items."""
 
     def __init__(self, shares: Sequence[float], seconds: float) -> None:
-        """At least one share."""
+        """`shares` must not be empty."""
         self.shares = tuple(shares)
         self._seconds = seconds
 
     def index(self, second: float) -> int:
-        """Which one it is in a second of the measured time; the first one also before."""
+        """Return the index of the step at a given second of the measured time. The warm-up uses the first step."""
         place = int(int(max(0.0, second)) * len(self.shares) / self._seconds)
         return min(place, len(self.shares) - 1)
 
     def share(self, second: float) -> float:
-        """The share of hot items then."""
+        """Return the fraction of hot items at a given second of the measured time."""
         return self.shares[self.index(second)]
 
     def length_s(self, index: int) -> int:
-        """How many whole seconds a step has; 0: the run is too short for it."""
+        """Return the number of whole seconds in a step, which is 0 if the run is too short to include it."""
         return sum(self.index(second) == index for second in range(int(self._seconds)))

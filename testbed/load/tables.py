@@ -1,6 +1,6 @@
-"""The table of a load: made and waited for before, removed after.
+"""Creates the table of a load test, waits until it is active, and deletes it afterwards.
 
-Used by testbed.load.runner. Invariant: only a table that this run has made is removed.
+Invariant: a run deletes only a table that it created.
 """
 
 from __future__ import annotations
@@ -19,13 +19,14 @@ IN_USE = "ResourceInUseException"
 
 
 class TableFailed(Exception):
-    """The table cannot be used."""
+    """The table cannot be created or is unsuitable for the run."""
 
 
 async def create(driver: Driver, table: Table) -> bool:
-    """Make the table unless it is there. Is it this run's? Raises TableFailed when it was certainly not made.
+    """Create the table unless it exists, and return whether this run created it.
 
-    It is asked for first: a table that was not there is ours also when the answer to CreateTable is lost.
+    The table is described first, so that it counts as this run's even if the response to CreateTable is lost. Raises
+    TableFailed only if the table was certainly not created.
     """
     try:
         await driver.call(0, "DescribeTable", {"TableName": table.name})
@@ -44,9 +45,9 @@ async def create(driver: Driver, table: Table) -> bool:
 
 
 async def wait_until_active(driver: Driver, table: Table, now: Callable[[], float]) -> str:
-    """Wait until the table can be used, and return its region, or "" if the endpoint names none.
+    """Wait until the table is active, and return its region, or "" if the endpoint reports none.
 
-    Raises TableFailed, also when its keys are not those of the workload.
+    Raises TableFailed on a timeout or error, or if the table's key schema does not match the workload.
     """
     until_s = now() + ACTIVE_TIMEOUT_S
     while True:
@@ -60,7 +61,7 @@ async def wait_until_active(driver: Driver, table: Table, now: Callable[[], floa
                 break
             if now() > until_s:
                 raise TableFailed(f"table {table.name} is still {found['TableStatus']} after {ACTIVE_TIMEOUT_S:g} s")
-        # Nobody tells when a table turns active: it has to be asked again.
+        # DynamoDB has no notification for a table becoming active, so poll.
         await asyncio.sleep(PAUSE_S)
     wanted = _keys(table.create_request())
     if _keys(found) != wanted:
@@ -70,7 +71,7 @@ async def wait_until_active(driver: Driver, table: Table, now: Callable[[], floa
 
 
 def _keys(description: dict[str, object]) -> str:
-    """`pk HASH S, sk RANGE N`."""
+    """Format a table's key schema, such as `pk HASH S, sk RANGE N`."""
     schema, attributes = description["KeySchema"], description["AttributeDefinitions"]
     assert isinstance(schema, list), "DynamoDB gives a list"
     assert isinstance(attributes, list), "DynamoDB gives a list"
@@ -79,7 +80,7 @@ def _keys(description: dict[str, object]) -> str:
 
 
 async def remove(driver: Driver, table: Table, now: Callable[[], float]) -> str:
-    """Remove the table; what went wrong, or nothing."""
+    """Delete the table. Returns an error message, or "" on success."""
     until_s = now() + REMOVE_TIMEOUT_S
     while True:
         try:
@@ -90,5 +91,5 @@ async def remove(driver: Driver, table: Table, now: Callable[[], float]) -> str:
                 return ""
             if failed.code != IN_USE or now() > until_s:
                 return str(failed)
-        # It is still being made, and cannot be removed before.
+        # A table cannot be deleted while it is still being created.
         await asyncio.sleep(PAUSE_S)

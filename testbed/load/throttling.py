@@ -9,9 +9,9 @@ from dynamo.throttling import THROTTLING_CODES
 from testbed.load.transfers import CANCELLED
 
 _CANCELLATION_CODES = frozenset(("ProvisionedThroughputExceeded", "ThrottlingError"))
-# The reason for a batch that was done in part. DynamoDB does not say why it leaves items unprocessed.
+# The reason recorded for a partially processed batch. DynamoDB does not report why it leaves items unprocessed.
 UNPROCESSED = "unprocessed batch items"
-# A provisioned table can take this long to pay for one round of large batches.
+# A provisioned table can need this long to recover the capacity used by one round of large batches.
 PATIENCE_S = 300.0
 
 

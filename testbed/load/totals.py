@@ -1,8 +1,7 @@
-"""Adds up what the workers tell, second by second. Pure.
+"""Sums the per-second reports of all workers, for the progress display and the result. No I/O.
 
-Filled by testbed.load.runner; read by cli.load.progress while it runs and for the result at its end. Invariant: a
-second is complete when every worker has told it; until then the display may show less than there was, the result never
-does.
+Invariant: a second is complete once every worker has reported it. Until then the progress display may undercount, but
+the result never does.
 """
 
 from __future__ import annotations
@@ -18,28 +17,28 @@ from testbed.load.steps import Steps
 from testbed.load.transfers import CANCELLED
 
 SHARES = (0.5, 0.9, 0.99, 0.999)
-# The kinds of operation that another transaction may cancel.
+# The kinds of operation that can be cancelled by a conflicting transaction.
 TRANSACTIONS = ("transfer", "transact_get")
 
 
-# Histograms of single seconds are large: older ones become rows of figures. No worker is that far behind the others.
+# Per-second histograms are large, so older ones are reduced to summary rows. No worker should lag this far behind.
 SECONDS_KEPT = 10
 
 
 class Totals:
-    """The whole run so far."""
+    """Accumulates the statistics of all workers over the run."""
 
     def __init__(self, steps: Steps | None = None) -> None:
-        """`steps`: what the workload's hot items are when."""
+        """`steps` gives the fraction of hot items over time, if the workload varies it."""
         self._steps = steps
-        # Transactions by step and kind.
+        # Transaction statistics by (step index, kind).
         self._by_step: dict[tuple[int, str], Slice] = {}
         self._measured: dict[str, Slice] = {}
         self._recent: dict[int, dict[str, Slice]] = {}
         self._rows: dict[tuple[int, str], Second] = {}
 
     def add(self, event: Mapping[str, Any]) -> None:
-        """One second of one worker."""
+        """Add one worker's report for one second."""
         second = event["second"]
         kinds = self._recent.setdefault(second, {})
         for kind, document in event["kinds"].items():
@@ -59,7 +58,7 @@ class Totals:
             self._rows[number, kind] = row if before is None else _joined(before, row)
 
     def last(self, seconds: int) -> dict[str, Slice]:
-        """The newest seconds: each kind, and all kinds together."""
+        """Return the sums over the most recent `seconds` seconds, for each kind and in total."""
         found: dict[str, Slice] = {}
         for number in sorted(self._recent)[-seconds:]:
             for kind, one in self._recent[number].items():
@@ -67,9 +66,10 @@ class Totals:
         return with_total(found)
 
     def summary(self, elapsed_s: float) -> tuple[KindTotal, ...]:
-        """The measured part: `elapsed_s` seconds without the warm-up.
+        """Return the totals for the `elapsed_s` measured seconds, excluding the warm-up.
 
-        Rates are of what was answered within them. An open loop that is late goes on a little; its latencies count.
+        Rates count only the operations that completed within that time. Latencies also include those of an open loop's
+        overdue operations, which complete afterwards.
         """
         in_time: Counter[str] = Counter()
         for one in self.series():
@@ -80,7 +80,7 @@ class Totals:
         )
 
     def contention(self) -> tuple[Contention, ...]:
-        """What became of transactions with each share of hot items."""
+        """Return the transaction statistics for each fraction of hot items."""
         steps = self._steps
         if steps is None:
             return ()
@@ -90,7 +90,7 @@ class Totals:
         )
 
     def series(self) -> tuple[Second, ...]:
-        """Every second of every kind, and of all together."""
+        """Return one row per second for each kind, and for the total over all kinds."""
         for number in list(self._recent):
             self._condense(number)
         return tuple(one for _, one in sorted(self._rows.items(), key=lambda item: (item[0][0], item[0][1] == ALL)))
@@ -112,7 +112,7 @@ def _contention(kind: str, hot_items: float, seconds: int, one: Slice) -> Conten
 
 
 def with_total(kinds: Mapping[str, Slice]) -> dict[str, Slice]:
-    """The kinds in order, and all of them as the last."""
+    """Return the slices sorted by kind, followed by their sum under the key ALL."""
     total = Slice()
     for one in kinds.values():
         total.add(one)
@@ -120,7 +120,7 @@ def with_total(kinds: Mapping[str, Slice]) -> dict[str, Slice]:
 
 
 def _joined(first: Second, second: Second) -> Second:
-    """Two parts of one second, of which one came very late: its percentiles are those of the larger part."""
+    """Merge a second's row with a report that arrived very late. The percentiles are taken from the larger part."""
     larger = max(first, second, key=lambda one: one.done)
     return replace(
         larger,
@@ -133,7 +133,7 @@ def _joined(first: Second, second: Second) -> Second:
 
 
 def kind_total(kind: str, one: Slice, elapsed_s: float, in_time: int | None = None) -> KindTotal:
-    """A row of the result; `in_time`: how many of them count for the rate, without it all."""
+    """Summarize a slice as a result row. The rate counts `in_time` operations, by default all successful ones."""
     latencies = one.latencies
     counted = latencies.count if in_time is None else in_time
     p50, p90, p99, p999 = latencies.percentiles_ms(SHARES)

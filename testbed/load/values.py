@@ -1,7 +1,7 @@
-"""What fields hold: text that can be recognised as ours when it is read back. Pure.
+"""Generates field values that can be verified when they are read back. No I/O.
 
-Made by testbed.load.generator, checked by testbed.load.verify. Invariant: a value says which item it belongs to and
-where in the pool its rest comes from, so a single changed character, or a value in the wrong item, is found.
+A value starts with its item's number and an offset into a pool of random text, followed by the text at that offset.
+This reveals a single changed character, or a value that is stored in the wrong item.
 """
 
 from __future__ import annotations
@@ -13,25 +13,25 @@ _LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+-"
 
 
 class Values:
-    """Values of one length; `seed` makes the same ones in every process."""
+    """Generates and verifies values of a fixed length. The same `seed` gives the same pool in every process."""
 
     def __init__(self, length: int, seed: int) -> None:
         self._length = length
         random = Random(f"values {seed}")
-        # Text that compresses badly, as real data of this length does.
+        # Random text compresses poorly, like real data of this length.
         pool = "".join(random.choices(_LETTERS, k=_POOL_CHARACTERS))
         self._pool = pool + pool[:length]
         self._offset = random.randrange(_POOL_CHARACTERS)
 
     def make(self, number: int) -> str:
-        """A new value for a field of this item."""
-        # Steps through the pool by a number without a common divisor: all offsets come before one comes again.
+        """Return a new field value for the item with this number."""
+        # The step is coprime to the pool size, so every offset is used before any repeats.
         self._offset = offset = (self._offset + 7919) & (_POOL_CHARACTERS - 1)
         head = f"{number:x}.{offset:x}."
         return head + self._pool[offset : offset + self._length - len(head)]
 
     def is_intact(self, number: int, text: str) -> bool:
-        """Was this value made for this item, and is nothing of it changed?"""
+        """Whether `text` is an unmodified value that was generated for the item with this number."""
         owner, _, rest = text.partition(".")
         position, _, filling = rest.partition(".")
         try:

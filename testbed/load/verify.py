@@ -1,7 +1,7 @@
-"""Reads every item back, strongly, and compares it with what the workers were told.
+"""Verifies a run by reading every item back with strong consistency and comparing it with the workers' ledgers.
 
-Run by testbed.load.runner when all clients have ended. Invariants: an item is judged by its ledger and its own text
-only; what cannot be read is counted as such, never as right.
+Invariants: an item is checked only against its ledger entry and its own contents. An item that cannot be read is
+counted as unread, never as correct.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from testbed.load.values import Values
 
 READERS = 16
 BATCH_ITEMS = 50
-# An election or a restart is waited for.
+# Failed reads are retried for this long, to outlast an election or a restart.
 RETRY_S = 30.0
 PAUSE_S = 0.1
 EXAMPLES_MAX = 20
@@ -30,7 +30,7 @@ EXAMPLES_MAX = 20
 
 @dataclass(slots=True)
 class VerificationCounts:
-    """What was found so far. Pure."""
+    """The running counts of a verification."""
 
     items: int = 0
     acknowledged: int = 0
@@ -40,14 +40,14 @@ class VerificationCounts:
     wrong: int = 0
     unread: int = 0
     examples: list[str] = field(default_factory=list)
-    # Items with a balance, and all balances together.
+    # The number of items with a balance, and the sum of their balances.
     accounts: int = 0
     balances: int = 0
 
     def check_item(
         self, expected: ExpectedItem, item: Mapping[str, Any] | None, values: Values, fields: Sequence[str]
     ) -> None:
-        """Compare one item with what is known of it; it was put with all `fields`."""
+        """Compare an item with its ledger entry and count any problems. `fields` are the attributes it must have."""
         self.items += 1
         self.acknowledged += expected.updates + expected.must_exist
         self.unknown += expected.unknown + (not expected.must_exist)
@@ -70,7 +70,7 @@ class VerificationCounts:
             sent = f"{expected.updates} were acknowledged and {expected.unknown} unknown"
             self._add_example(f"item {expected.number} has {revision} updates, but {sent}")
             return
-        # An update of an item that was lost makes a new one, with nothing but what it sets.
+        # An update recreates a lost item, but with only the attributes that it sets.
         if absent := [name for name in fields if name not in item]:
             self.wrong += 1
             self._add_example(f"item {expected.number} lacks {', '.join(absent)}, which it was written with")
@@ -83,7 +83,6 @@ class VerificationCounts:
             self._add_example(f"item {expected.number} has values that were never written in {', '.join(damaged)}")
 
     def count_unread(self, expected: Sequence[ExpectedItem], reason: str) -> None:
-        """Items that could not be read."""
         self.items += len(expected)
         self.unread += len(expected)
         self._add_example(
@@ -91,7 +90,7 @@ class VerificationCounts:
         )
 
     def check_total(self) -> None:
-        """When all items have been read: transfers have moved money, and neither made nor lost any."""
+        """Check that transfers preserved the total of all balances. Call this after all items have been checked."""
         if not (self.missing_items or self.unread) and (wrong := wrong_total(self.accounts, self.balances)):
             self.wrong += 1
             self._add_example(wrong)
@@ -103,7 +102,7 @@ class VerificationCounts:
 
 @dataclass(frozen=True, slots=True)
 class ExpectedItem:
-    """What is known of one item."""
+    """An item's entry in the ledgers: whether it must exist, and its acknowledged and unknown updates."""
 
     number: int
     must_exist: bool
@@ -112,7 +111,7 @@ class ExpectedItem:
 
 
 def expected_items(ledgers: Sequence[Ledger]) -> Iterator[ExpectedItem]:
-    """Every item that was written or may have been. Merges what the workers know of the first items."""
+    """Yield every item that was or may have been written. Merges the counts of the initial items into `ledgers[0]`."""
     common = ledgers[0]
     for other in ledgers[1:]:
         common.merge(other)
@@ -127,7 +126,7 @@ def expected_items(ledgers: Sequence[Ledger]) -> Iterator[ExpectedItem]:
 
 
 class Reader:
-    """Reads the items of one table."""
+    """Reads back and verifies the items of one table."""
 
     def __init__(self, driver: Driver, table: Table, values: Values, now: Callable[[], float]) -> None:
         self._driver = driver
@@ -136,15 +135,15 @@ class Reader:
         self._now = now
         self.found = VerificationCounts()
         self._is_stopped = False
-        # When something was answered last: one silence is waited for, not one for each batch.
+        # When a read last made progress. All batches share this, so an outage is waited out once and not per batch.
         self._progressed_s = 0.0
 
     def stop(self) -> None:
-        """Read nothing more: the rest counts as unread."""
+        """Stop reading. The remaining items are counted as unread."""
         self._is_stopped = True
 
     async def run(self, ledgers: Sequence[Ledger]) -> Verification:
-        """Read all and judge it."""
+        """Read and check all items in the ledgers."""
         began_s = self._progressed_s = self._now()
         expected = expected_items(ledgers)
         async with asyncio.TaskGroup() as group:
@@ -178,7 +177,9 @@ class Reader:
                 self.found.check_item(one, items.get(one.number), self._values, self._table.fields)
 
     async def _read(self, reader: int, numbers: Sequence[int]) -> dict[int, Mapping[str, Any]]:
-        """The items by number; strong reads, repeated until all are answered. Raises CallFailed."""
+        """Read items with strong consistency, retrying unprocessed keys, and return them by number. Raises
+        CallFailed.
+        """
         name = self._table.name
         pending = {name: {"Keys": [self._table.key(number) for number in numbers], "ConsistentRead": True}}
         found: dict[int, Mapping[str, Any]] = {}

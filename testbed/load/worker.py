@@ -1,8 +1,7 @@
-"""One process of a load: `python -m testbed.load.worker`, told what to do on its standard input.
+"""A worker process of a load test, `python -m testbed.load.worker`, which takes commands on standard input.
 
-Started by testbed.load.worker_pool. Invariants: it ends when its input ends, so a killed command leaves no load behind;
-Ctrl-C on the terminal is the command's business, which then says `stop`; what it has counted is told every second and
-at the end.
+Invariants: the worker exits when its input closes, so a killed `trizone load` leaves no load running. The parent
+process handles Ctrl-C and sends `stop`. The worker reports its counts every second and at the end.
 """
 
 from __future__ import annotations
@@ -35,25 +34,25 @@ now = SystemClock.monotonic
 
 
 def send_event(event: str, **details: Any) -> None:
-    """One line for the command."""
+    """Send an event to the parent process as one line of JSON."""
     sys.stdout.buffer.write(orjson.dumps({"event": event, **details}) + b"\n")
     sys.stdout.buffer.flush()
 
 
 class Worker:
-    """Does one worker's part of a run."""
+    """Runs one worker's share of a load test."""
 
     def __init__(self, config: WorkerConfig, driver: Driver) -> None:
         self._config = config
         self._driver = driver
         self._table = Table(config.table, config.workload)
-        # Of the same seed everywhere: whoever reads an item back knows its pool.
+        # All processes use the same seed, so that verification can rebuild the pool of values.
         values = Values(config.workload.fields.bytes, config.seed)
         self._generator = Generator(config.workload, self._table, values, config.seed, config.worker, config.workers)
         self._clients: Clients | None = None
 
     async def load(self) -> None:
-        """Write this worker's share of the first items."""
+        """Write this worker's share of the initial items, and report the progress."""
         config = self._config
         loader = InitialLoader(self._driver, self._table, now)
         numbers = iter(range(config.worker, config.workload.records, config.workers))
@@ -69,7 +68,7 @@ class Worker:
             send_event("loaded")
 
     async def run(self, begins_s: float) -> None:
-        """The measured part and its warm-up."""
+        """Run the warm-up and the measurement, starting at `begins_s`, and report each second."""
         config = self._config
         from_s = begins_s + config.warmup_s
         ends_s = from_s + config.seconds
@@ -84,7 +83,7 @@ class Worker:
         recorder = Recorder(from_s)
         ledger = Ledger(config.workload.records, config.worker, config.workers) if config.ledger_file else None
         clients = self._clients = Clients(self._driver, self._generator, self._table, recorder, ledger, now)
-        # What stays is not looked at again: a full collection would stop all clients.
+        # Exclude long-lived objects from garbage collection, because a full collection would pause all clients.
         gc.collect()
         gc.freeze()
         task = asyncio.create_task(clients.run(schedule, config.clients, ends_s + LATE_S))
@@ -100,7 +99,7 @@ class Worker:
         send_event("done", messages=clients.first_messages)
 
     def stop(self) -> None:
-        """End as soon as everybody has an answer."""
+        """End the run as soon as the operations in flight have completed."""
         if self._clients is not None:
             self._clients.stop()
 
@@ -133,7 +132,7 @@ async def _serve() -> None:
 
 
 def _report_failure(task: asyncio.Task[None]) -> None:
-    """A defect of the worker itself: the traceback goes to standard error, and the command sees the end."""
+    """Report an unexpected exception in a worker task to the parent process, which ends the run."""
     if not task.cancelled() and (error := task.exception()) is not None:
         send_event("failed", reason=f"{type(error).__name__}: {error}")
 

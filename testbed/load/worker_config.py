@@ -1,8 +1,8 @@
-"""What the command tells its workers, and how both talk: JSON documents, a line each, on the worker's pipes.
+"""A worker's configuration, and the protocol on its pipes: one JSON document per line.
 
-The first line a worker reads is its WorkerConfig; then come `load`, `run` and `stop`, and the end of the input ends it.
-It answers with events. Invariant: the moments in these messages are of the machine's monotonic clock, which all
-processes share.
+A worker first reads its WorkerConfig, then the commands `load`, `run` and `stop`, and exits at the end of its input. It
+responds with events. Invariant: times in these messages come from the machine's monotonic clock, which all processes
+share.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from pydantic import TypeAdapter
 from testbed.load.drivers.base import OPEN, Access
 from testbed.load.workload import Workload
 
-# The longest line: a second of a worker with all its histograms.
+# The longest lines are a worker's per-second reports, which include all histograms.
 LINE_BYTES_MAX = 16 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerConfig:
-    """One worker's part of a run."""
+    """The parameters of one worker's share of a run."""
 
     workload: Workload
     table: str
@@ -32,11 +32,11 @@ class WorkerConfig:
     worker: int
     workers: int
     clients: int
-    # Operations a second of this worker; None: a closed loop.
+    # This worker's operations per second, or None for a closed loop.
     rate: float | None
     warmup_s: float
     seconds: float
-    # Where it writes its ledger; empty: it keeps none.
+    # The file to which the worker saves its ledger. If empty, the worker keeps no ledger.
     ledger_file: str
     access: Access = OPEN
 
@@ -45,10 +45,8 @@ _ADAPTER = TypeAdapter(WorkerConfig)
 
 
 def to_line(config: WorkerConfig) -> bytes:
-    """As a worker reads it."""
     return _ADAPTER.dump_json(config) + b"\n"
 
 
 def from_line(line: bytes) -> WorkerConfig:
-    """What `to_line` has made."""
     return _ADAPTER.validate_json(line)

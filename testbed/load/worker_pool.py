@@ -1,7 +1,7 @@
-"""The worker processes of one run, as the command sees them.
+"""Starts and controls the worker processes of a load test.
 
-Used by testbed.load.runner. Invariants: all workers go through the same phases together; one that ends or fails before
-its time ends the run with its reason; after `close` none is left.
+Invariants: all workers go through each phase together. If a worker fails or exits early, the run ends with that reason.
+No worker is left running after `close`.
 """
 
 from __future__ import annotations
@@ -20,26 +20,24 @@ Listener = Callable[[int, dict[str, Any]], None]
 
 
 class PoolFailed(Exception):
-    """A worker could not do its part."""
+    """A worker failed or exited unexpectedly."""
 
 
 class WorkerPool:
-    """Workers that run."""
-
     def __init__(self, on_event: Listener) -> None:
-        """`on_event` hears every event with the number of its worker."""
+        """`on_event` is called for each event, with the number of the worker that sent it."""
         self._on_event = on_event
         self._processes: list[asyncio.subprocess.Process] = []
 
     async def start(self, configs: Sequence[WorkerConfig]) -> None:
-        """Start a process for each. Raises PoolFailed."""
+        """Start one worker process per configuration, and wait until all are ready. Raises PoolFailed."""
         for config in configs:
             process = await asyncio.create_subprocess_exec(
                 *module_command("testbed.load.worker"),
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 limit=LINE_BYTES_MAX,
-                # Ctrl-C on the terminal is for the command, which tells them to stop.
+                # Keep Ctrl-C from reaching the workers. The parent process handles it and sends `stop`.
                 start_new_session=True,
             )
             self._processes.append(process)
@@ -47,17 +45,17 @@ class WorkerPool:
         await self._wait_for_all("ready")
 
     async def load(self) -> None:
-        """Write the first items. Raises PoolFailed."""
+        """Have the workers write the initial items, and wait until they finish. Raises PoolFailed."""
         self._broadcast({"do": "load"})
         await self._wait_for_all("loaded")
 
     async def run(self, at_s: float) -> None:
-        """The run, from this moment on, until every worker has told all. Raises PoolFailed."""
+        """Start the load at `at_s`, and wait until every worker has reported its results. Raises PoolFailed."""
         self._broadcast({"do": "run", "at_s": at_s})
         await self._wait_for_all("done")
 
     def stop(self) -> None:
-        """Let the run end now."""
+        """Ask all workers to end the run early."""
         self._broadcast({"do": "stop"})
 
     async def close(self) -> None:
@@ -84,7 +82,7 @@ class WorkerPool:
             process.stdin.write(line)
 
     async def _wait_for_all(self, event: str) -> None:
-        """Hear all workers until each has said this."""
+        """Process the events of all workers until each has sent `event`."""
         failed: BaseException | None = None
         try:
             async with asyncio.TaskGroup() as group:
@@ -92,7 +90,7 @@ class WorkerPool:
                     group.create_task(self._read_events(number, process, event))
         except* PoolFailed as errors:
             failed = errors.exceptions[0]
-        # What is raised within `except*` would come out in a group.
+        # Raise outside `except*`, where the error would be wrapped in an ExceptionGroup.
         if failed is not None:
             raise failed
 

@@ -1,7 +1,6 @@
-"""Workload files: their schema, and the loader that names the line of each mistake.
+"""The schema of workload files, and a loader that reports each error with its line number.
 
-Read by cli.load.commands; a worker receives the same values as JSON. Invariant: a file that loads can be run; what
-cannot work is refused here.
+Invariant: any workload that loads can be run, because impossible settings are rejected here.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from topology.settings.yaml_lines import Document, InvalidFile, Problem, parse
 
 FOLDER = Path(__file__).with_name("workloads")
 RECORDS_MAX = 100_000_000
-# What DynamoDB takes in one BatchGetItem and one BatchWriteItem.
+# DynamoDB's limits on the items in one BatchGetItem and one BatchWriteItem request.
 BATCH_GET_MAX, BATCH_WRITE_MAX = 100, 25
 
 Weight = Annotated[float, Field(ge=0, le=1_000_000)]
@@ -84,11 +83,11 @@ class TableOptions(Section):
 class Workload(Section):
     name: Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,39}$")]
     about: Annotated[str, Field(max_length=400)] = ""
-    # Items that are written before the run.
+    # The number of items that are written before the run.
     records: Annotated[int, Field(ge=1, le=RECORDS_MAX)] = 10_000
     # If above 1, the table has a sort key and queries return several items.
     items_per_partition: Annotated[int, Field(ge=1, le=1_000_000)] = 1
-    # The share of reads, queries and batches that are strongly consistent.
+    # The fraction of reads, queries and batch reads that are strongly consistent.
     consistent: Share = 0
     keys: Keys = Keys()
     fields: Fields = Fields()
@@ -101,12 +100,12 @@ class Workload(Section):
 
     @property
     def weights(self) -> dict[str, float]:
-        """The operations that come at all, with their weights."""
+        """The operations with a nonzero weight, and their weights."""
         return {name: weight for name, weight in self.operations.model_dump().items() if weight > 0}
 
     @property
     def has_accounts(self) -> bool:
-        """Whether its items have a balance."""
+        """Whether the workload includes transfers, so that its items need a balance."""
         return self.operations.transfer > 0
 
 
@@ -115,13 +114,13 @@ class WorkloadError(InvalidFile):
 
 
 def load(text: str | bytes, source: str) -> Workload:
-    """The workload of a file's text or bytes; `source` is the name shown in errors. Raises WorkloadError."""
+    """Parse and validate a workload. `source` is the file name shown in errors. Raises WorkloadError."""
     document = parse(text)
     problems = list(document.problems)
     if not isinstance(document.value, dict):
         problems = problems or [Problem(1, (), "expected a mapping of name, records, keys, operations")]
         raise WorkloadError(source, problems)
-    # `keys:` with nothing below means its defaults.
+    # An empty section, such as a bare `keys:`, selects the defaults.
     optional = ("keys", "fields", "table")
     given = {key: {} if part is None and key in optional else part for key, part in document.value.items()}
     workload = None
@@ -167,10 +166,10 @@ def _relations(document: Document, workload: Workload) -> list[Problem]:
 
 
 def load_file(path: Path) -> Workload:
-    """The workload in a file. Raises WorkloadError, or OSError."""
+    """Read and validate a workload file. Raises WorkloadError or OSError."""
     return load(path.read_bytes(), str(path))
 
 
 def names() -> list[str]:
-    """The workloads that come with the program."""
+    """Return the names of the built-in workloads."""
     return sorted(path.stem for path in FOLDER.glob("*.yaml"))

@@ -1,1 +1,1 @@
-"""reports: see OVERVIEW.md."""
+"""Shared code for the HTML reports of chaos runs and load tests. See OVERVIEW.md."""

@@ -1,7 +1,6 @@
-"""What the charts of several reports share, as the JSON that plotly.js draws. Pure.
+"""Builds the plotly.js layouts and traces that the chaos and load reports share. No I/O.
 
-Called by chaos.report.figures and testbed.load.report.figures. Invariants: rows that show the same time have one axis
-of it; names are escaped, since plotly reads tags.
+Invariants: rows that cover the same period share one time axis. Names are escaped, because plotly interprets tags.
 """
 
 from __future__ import annotations
@@ -15,12 +14,15 @@ Trace = dict[str, Any]
 Figure = dict[str, Any]
 
 _ROW_GAP_PX, _TOP_PX, _BOTTOM_PX = 46, 44, 44
-# Steps within a decade by how many decades the values span: more names would lie upon each other.
+# Pairs of (maximum number of decades, ticks per decade). Wider ranges get fewer ticks so that labels do not overlap.
 _STEPS = ((1, (1, 2, 3, 5, 7)), (2, (1, 2, 5)), (3, (1, 3)), (math.inf, (1,)))
 
 
 def stacked(rows: Mapping[str, int], span_s: tuple[float, float]) -> dict[str, Any]:
-    """The layout of rows over one axis of time: name -> height in pixels. Their axes are yaxis, yaxis2 and so on."""
+    """Build a layout of rows with a shared time axis.
+
+    `rows` maps each row's name to its height in pixels. The rows' axes are yaxis, yaxis2 and so on.
+    """
     total = sum(rows.values()) + _ROW_GAP_PX * (len(rows) - 1)
     layout: dict[str, Any] = {
         "height": total + _TOP_PX + _BOTTOM_PX,
@@ -69,7 +71,7 @@ def _row_name(name: str, top: float) -> dict[str, Any]:
 
 
 def logarithmic(traces: Iterable[Trace], axis: str) -> dict[str, Any]:
-    """An axis for latencies of the traces on it, with every tick written out: plotly's own say `2` for 200."""
+    """Build a logarithmic axis for the traces on `axis`, with explicit labels because plotly would show 200 as "2"."""
     values = [value for trace in traces if trace.get("yaxis", "y") == axis for value in trace["y"] if value]
     low, high = math.floor(math.log10(min(values, default=1))), math.ceil(math.log10(max(values, default=10)))
     steps = next(steps for decades_max, steps in _STEPS if high - low <= decades_max)
@@ -80,7 +82,7 @@ def logarithmic(traces: Iterable[Trace], axis: str) -> dict[str, Any]:
 
 
 def line(name: str, x: Sequence[float], y: Sequence[float | None], color: str, **style: Any) -> Trace:
-    """A line; None leaves a hole in it."""
+    """Build a line trace. A None in `y` leaves a gap."""
     return {
         "type": "scatter",
         "mode": "lines",

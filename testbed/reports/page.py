@@ -1,7 +1,6 @@
-"""One HTML page that needs nothing else: no network, no other file.
+"""Renders a self-contained HTML report from a template that extends frame.html.j2.
 
-Called by the reports of chaos and of load, each with a template of its own that extends frame.html.j2. Invariants:
-whatever a result says is text, never markup; a text inside a script cannot end it.
+Invariants: text from a result is always escaped, and embedded data cannot close the script element that contains it.
 """
 
 from __future__ import annotations
@@ -16,14 +15,16 @@ from jinja2 import DictLoader, Environment, StrictUndefined, Template
 
 from runtime.plurals import counted
 
-PAGE = "page.html.j2"  # a caller's usual template
+PAGE = "page.html.j2"  # the default template in the caller's package
 FRAME = "frame.html.j2"
-# The charts need lines and bars only: all of plotly.js is four times as large, in every page.
+# The charts use only lines and bars. The full plotly.js is four times as large and would be embedded in every page.
 LIBRARY = "plotly-basic.min.js"
 
 
 def draw(package: str, charts: Mapping[str, Any], template: str = PAGE, **values: Any) -> str:
-    """The page of a template in `package`. `charts`: what plotly.js draws, by the name of its place (`chart-NAME`)."""
+    """Render a template from `package`. `charts` maps each NAME to the plotly.js figure for the element
+    `chart-NAME`.
+    """
     charts_json = _script_safe(charts)
     return _template(package, template).render(
         charts=charts, charts_json=charts_json, plotly=_plotly() if charts else "", **values
@@ -31,7 +32,7 @@ def draw(package: str, charts: Mapping[str, Any], template: str = PAGE, **values
 
 
 def _script_safe(document: object) -> str:
-    """JSON that cannot end the script element it lies in."""
+    """Encode a document as JSON that cannot close the enclosing script element."""
     text = json.dumps(document, allow_nan=False)
     return text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
 
@@ -52,5 +53,5 @@ def _text(package: str, name: str) -> str:
 
 @cache
 def _plotly() -> str:
-    """The library that draws the charts; a text that ends a script would end ours."""
+    """Return the source of the chart library, escaped so that it cannot close the enclosing script element."""
     return _text("testbed.reports", LIBRARY).replace("</script", "<\\/script")

@@ -1,7 +1,6 @@
-"""Reading a saved result again.
+"""Reads the saved results of load tests and chaos runs.
 
-Called by testbed.load.result and chaos.result, whose files they are. Invariant: a file of another version, or of
-another kind, is refused instead of being misread.
+Invariant: a file of another version or kind is rejected instead of being misread.
 """
 
 from __future__ import annotations
@@ -15,23 +14,24 @@ from runtime import texts
 
 
 class ResultUnreadable(ValueError):
-    """A result file that is none, or of another version."""
+    """A file is not a valid result, or has an unsupported format version."""
 
 
 class Versioned(Protocol):
-    """A result that says how it was written."""
+    """A result with a format version."""
 
     @property
-    def format(self) -> int:
-        """The version of its file."""
-        ...
+    def format(self) -> int: ...
 
 
 Result = TypeVar("Result", bound=Versioned)
 
 
 def read_result(path: Path, adapter: TypeAdapter[Result], source: str, version: int) -> Result:
-    """The result saved in `path`; `source` says of what, in words. Raises ResultUnreadable, or OSError."""
+    """Read and validate a result file. Raises ResultUnreadable or OSError.
+
+    `source` names the kind of run in error messages, such as "a load test".
+    """
     try:
         result = adapter.validate_json(texts.read(path))
     except texts.TextDecodeError as error:

@@ -1,4 +1,4 @@
-"""testbed.load.drivers: how operations reach the database, see ../OVERVIEW.md."""
+"""The drivers that send the load tester's requests to the database. See ../OVERVIEW.md."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ VIAS = ("http", "sdk")
 
 
 async def make_driver(via: str, endpoints: Sequence[str], *, region: str, sign: bool, access: Access = OPEN) -> Driver:
-    """The driver that a run asked for; what it needs is imported only then. Raises DriverUnavailable."""
+    """Create the driver named by `via`. The SDK is imported only if it is selected. Raises DriverUnavailable."""
     if via == "sdk":
         from testbed.load.drivers.sdk import SdkDriver
 

@@ -1,7 +1,7 @@
-"""The contract between the load and what carries it: one API call with plain DynamoDB JSON, one answer.
+"""The interface of a driver, which sends one API call in DynamoDB JSON and returns the response.
 
-Implemented by http.py and sdk.py. Invariants: whatever is not a success raises CallFailed; `is_unknown` is False only
-when the call certainly had no effect.
+Invariants: every result other than success raises CallFailed. Its `is_unknown` is False only if the call certainly had
+no effect.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ ON_RETRIED: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("on_ret
 
 
 class CallFailed(Exception):
-    """Something else than success, named by DynamoDB's code, or in our words when there was no answer."""
+    """A call failed. `code` is DynamoDB's error code, or a short description if there was no valid response."""
 
     def __init__(
         self, code: str, message: str = "", *, is_unknown: bool, response: Mapping[str, Any] | None = None
@@ -44,16 +44,16 @@ class CallFailed(Exception):
 
 
 class DriverUnavailable(Exception):
-    """This way to the database cannot be used here; the text says what to do."""
+    """The driver cannot be used in this environment. The message explains how to fix that."""
 
 
 class Driver(Protocol):
-    """A way to the database, shared by all clients of one process."""
+    """Sends requests to the database. All clients of a process share one driver."""
 
     async def call(self, client: int, action: str, request: Mapping[str, Any]) -> Mapping[str, Any]:
-        """The answer to `PutItem` and the like. `client` numbers who asks. Raises CallFailed."""
+        """Send an operation such as `PutItem` for client number `client`, and return the response. Raises
+        CallFailed.
+        """
         ...
 
-    async def close(self) -> None:
-        """End its connections."""
-        ...
+    async def close(self) -> None: ...

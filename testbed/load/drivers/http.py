@@ -1,6 +1,6 @@
-"""DynamoDB's HTTP protocol over kept connections: nothing is retried, so every failure is seen and counted.
+"""The HTTP driver. It uses keep-alive connections and does not retry, so every failure is counted.
 
-Made by testbed.load.drivers.make_driver. Invariant: only a request that certainly had no effect goes to another router.
+Invariant: a request fails over to another router only if it was never sent.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from testbed.harness.connection import Lost, Pool, Reply, Routers, Unsent, short
 from testbed.harness.http import request_bytes
 from testbed.load.drivers.base import CallFailed, DriverUnavailable
 
-# Longer than timeouts.operation_ms: a router that lives answers before.
+# Longer than timeouts.operation_ms, so a live router always responds first.
 RESPONSE_TIMEOUT_S = 6.0
 PORTS = {"http": 80, "https": 443}
-# Some emulators refuse a signature without its date, and none looks at the value.
+# Some emulators reject a signature without a date, but none checks the value.
 DATE_HEADER = "X-Amz-Date: 20260101T000000Z\r\n"
 
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """An endpoint's URL, taken apart."""
+    """The parts of an endpoint's URL."""
 
     scheme: str
     host: str
@@ -35,15 +35,15 @@ class Address:
 
     @property
     def header(self) -> str:
-        """What its Host header says."""
+        """The value of the Host header for this endpoint."""
         name = f"[{self.host}]" if ":" in self.host else self.host
         return name if self.port == PORTS[self.scheme] else f"{name}:{self.port}"
 
 
 def address_of(url: str) -> Address:
-    """The address in `http://host:port`. Raises ValueError."""
+    """Parse an endpoint URL such as `http://host:port`. Raises ValueError."""
     parts = urlsplit(url)
-    port = parts.port  # raises for one that is no number
+    port = parts.port  # raises ValueError if the port is not a number
     if parts.scheme not in PORTS or not parts.hostname:
         raise ValueError(f"invalid endpoint {url!r}; expected a URL such as http://127.0.0.1:8000")
     if parts.path not in ("", "/") or parts.query:
@@ -51,15 +51,15 @@ def address_of(url: str) -> Address:
     return Address(parts.scheme, parts.hostname, port or PORTS[parts.scheme])
 
 
-# Makes the bytes of a request from its action and body.
+# Builds an HTTP request from the action and the body.
 Writer = Callable[[str, bytes], bytes]
 
 
 class HttpDriver:
-    """Clients spread over the endpoints."""
+    """Sends requests over HTTP, spreading the clients over the endpoints."""
 
     def __init__(self, endpoints: Sequence[str], write: Writer | None = None, ca_file: str = "") -> None:
-        """`write`: how requests are written, for endpoints that check signatures. Raises DriverUnavailable."""
+        """Pass `write` to build signed requests for endpoints that check signatures. Raises DriverUnavailable."""
         addresses = [address_of(url) for url in endpoints]
         tls = _tls_context(ca_file) if any(one.scheme == "https" for one in addresses) else None
         self._routers = Routers(
@@ -96,7 +96,7 @@ def _tls_context(ca_file: str) -> ssl.SSLContext:
 
 
 def parse_reply(reply: Reply) -> Mapping[str, Any]:
-    """The document of a success. Raises CallFailed for anything else."""
+    """Return the JSON body of a successful response. Raises CallFailed for any other response."""
     try:
         document: Any = orjson.loads(reply.body) if reply.body else {}
     except ValueError:

@@ -1,7 +1,7 @@
-"""Trizone's own client, the distribution in client/: gRPC to the routers, with its own retries.
+"""The driver for Trizone's own SDK (client/), which uses gRPC and retries automatically.
 
-Made by testbed.load.drivers.make_driver when it is asked for. The package is imported here only, and only then: the
-load tester works without it. What the client repeats until its deadline is one operation here, with one latency.
+The SDK is imported only when this driver is opened, so the load tester works without it. A call and all its retries
+count as one operation with one latency.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from testbed.load.drivers.base import ON_RETRIED, Access, CallFailed, DriverUnav
 from testbed.load.throttling import throttling_reason
 
 MODULE = "trizone"
-# The errors with which a router promises that nothing happened, although their status is one of the server's.
+# Errors that guarantee that the request had no effect, although their status is 5xx.
 REFUSED = frozenset({"ServiceUnavailable"})
 
 
@@ -25,7 +25,7 @@ def _report_retry(error: Any) -> None:
 
 
 class SdkDriver:
-    """One client for all clients of this process, as a program would have it."""
+    """Shares one SDK client among all load clients of this process, as an application would."""
 
     def __init__(self, client: Any, errors: Any) -> None:
         self._client = client
@@ -33,7 +33,7 @@ class SdkDriver:
 
     @classmethod
     async def open(cls, endpoints: Sequence[str], region: str, access: Access) -> SdkDriver:
-        """Connected to the routers' doors for the SDK, `host:port` each. Raises DriverUnavailable."""
+        """Connect to the routers' SDK endpoints, each given as `host:port`. Raises DriverUnavailable."""
         try:
             module = importlib.import_module(MODULE)
         except ImportError as error:
@@ -49,7 +49,7 @@ class SdkDriver:
         return cls(await client.__aenter__(), module.errors)
 
     async def call(self, client: int, action: str, request: Mapping[str, Any]) -> Mapping[str, Any]:
-        """One operation, repeated by the SDK where that is safe."""
+        """Send one operation. The SDK retries it where that is safe."""
         del client
         errors = self._errors
         try:

@@ -32,7 +32,7 @@ def aws_credentials() -> Callable[[], Credentials]:
 
 
 def signing_writer(endpoint: str, region: str, credentials: Callable[[], Credentials]) -> Writer:
-    """Writes signed requests."""
+    """Return a function that builds signed HTTP requests for `endpoint`."""
     host, clock = address_of(endpoint).header, SystemClock()
 
     def write(action: str, body: bytes) -> bytes:

@@ -1,4 +1,4 @@
-"""The HTML report of a load: see testbed/load/OVERVIEW.md."""
+"""The HTML report of a load test. See testbed/load/OVERVIEW.md."""
 
 from testbed.load.report.page import render, render_comparison
 

@@ -1,7 +1,7 @@
-"""The charts of a load's report, as the JSON that plotly.js draws. Pure.
+"""Builds the charts of a load report as plotly.js JSON. No I/O.
 
-Called by testbed.load.report.page. Invariant: colours are told apart by colour-blind eyes and on light and dark ground,
-and an operation has the same one in every chart of every run.
+Invariants: the colors are distinguishable with color blindness and on light and dark backgrounds. Each kind of
+operation has the same color in every chart and every run.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from testbed.load.result import ALL, NOT_SENT, KindTotal, LoadResult, Second
 from testbed.load.workload import Operations
 from testbed.reports.charts import Figure, Trace, line, logarithmic, stacked
 
-# Okabe and Ito's colours, without black and yellow, and some of Tol's muted ones.
+# The Okabe-Ito palette without black and yellow, plus some of Tol's muted colors.
 _COLORS = (
     *("#0072B2", "#E69F00", "#009E73", "#CC79A7", "#56B4E9", "#D55E00", "#999999", "#882255"),
     *("#999933", "#6A6ACD"),
 )
 KIND_COLORS = dict(zip(Operations.model_fields, _COLORS, strict=True))
 OTHER_COLOR = "#8A8F98"
-# Of two runs the first is dashed.
+# In a comparison, the first run has a dashed line.
 RUN_COLOR, FIRST_STYLE = "#0072B2", {"dash": "dash"}
 WARMUP_FILL = "rgba(138, 143, 152, 0.16)"
 _RATE_PX, _LATENCY_PX, _ERRORS_PX = 190, 220, 90
@@ -31,21 +31,20 @@ _COUNTS: dict[str, Callable[[Second], int]] = {
     "throttled operations": lambda one: one.throttled,
     "throttled and retried attempts": lambda one: one.retried,
 }
-# Each halves the share of operations that are slower, and so lies as far from the one before.
+# Each quantile halves the remaining tail, so the points are evenly spaced on the logarithmic axis.
 CURVE_SHARES = tuple(1 - 0.5**halvings for halvings in range(1, 18))
 TICKS = {"50 %": 2, "90 %": 10, "99 %": 100, "99.9 %": 1000, "99.99 %": 10_000, "99.999 %": 100_000}
 
 
 def kind_color(kind: str) -> str:
-    """The colour of a kind of operation."""
     return KIND_COLORS.get(kind, OTHER_COLOR)
 
 
 def timeline(result: LoadResult) -> Figure:
-    """Rate, latency, errors and throttling of each operation over one axis of time."""
+    """Chart the rate, latency, errors and throttling of each kind of operation on a shared time axis."""
     traces: list[Trace] = []
     kinds = sorted({one.kind for one in result.series} - {ALL, NOT_SENT})
-    # A second that the end cut off would look like a drop.
+    # Omit an incomplete last second, which would look like a drop in throughput.
     series = [one for one in result.series if one.second + 1 <= result.seconds]
     by_kind = {kind: [one for one in series if one.kind == kind] for kind in kinds}
     for kind, own in by_kind.items():
@@ -85,7 +84,7 @@ def _of_kind(kind: str, own: Sequence[Second]) -> list[Trace]:
     }
     traces = [rate]
     for figure, style in (("p99", {}), ("p50", {"dash": "dot", "width": 1.2})):
-        # Nothing succeeded: a hole in the line, not a latency of zero.
+        # If no operation succeeded in a second, leave a gap instead of plotting zero.
         y = [getattr(one, f"{figure}_ms") or None for one in own]
         hover = f"{name} {figure}: %{{y}} ms at %{{x}} s<extra></extra>"
         traces.append(line(f"{kind} {figure}", x, y, color, **style) | {"yaxis": "y2", "hovertemplate": hover})
@@ -105,12 +104,12 @@ def _bars(kind: str, own: Sequence[Second], what: str, axis: str) -> Trace:
 
 
 def curves(named: Sequence[tuple[str, str, KindTotal, Mapping[str, str]]]) -> Figure:
-    """How slow the slowest are: latency against the share that is faster, for (name, colour, total, line style)."""
+    """Chart latency by percentile, with one curve for each (name, color, total, line style)."""
     traces = []
     for name, color, total, style in named:
         if not total.histogram:
             continue
-        # Beyond the slowest one there is nothing to tell.
+        # Omit percentiles that are finer than the number of operations can resolve.
         shares = [share for share in CURVE_SHARES if (1 - share) * total.done >= 1] or [CURVE_SHARES[0]]
         values = Latencies.decode(total.histogram).percentiles_ms(shares)
         trace = line(name, [round(1 / (1 - share)) for share in shares], list(values), color, **style)
@@ -135,19 +134,19 @@ def curves(named: Sequence[tuple[str, str, KindTotal, Mapping[str, str]]]) -> Fi
 
 
 def latency_curves(result: LoadResult) -> Figure:
-    """The curves of each operation of one run."""
+    """Chart latency by percentile for each kind of operation in one run."""
     return curves([(one.kind, kind_color(one.kind), one, {}) for one in result.totals if one.kind != ALL])
 
 
 def contention(result: LoadResult) -> Figure:
-    """The share of transactions that were cancelled against the share of hot items, a line for each kind."""
+    """Chart the cancellation rate of each kind of transaction against the percentage of hot items."""
     traces = []
     for kind in dict.fromkeys(one.kind for one in result.contention):
         own = [one for one in result.contention if one.kind == kind]
         x, y = [100 * one.hot_items for one in own], [round(100 * one.cancelled_share, 2) for one in own]
         trace = line(kind, x, y, kind_color(kind)) | {"mode": "lines+markers"}
         traces.append(trace | {"hovertemplate": f"{escape(kind)}: %{{y}} % cancelled at %{{x}} %<extra></extra>"})
-    # Plotly's own ticks on a logarithmic axis say 2 for 0.2.
+    # Plotly's default ticks on a logarithmic axis would label 0.2 as "2".
     ticks = sorted({100 * one.hot_items for one in result.contention})
     steps = {"type": "log", "tickvals": ticks, "ticktext": [f"{tick:g}" for tick in ticks]}
     layout = {
@@ -162,7 +161,7 @@ def contention(result: LoadResult) -> Figure:
 
 
 def rates_of_two(first: LoadResult, second: LoadResult) -> Figure:
-    """Operations a second of two runs over the same axis."""
+    """Chart the throughput of two runs on the same axes."""
     traces = []
     for name, run, style in (("first", first, FIRST_STYLE), ("second", second, {})):
         own = [one for one in run.series if one.kind == ALL and one.second >= 0 and one.second + 1 <= run.seconds]
@@ -173,7 +172,7 @@ def rates_of_two(first: LoadResult, second: LoadResult) -> Figure:
 
 
 def curves_of_two(first: LoadResult, second: LoadResult) -> Figure:
-    """The latency curves of the operations that both runs have."""
+    """Chart latency by percentile for the kinds of operation that occur in both runs."""
     kinds = {one.kind for one in first.totals} & {one.kind for one in second.totals} - {ALL}
     both = [("first", first, FIRST_STYLE), ("second", second, {})]
     return curves(

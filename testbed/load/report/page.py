@@ -1,6 +1,6 @@
-"""One HTML page of a result, which needs nothing else: no network, no other file. Pure but for its template.
+"""Renders load results as self-contained HTML pages.
 
-Called by testbed.load.saved. Invariant: what a chart shows is said in a table too.
+Invariant: whatever a chart shows also appears in a table.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from testbed.reports.page import draw
 
 
 def render(result: LoadResult) -> str:
-    """The report of one run."""
+    """Render the HTML report of one run."""
     measured = result.all.done > 0
     charts = {"timeline": figures.timeline(result), "curves": figures.latency_curves(result)} if measured else {}
     if result.contention:
@@ -38,7 +38,7 @@ def render(result: LoadResult) -> str:
 
 
 def render_comparison(first: LoadResult, second: LoadResult, found: Comparison) -> str:
-    """A page of two runs side by side."""
+    """Render an HTML page that compares two runs."""
     charts = {"rates": figures.rates_of_two(first, second), "curves": figures.curves_of_two(first, second)}
     kinds = dict.fromkeys(one.kind for one in found.differences if one.kind != ALL)
     colors = {kind: figures.kind_color(kind) for kind in kinds}
@@ -48,7 +48,7 @@ def render_comparison(first: LoadResult, second: LoadResult, found: Comparison) 
 
 
 def status_of(result: LoadResult) -> str:
-    """What the banner says: passed, failed or undecided, or measured where nothing was verified."""
+    """Return the status for the report's banner: passed, failed, undecided, or measured if nothing was verified."""
     if result.verification is not None and not result.verification.held:
         return "failed" if result.verification.is_violated else "undecided"
     if result.interrupted or not result.all.done:
