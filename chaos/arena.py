@@ -84,7 +84,6 @@ class RunArena:
             self.target.start_processes(missing)
 
     def wait(self, condition: Callable[[], bool], what: str, timeout_s: float) -> Steps:
-        """Steps until `condition`."""
         deadline_s = time.monotonic() + timeout_s
         while not condition():
             if time.monotonic() > deadline_s:
