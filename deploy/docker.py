@@ -1,6 +1,6 @@
 """Runs `docker` and either version of Docker Compose, on the engine that DOCKER_HOST selects.
 
-Every failure raises EngineError, which includes the command's own output.
+Every failure raises EngineError, with the end of the command's output if it has any.
 """
 
 from __future__ import annotations

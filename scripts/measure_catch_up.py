@@ -82,7 +82,7 @@ class Writer:
 
 
 def catch_up(target: LocalTarget, writes: int) -> tuple[float, float, float, bool]:
-    """Return the seconds spent writing, until the node responded and until it caught up, and if it used a snapshot."""
+    """Return the seconds spent writing, until the node responded and until it caught up, and whether by snapshot."""
     make_table(target)
     target.wait_healthy(HEALTHY_TIMEOUT_S)
     target.kill([VICTIM])
@@ -129,7 +129,7 @@ def main(
 
     Example: python -m scripts.measure_catch_up --writes 1000000
     """
-    # Without this, a signal would skip the cleanup below.
+    # Turn Ctrl-C and SIGTERM into exceptions, so that the cluster is removed.
     raise_on_interrupt()
     signal.signal(signal.SIGTERM, interrupt)
     try:
