@@ -152,7 +152,7 @@ class Cluster:
         """The newest one that a running node knows."""
         return newest_catalog(self.machines.values())
 
-    def unrest(self) -> str:
+    def pending_work(self) -> str:
         """What keeps the nodes from being quiescent; empty: they are."""
         hosts = []
         for machine in self.machines.values():

@@ -15,7 +15,7 @@ from simulation.disks.forgetting import ForgetfulDisks
 from simulation.disks.losses import LostDisks
 from simulation.encryption.changes import KeyChanges
 from simulation.knobs import ROUTERS, ZONES, Fault
-from simulation.liveness.majority import cast_out, choose_outcasts
+from simulation.liveness.majority import choose_faulty_minority, keep_faulty
 from simulation.moves import Operator
 from simulation.node_changes import NodeChanges
 from simulation.process import Machine
@@ -158,13 +158,13 @@ class Faults:
 
     def heal_majority(self) -> bool:
         """Inject no more faults, and heal all but some machines that no group needs. False if a group needs more."""
-        outcasts = choose_outcasts(self._cluster, self._randomness)
-        if outcasts is None:
+        minority = choose_faulty_minority(self._cluster, self._randomness)
+        if minority is None:
             return False
-        self._world.trace_event(f"faults end, except on {[machine.node_id for machine in outcasts]}")
-        self._heal(outcasts)
-        for machine in outcasts:
-            cast_out(self._cluster, machine, self._randomness)
+        self._world.trace_event(f"faults end, except on {[machine.node_id for machine in minority]}")
+        self._heal(minority)
+        for machine in minority:
+            keep_faulty(self._cluster, machine, self._randomness)
             self._cluster.checks.situations.add(MINORITY_BROKEN)
         return True
 
@@ -173,7 +173,7 @@ class Faults:
         self._world.trace_event("faults end")
         self._heal([])
 
-    def _heal(self, outcasts: list[Machine]) -> None:
+    def _heal(self, minority: list[Machine]) -> None:
         """Streams first, then processes."""
         self._is_stopped = True
         self._cluster.is_growing = False
@@ -185,7 +185,7 @@ class Faults:
         self._network.heal_all()
         for machine in self._machines.values():
             machine.restore_directory()
-            if machine in outcasts:
+            if machine in minority:
                 continue
             machine.is_kept_down = False
             machine.free_bytes = machine.disk_bytes

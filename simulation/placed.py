@@ -12,7 +12,7 @@ from node.hosting.host import NodeHost
 from node.hosting.node_directory import stored_nodes
 from replication.log.group_records import stored_groups
 from simulation.process import Machine, Process
-from simulation.splits.ranges import stray_record, unrest_of_ranges
+from simulation.splits.ranges import pending_range_work, stray_record
 from simulation.world import World
 from topology.placement import nodes
 from topology.placement.assignment import REPLICAS
@@ -93,7 +93,7 @@ def unrest_of_replicas(catalog: catalog_pb2.Catalog, hosts: dict[str, NodeHost])
             membership = replica.membership
             if sorted(membership.voters) != placed or membership.learners or not replica.members.is_committed:
                 return f"group {partition.id} on {node_id} has the members {membership}, and the catalog says {placed}"
-    return unrest_of_ranges(catalog, hosts)
+    return pending_range_work(catalog, hosts)
 
 
 def left_behind(machine: Machine, host: NodeHost) -> str:

@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from simulation.cluster import Cluster
-from simulation.dax.plan import Plan
+from simulation.dax.plan import DaxPlan
 from simulation.faults import Faults
 from simulation.jobs import Workers
 from simulation.knobs import Knobs
@@ -19,7 +19,7 @@ class Report:
     """What a run did; `violation` is empty when all was well."""
 
     seed: int
-    knobs: Knobs | Plan
+    knobs: Knobs | DaxPlan
     violation: str = ""
     digest: str = ""
     events: int = 0
@@ -75,7 +75,7 @@ class Report:
         self.faults = dict(sorted((Counter(self.faults) + Counter(counts)).items()))
 
 
-def new_report(world: World, knobs: Knobs | Plan, violation: str) -> Report:
+def new_report(world: World, knobs: Knobs | DaxPlan, violation: str) -> Report:
     """With what the world alone tells."""
     return Report(
         seed=world.seed,

@@ -67,7 +67,7 @@ class Run:
         self.faults = Faults(cluster)
         self.workloads = Workloads(self.world, cluster)
         self.workers = Workers(cluster, jobs=self.workloads.job_kinds())
-        self._probe = Probe(self.workloads.scene, self.workloads.pause_s)
+        self._probe = Probe(self.workloads.context, self.workloads.pause_s)
 
     def execute(self) -> None:
         """Run to the end. Raises Violation."""
@@ -82,7 +82,7 @@ class Run:
         world.run_until(self.knobs.faults_end_s)
         if self.knobs.faults and self.faults.heal_majority():
             bound_s = progress_bound_s(self.knobs) + 2 * self.knobs.client_timeout_s
-            probing = self._probe.get_through()
+            probing = self._probe.write_and_read()
             workloads.complete({self._probe: probing}, bound_s, "write and read with a majority healed")
             self.cluster.progress.wait_for_progress()
         self.faults.stop()
@@ -92,14 +92,14 @@ class Run:
         world.run_until(world.now + AFTER_FAULTS_S * pace)
         workloads.stop()
         self.faults.finish(world)
-        workloads.finish(self.cluster.unrest)
+        workloads.finish(self.cluster.pending_work)
         if not self.knobs.faults and self.cluster.clients.last_failure:
             raise world.violation(f"a request failed without any fault: {self.cluster.clients.last_failure}")
         left = self.cluster.left_behind()
         if left:
             raise world.violation(left)
         self.cluster.check_for_plaintext(self.cluster.machines)
-        workloads.judge()
+        workloads.check()
 
     def report(self, violation: str) -> Report:
         """What happened so far."""

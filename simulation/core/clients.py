@@ -33,7 +33,7 @@ class _Session:
         self._process = process
         self._clients = clients
         self._watch = ReadWatch(process)
-        self._session = SimulatedSession(process, number, self._take)
+        self._session = SimulatedSession(process, number, self._on_frame)
         # These clients use no catalog, so no change of a table waits for them.
         self._session.catalog_version = sys.maxsize
         process.post(lambda: process.host.session_opened(self._session))
@@ -42,7 +42,7 @@ class _Session:
         self._watch.arrived([operation])
         self._process.post(lambda: self._process.host.operations_arrived(self._session, [operation]))
 
-    def _take(self, data: bytes) -> None:
+    def _on_frame(self, data: bytes) -> None:
         results = data_pb2.NodeFrame.FromString(data).results[:]
         self._watch.answered(results)
         for result in results:
@@ -53,7 +53,7 @@ class CoreClients:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._world = cluster.world
-        self._draw = cluster.world.random_stream("core clients")
+        self._rng = cluster.world.random_stream("core clients")
         self._ring = ring_over(cluster.knobs.groups)
         self._sessions: dict[Process, _Session] = {}
         # By operation id. Refused calls are removed.
@@ -65,9 +65,9 @@ class CoreClients:
 
     def work_until(self, end_s: float) -> None:
         if self._world.now < end_s:
-            for _ in range(self._draw.choice((1, 1, 2, 4))):
-                self.call(self._draw.choice(list(KEYS)), self._draw.choice((Action.PUT, Action.READ)))
-            self._world.at(self._draw.expovariate(self._cluster.knobs.request_rate), partial(self.work_until, end_s))
+            for _ in range(self._rng.choice((1, 1, 2, 4))):
+                self.call(self._rng.choice(list(KEYS)), self._rng.choice((Action.PUT, Action.READ)))
+            self._world.at(self._rng.expovariate(self._cluster.knobs.request_rate), partial(self.work_until, end_s))
 
     def has_succeeded(self, key: str, action: Action, since_s: float) -> bool:
         return self._succeeded.get((key, action), -math.inf) >= since_s
@@ -95,7 +95,7 @@ class CoreClients:
         """Send a put or a strong read, if the key has a leader."""
         if not (leaders := self._leaders(key)):
             return
-        process, group_id = self._draw.choice(leaders)
+        process, group_id = self._rng.choice(leaders)
         self._last_id += 1
         call = self._calls[self._last_id] = Call(key=key, action=action, invoked_at=self._world.now)
         operation = data_pb2.Operation(
@@ -125,14 +125,14 @@ class CoreClients:
             "{} {}: {} {}", call.action.value, call.key, status, call.value or call.observed, key=call.key
         )
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Raises Violation."""
         doubtful = {value.decode() for value in self._cluster.checks.forgettable_values}
         calls = [call for call in self._calls.values() if (call.value or call.observed) not in doubtful]
         for key in KEYS:
-            judgement = check_linearizability(
+            linearizability = check_linearizability(
                 [one for one in calls if one.key == key and (one.value or not one.is_open)]
             )
-            if judgement.verdict is Verdict.VIOLATED:
-                raise self._world.violation(f"key {key} is not linearizable: {judgement.text()}")
-            self.undecided += judgement.verdict is Verdict.UNDECIDED
+            if linearizability.verdict is Verdict.VIOLATED:
+                raise self._world.violation(f"key {key} is not linearizable: {linearizability.text()}")
+            self.undecided += linearizability.verdict is Verdict.UNDECIDED

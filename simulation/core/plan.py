@@ -23,45 +23,45 @@ _OTHER_FAULTS = (
 )
 
 
-def draw_core_knobs(draw: random.Random, splits: bool | None) -> Knobs:
+def draw_core_knobs(rng: random.Random, splits: bool | None) -> Knobs:
     """`splits` is False to forbid splits. Otherwise every seed has some."""
-    machines, partitions = draw.choice(_SHAPES)
-    may_lose = draw.random() < _MAY_LOSE_PROBABILITY
+    machines, partitions = rng.choice(_SHAPES)
+    may_lose = rng.random() < _MAY_LOSE_PROBABILITY
     faults = (
-        *draw.sample(_OTHER_FAULTS, draw.randint(1, 3)),
-        *draw.sample(_DISK_FAULTS, may_lose + draw.choice((0, 1, 1))),
+        *rng.sample(_OTHER_FAULTS, rng.randint(1, 3)),
+        *rng.sample(_DISK_FAULTS, may_lose + rng.choice((0, 1, 1))),
     )
     knobs = Knobs(
-        replication=_draw_replication(draw),
-        proposals_in_flight_max=draw.choice((6, 64)),
-        latency_s=draw.choice((0.0005, 0.003)),
-        sync_s=draw.choice((0.001, 0.004, 0.02)),
-        slow_sync_probability=draw.choice((0.0, 0.02, 0.1)),
-        clock_drift=draw.choice((0.0, 0.03)),
-        fault_interval_s=draw.choice((0.4, 0.8, 2.0)),
+        replication=_draw_replication(rng),
+        proposals_in_flight_max=rng.choice((6, 64)),
+        latency_s=rng.choice((0.0005, 0.003)),
+        sync_s=rng.choice((0.001, 0.004, 0.02)),
+        slow_sync_probability=rng.choice((0.0, 0.02, 0.1)),
+        clock_drift=rng.choice((0.0, 0.03)),
+        fault_interval_s=rng.choice((0.4, 0.8, 2.0)),
         faults=faults,
         faults_end_s=FAULTS_S,
         timer_interval_s=0.04,
-        request_rate=draw.choice((4.0, 12.0)),
+        request_rate=rng.choice((4.0, 12.0)),
         machines=machines,
         partitions=partitions,
         has_routers=False,
         may_lose=may_lose,
-        aimed_at=draw.choice(AIMS),
-        hurries_first_election=draw.random() < 0.8,
-        replica_delay_ms=draw.choice((0, 0, 0, 150)),
-        resend_probability=draw.choice((0.0, 0.3)),
-        busy_arrivals=draw.choice((1, 4)),
-        membership=MembershipSettings(replace_after_ms=draw.choice((2000, 5000))),
-        split_report_delay_s=draw.choice((0.0, 0.0, 1.0)),
+        aimed_at=rng.choice(AIMS),
+        hurries_first_election=rng.random() < 0.8,
+        replica_delay_ms=rng.choice((0, 0, 0, 150)),
+        resend_probability=rng.choice((0.0, 0.3)),
+        busy_arrivals=rng.choice((1, 4)),
+        membership=MembershipSettings(replace_after_ms=rng.choice((2000, 5000))),
+        split_report_delay_s=rng.choice((0.0, 0.0, 1.0)),
     )
-    if (lot := draw.random()) < _PARTIAL_LOSS_PROBABILITY:
+    if (chance := rng.random()) < _PARTIAL_LOSS_PROBABILITY:
         knobs = _with_partial_loss(knobs)
-    elif lot < _PARTIAL_LOSS_PROBABILITY + _ENCRYPTION_PROBABILITY:
+    elif chance < _PARTIAL_LOSS_PROBABILITY + _ENCRYPTION_PROBABILITY:
         knobs = _with_encryption(knobs)
     if splits is False:
         return knobs
-    return replace(knobs, splits=draw.randint(1, 2), automatic_split_bytes=draw.choice((0, 0, 0, 1000)))
+    return replace(knobs, splits=rng.randint(1, 2), automatic_split_bytes=rng.choice((0, 0, 0, 1000)))
 
 
 def _with_partial_loss(knobs: Knobs) -> Knobs:
@@ -76,17 +76,17 @@ def _with_encryption(knobs: Knobs) -> Knobs:
     return replace(knobs, encryption=Encryption.ALL_LATER, faults=faults)
 
 
-def _draw_replication(draw: random.Random) -> ReplicationSettings:
+def _draw_replication(rng: random.Random) -> ReplicationSettings:
     return ReplicationSettings(
         election_timeout_min_s=0.3,
         election_timeout_max_s=0.6,
         heartbeat_s=0.095,
-        append_bytes_max=draw.choice((300, 100_000)),
-        append_window_entries=draw.choice((8, 4096)),
-        log_entries_kept=draw.choice((2, 8, 40)),
-        snapshot_chunk_bytes=draw.choice((600, 64 << 10)),
-        snapshot_window_chunks=draw.choice((1, 3)),
-        read_lease=(leases := draw.random()) < 0.3,
+        append_bytes_max=rng.choice((300, 100_000)),
+        append_window_entries=rng.choice((8, 4096)),
+        log_entries_kept=rng.choice((2, 8, 40)),
+        snapshot_chunk_bytes=rng.choice((600, 64 << 10)),
+        snapshot_window_chunks=rng.choice((1, 3)),
+        read_lease=(leases := rng.random()) < 0.3,
         short_lease=leases >= 0.6,
-        shares_cores=draw.random() < 0.5,
+        shares_cores=rng.random() < 0.5,
     )

@@ -31,7 +31,7 @@ from wire import catalog_pb2 as pb
 _SETUP_BOUND_S = 20.0
 # For a recovery that is interrupted, for declaring a node lost, and for a move that has to be given up first.
 _HEALING_BOUND_S = 60.0
-_LOOK_S = 0.1
+_POLL_S = 0.1
 _MOVES_MAX = 2
 _MOVE_AFTER_SPLIT_PROBABILITY = 0.5
 
@@ -57,7 +57,7 @@ class CoreRun:
         self.cluster.founding = _with_table(self.cluster.founding)
         self.faults = Faults(self.cluster)
         self.clients = CoreClients(self.cluster)
-        self._draw = world.random_stream("core")
+        self._rng = world.random_stream("core")
         # The groups that may stay without a leader.
         self._stopped: set[int] = set()
 
@@ -65,17 +65,17 @@ class CoreRun:
         """Run to the end. Raises Violation."""
         world, cluster = self.world, self.cluster
         cluster.start()
-        world.wait_until_no(lambda: "" if cluster.newest_catalog() else "there is no catalog", _SETUP_BOUND_S, _LOOK_S)
+        world.wait_until_no(lambda: "" if cluster.newest_catalog() else "there is no catalog", _SETUP_BOUND_S, _POLL_S)
         end_s = world.now + self.knobs.faults_end_s
         self._plan_operator()
         if self.knobs.encryption is not Encryption.NONE:
-            world.at(self._draw.uniform(0.0, 0.3 * self.knobs.faults_end_s), partial(encrypt_all, cluster, end_s))
+            world.at(self._rng.uniform(0.0, 0.3 * self.knobs.faults_end_s), partial(encrypt_all, cluster, end_s))
         self.clients.work_until(end_s)
         self.faults.break_things()
         world.run_until(end_s)
         if self.faults.heal_majority():
-            self._get_through(progress_bound_s(self.knobs), Action.PUT, "with a majority healed")
-            self._get_through(progress_bound_s(self.knobs), Action.READ, "with a majority healed")
+            self._retry_until_served(progress_bound_s(self.knobs), Action.PUT, "with a majority healed")
+            self._retry_until_served(progress_bound_s(self.knobs), Action.READ, "with a majority healed")
             cluster.progress.wait_for_progress()
         self.faults.stop()
         if self.knobs.may_lose:
@@ -83,26 +83,26 @@ class CoreRun:
         if self._stopped:
             world.trace_event(f"groups that may stop: {sorted(self._stopped)}")
             cluster.checks.situations.add(GROUP_STOPPED)
-        world.wait_until_no(self._unrest, _HEALING_BOUND_S, _LOOK_S)
-        self._get_through(_HEALING_BOUND_S, Action.READ, "in the end")
+        world.wait_until_no(self._pending_work, _HEALING_BOUND_S, _POLL_S)
+        self._retry_until_served(_HEALING_BOUND_S, Action.READ, "in the end")
         if not self._stopped and (left := cluster.left_behind()):
             raise world.violation(left)
-        self.clients.judge()
+        self.clients.check()
 
     def _plan_operator(self) -> None:
         """Requests are not repeated for long, and nobody waits for their effect: the catalog may forget them."""
-        draw, operator = self._draw, self.faults.operator
-        moves = draw.randint(1, _MOVES_MAX) if self.knobs.machines > 3 else 0
+        rng, operator = self._rng, self.faults.operator
+        moves = rng.randint(1, _MOVES_MAX) if self.knobs.machines > 3 else 0
         for request in (*[operator.move] * moves, *[self._split] * self.knobs.splits):
-            self.world.at(draw.uniform(0.0, 0.7 * self.knobs.faults_end_s), request)
+            self.world.at(rng.uniform(0.0, 0.7 * self.knobs.faults_end_s), request)
 
     def _split(self) -> None:
         if (catalog := self.cluster.newest_catalog()) is not None:
-            first_hash = self._draw.choice(list(KEYS.values()))[:HASH_BYTES]
+            first_hash = self._rng.choice(list(KEYS.values()))[:HASH_BYTES]
             parent = splits.ring_of(catalog).locate(first_hash)
             self.faults.operator.split(parent, first_hash)
-            if self._draw.random() < _MOVE_AFTER_SPLIT_PROBABILITY:
-                self.world.at(self._draw.uniform(0.0, 0.15), partial(self.faults.operator.move, parent))
+            if self._rng.random() < _MOVE_AFTER_SPLIT_PROBABILITY:
+                self.world.at(self._rng.uniform(0.0, 0.15), partial(self.faults.operator.move, parent))
 
     def _groups_that_may_stop(self) -> set[int]:
         cluster, parents = self.cluster, self.cluster.checks.ranges.children
@@ -113,13 +113,13 @@ class CoreRun:
             stopped.update(child for child in parents if has_voter_before_split(disks, child, parents))
         return stopped
 
-    def _get_through(self, bound_s: float, action: Action, when: str) -> None:
+    def _retry_until_served(self, bound_s: float, action: Action, when: str) -> None:
         """Repeat a call for each key until it succeeds, unless a relative of the key's partition has stopped."""
         excused = self._excused_founders()
         keys = [key for key in KEYS if self.clients.founder_of(key) not in excused]
-        self.world.wait_until_no(partial(self._call_again, keys, action, self.world.now, when), bound_s, _LOOK_S)
+        self.world.wait_until_no(partial(self._retry_failing, keys, action, self.world.now, when), bound_s, _POLL_S)
 
-    def _call_again(self, keys: list[str], action: Action, since_s: float, when: str) -> str:
+    def _retry_failing(self, keys: list[str], action: Action, since_s: float, when: str) -> str:
         failing = [key for key in keys if not self.clients.has_succeeded(key, action, since_s)]
         for key in failing:
             self.clients.call(key, action)
@@ -129,9 +129,9 @@ class CoreRun:
         """A stopped partition keeps its parent's members from changing, and its children from being born."""
         return {self.cluster.checks.ranges.founder_of(group_id) for group_id in self._stopped}
 
-    def _unrest(self) -> str:
+    def _pending_work(self) -> str:
         if not self._stopped:
-            return self.cluster.unrest()
+            return self.cluster.pending_work()
         catalog, leaders = self.cluster.newest_catalog() or pb.Catalog(), leaders_of(self.cluster.machines)
         excused = self._excused_founders()
         for partition in catalog.partitions:

@@ -37,7 +37,7 @@ def _key(key: str) -> Item:
     return {"k": {"S": key}}
 
 
-class Clients:
+class DaxClients:
     """Sends bursts of requests for the same key to random nodes, and records the results in the history."""
 
     def __init__(self, cluster: CacheCluster) -> None:
@@ -47,7 +47,7 @@ class Clients:
         self._world = cluster.world
         self._plan = cluster.plan
         self._history = cluster.history
-        self._draw = cluster.world.random_stream("dax/clients")
+        self._rng = cluster.world.random_stream("dax/clients")
         self._cache_keys: dict[str, bytes] = {}
         self._values = 0
         self._kinds_of_write = [one for one in _WRITES if one != "transaction" or cluster.database.has_transactions]
@@ -63,7 +63,7 @@ class Clients:
     def new_item(self, key: str) -> Item:
         """An item with a value that no other write has."""
         self._values += 1
-        extra = self._draw.choice(_EXTRA_NAMES)
+        extra = self._rng.choice(_EXTRA_NAMES)
         return _key(key) | {"v": {"S": f"v{self._values}"}, extra: {"S": extra}}
 
     def cache_key(self, key: str) -> bytes:
@@ -130,7 +130,7 @@ class Clients:
         if kind in ("batch", "transaction"):
             # The history could not tell when a storage cluster applies the delete of a transaction.
             may_delete = kind == "batch" or not self._plan.is_stored
-            items = {key: None if may_delete and self._draw.random() < 0.2 else self.new_item(key) for key in keys}
+            items = {key: None if may_delete and self._rng.random() < 0.2 else self.new_item(key) for key in keys}
             values = {key: item["v"]["S"] if item else ABSENT for key, item in items.items()}
             actions = [("Put", {"Item": one}) if one else ("Delete", {"Key": _key(key)}) for key, one in items.items()]
             if kind == "batch":
@@ -183,29 +183,29 @@ class Clients:
         return decoded
 
     def _burst(self) -> None:
-        draw, plan = self._draw, self._plan
+        rng, plan = self._rng, self._plan
         if self._world.now >= self._ends_s:
             return
         # Some keys are hot. The others keep a wrong entry for long enough to be noticed.
-        key = self.keys[int(len(self.keys) * draw.random() ** 2)]
-        for _ in range(draw.choice((1, 1, 2, 4))):
-            self._world.at(draw.uniform(0.0, 3 * plan.database_latency_s), partial(self._send, key))
-        self._world.at(draw.expovariate(1 / plan.pause_s), self._burst)
+        key = self.keys[int(len(self.keys) * rng.random() ** 2)]
+        for _ in range(rng.choice((1, 1, 2, 4))):
+            self._world.at(rng.uniform(0.0, 3 * plan.database_latency_s), partial(self._send, key))
+        self._world.at(rng.expovariate(1 / plan.pause_s), self._burst)
 
     def _send(self, key: str) -> None:
-        draw, plan = self._draw, self._plan
-        if draw.random() < plan.bypass_share:
+        rng, plan = self._rng, self._plan
+        if rng.random() < plan.bypass_share:
             self._cluster.database.put(self.new_item(key))
-        process = self._cluster.processes.get(draw.choice(plan.node_ids))
+        process = self._cluster.processes.get(rng.choice(plan.node_ids))
         if process is None or process.node.state.is_draining or len(process.requests) >= _REQUESTS_PER_NODE_MAX:
             return
-        keys = list(dict.fromkeys([key, *draw.choices(self.keys, k=2)]))
+        keys = list(dict.fromkeys([key, *rng.choices(self.keys, k=2)]))
 
         async def request() -> None:
-            if draw.random() < plan.write_share:
-                await self.write(process, draw.choice(self._kinds_of_write), keys)
+            if rng.random() < plan.write_share:
+                await self.write(process, rng.choice(self._kinds_of_write), keys)
             else:
-                await self.read(process, keys if draw.random() < 0.2 else keys[:1])
+                await self.read(process, keys if rng.random() < 0.2 else keys[:1])
 
         process.begin(partial(self._run, process, request))
 
@@ -216,8 +216,8 @@ class Clients:
         self._world.at(_REQUEST_S_MAX, partial(self._check_ended, process, task))
         try:
             with suppress(DynamoError, TimeoutError):
-                is_cancelled = self._draw.random() < _CANCEL_PROBABILITY
-                async with asyncio.timeout(self._draw.choice((0.001, 0.02, 1.0)) if is_cancelled else None):
+                is_cancelled = self._rng.random() < _CANCEL_PROBABILITY
+                async with asyncio.timeout(self._rng.choice((0.001, 0.02, 1.0)) if is_cancelled else None):
                     await request()
         finally:
             del process.requests[task]

@@ -8,7 +8,7 @@ from functools import partial
 
 from simulation.dax.model import Conditions
 from simulation.dax.nodes import CacheCluster
-from simulation.dax.plan import Fault
+from simulation.dax.plan import DaxFault
 
 # Shorter than a lease, about as long as one, and longer than a failover.
 _DURATIONS_S = ((0.05, 1.0), (1.0, 3.0), (3.0, 8.0))
@@ -17,7 +17,7 @@ _LEADER_PROBABILITY = 0.5
 _LATE_WRITES_S = 0.5
 
 
-class Faults:
+class DaxFaults:
     """`conditions` are those of the model database. A simulated storage cluster has faults of its own."""
 
     def __init__(self, cluster: CacheCluster, conditions: Conditions) -> None:
@@ -26,7 +26,7 @@ class Faults:
         self._conditions = conditions
         self._world = cluster.world
         self._plan = cluster.plan
-        self._draw = cluster.world.random_stream("dax/faults")
+        self._rng = cluster.world.random_stream("dax/faults")
         self._ends_s = 0.0
 
     @property
@@ -46,16 +46,16 @@ class Faults:
 
     def _inject_soon(self) -> None:
         # Some faults hit while the cluster is still dealing with the last one.
-        interval_s = self._draw.choice((0.3, self._plan.fault_interval_s, self._plan.fault_interval_s))
-        self._world.at(self._draw.expovariate(1 / interval_s), self._inject)
+        interval_s = self._rng.choice((0.3, self._plan.fault_interval_s, self._plan.fault_interval_s))
+        self._world.at(self._rng.expovariate(1 / interval_s), self._inject)
 
     def _inject(self) -> None:
         if self._world.now >= self._ends_s:
             return
-        draw, leader = self._draw, self._cluster.leader()
-        fault, seconds = draw.choice(self._plan.faults), draw.uniform(*draw.choice(_DURATIONS_S))
-        is_leader = leader is not None and draw.random() < _LEADER_PROBABILITY
-        node_id = leader.node_id if leader is not None and is_leader else draw.choice(self._plan.node_ids)
+        rng, leader = self._rng, self._cluster.leader()
+        fault, seconds = rng.choice(self._plan.faults), rng.uniform(*rng.choice(_DURATIONS_S))
+        is_leader = leader is not None and rng.random() < _LEADER_PROBABILITY
+        node_id = leader.node_id if leader is not None and is_leader else rng.choice(self._plan.node_ids)
         self._world.trace_event(f"fault {fault.value} at {node_id} for {seconds:.3f} s")
         self.counts[fault.value] += 1
         self._break_nodes(fault, node_id, seconds)
@@ -63,56 +63,56 @@ class Faults:
         self._break_database(fault, node_id, self._world.now + seconds)
         self._inject_soon()
 
-    def _break_nodes(self, fault: Fault, node_id: str, seconds: float) -> None:
-        cluster, draw = self._cluster, self._draw
+    def _break_nodes(self, fault: DaxFault, node_id: str, seconds: float) -> None:
+        cluster, rng = self._cluster, self._rng
         process = cluster.processes.get(node_id)
         match fault:
-            case Fault.KILL | Fault.POWER_LOSS:
-                cluster.kill(node_id, seconds, is_silent=fault is Fault.POWER_LOSS)
-            case Fault.STOP:
+            case DaxFault.KILL | DaxFault.POWER_LOSS:
+                cluster.kill(node_id, seconds, is_silent=fault is DaxFault.POWER_LOSS)
+            case DaxFault.STOP:
                 cluster.stop(node_id, seconds)
-            case Fault.KILL_ALL | Fault.STOP_ALL:
-                end: Callable[[str, float], None] = cluster.kill if fault is Fault.KILL_ALL else cluster.stop
+            case DaxFault.KILL_ALL | DaxFault.STOP_ALL:
+                end: Callable[[str, float], None] = cluster.kill if fault is DaxFault.KILL_ALL else cluster.stop
                 for one in self._plan.node_ids:
-                    end(one, draw.uniform(0.0, seconds))
-            case Fault.LATE_WRITES:
+                    end(one, rng.uniform(0.0, seconds))
+            case DaxFault.LATE_WRITES:
                 self._conditions.late_until_s = self._world.now + _LATE_WRITES_S
-                self._world.at(_LATE_WRITES_S, partial(draw.choice((cluster.kill, cluster.stop)), node_id, seconds / 4))
-            case Fault.PAUSE if process is not None:
+                self._world.at(_LATE_WRITES_S, partial(rng.choice((cluster.kill, cluster.stop)), node_id, seconds / 4))
+            case DaxFault.PAUSE if process is not None:
                 process.life.pause(seconds)
-            case Fault.CLOCK_RATE if process is not None:
+            case DaxFault.CLOCK_RATE if process is not None:
                 process.clock.change_rate()
-            case Fault.FLUSH if process is not None:
+            case DaxFault.FLUSH if process is not None:
                 process.begin(process.flush)
 
-    def _break_links(self, fault: Fault, node_id: str, until_s: float) -> None:
+    def _break_links(self, fault: DaxFault, node_id: str, until_s: float) -> None:
         network = self._cluster.network
         pairs = [pair for one in self._plan.node_ids if one != node_id for pair in ((node_id, one), (one, node_id))]
         paths = [network.paths[pair] for pair in pairs]
         match fault:
-            case Fault.RESET:
+            case DaxFault.RESET:
                 network.reset(node_id)
-            case Fault.CUT if paths:
-                self._draw.choice(paths).cut_until_s = until_s
-            case Fault.SLOW_LINK if paths:
-                self._draw.choice(paths).slow_until_s = until_s
-            case Fault.ISOLATE:
+            case DaxFault.CUT if paths:
+                self._rng.choice(paths).cut_until_s = until_s
+            case DaxFault.SLOW_LINK if paths:
+                self._rng.choice(paths).slow_until_s = until_s
+            case DaxFault.ISOLATE:
                 for path in paths:
                     path.cut_until_s = until_s
-            case Fault.CONGESTION:
+            case DaxFault.CONGESTION:
                 for path in paths:
                     path.congested_until_s = until_s
 
-    def _break_database(self, fault: Fault, node_id: str, until_s: float) -> None:
+    def _break_database(self, fault: DaxFault, node_id: str, until_s: float) -> None:
         conditions = self._conditions
         match fault:
-            case Fault.DATABASE_SLOW:
+            case DaxFault.DATABASE_SLOW:
                 conditions.slow_until_s = until_s
-            case Fault.DATABASE_FLAKY:
+            case DaxFault.DATABASE_FLAKY:
                 conditions.flaky_until_s = until_s
-            case Fault.DATABASE_CUT:
+            case DaxFault.DATABASE_CUT:
                 conditions.cut_until_s[node_id] = until_s
-            case Fault.RECORD_READ_ONLY:
+            case DaxFault.RECORD_READ_ONLY:
                 conditions.read_only_until_s[node_id] = until_s
-            case Fault.DATABASE_DOWN:
+            case DaxFault.DATABASE_DOWN:
                 conditions.cut_until_s = dict.fromkeys(self._plan.node_ids, until_s)

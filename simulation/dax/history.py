@@ -104,7 +104,7 @@ class History:
         if value not in versions[self._expected.get(key, 0) :]:
             raise self._world.violation(f"{node_id} keeps {key} = {value!r}, but the table has {versions[-1]!r}")
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Check all reads and failed writes so far. Raises Violation."""
         for write in self._failed:
             if write.value and write.value in self._versions[write.key]:

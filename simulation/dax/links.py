@@ -32,7 +32,7 @@ class Path:
 class LinkEnd:
     """Implements dax.cache.links.Link."""
 
-    def __init__(self, network: Network, node_id: str, peer_id: str, life: Life | None) -> None:
+    def __init__(self, network: DaxNetwork, node_id: str, peer_id: str, life: Life | None) -> None:
         self.node_id = node_id
         self.life = life
         self.peer = self
@@ -40,8 +40,8 @@ class LinkEnd:
         self._network = network
         self._path = network.paths[node_id, peer_id]
         # Incoming, with their times of arrival. None is the end of the stream.
-        self._travelling: deque[tuple[float, DaxMessage | None]] = deque()
-        self._take: Callable[[DaxMessage], None] | None = None
+        self._in_flight: deque[tuple[float, DaxMessage | None]] = deque()
+        self._on_message: Callable[[DaxMessage], None] | None = None
         self._ended = asyncio.Event()
 
     @property
@@ -53,10 +53,10 @@ class LinkEnd:
             self.peer.expect(message, self._network.delay_s(self._path))
 
     def close(self) -> None:
-        self.end(loses_messages=self._network.draw.random() < self._network.loss_at_close)
+        self.end(loses_messages=self._network.rng.random() < self._network.loss_at_close)
 
     async def run(self, take: Callable[[DaxMessage], None]) -> None:
-        self._take = take
+        self._on_message = take
         try:
             self._deliver()
             await self._ended.wait()
@@ -71,35 +71,35 @@ class LinkEnd:
         self._network.open_ends.pop(self, None)
         if self.life is not None and self.life.is_alive:
             self._ended.set()
-        travelling = self.peer._travelling
-        for _ in range(self._network.draw.randint(0, len(travelling)) if loses_messages else 0):
-            travelling.pop()
+        in_flight = self.peer._in_flight
+        for _ in range(self._network.rng.randint(0, len(in_flight)) if loses_messages else 0):
+            in_flight.pop()
         self.peer.expect(None, self._network.delay_s(self._path) + silence_s)
 
     def expect(self, message: DaxMessage | None, delay_s: float) -> None:
         """Let a message arrive here after the delay, but not before the earlier ones."""
         world, life = self._network.world, self.life
         if life is not None and not self.is_closed:
-            arrives_s = max(world.now + delay_s, self._travelling[-1][0] if self._travelling else 0.0)
-            self._travelling.append((arrives_s, message))
+            arrives_s = max(world.now + delay_s, self._in_flight[-1][0] if self._in_flight else 0.0)
+            self._in_flight.append((arrives_s, message))
             life.later(arrives_s - world.now, self._deliver)
 
     def _deliver(self) -> None:
-        now_s, travelling = self._network.world.now + _ROUNDING_S, self._travelling
-        while self._take is not None and not self.is_closed and travelling and travelling[0][0] <= now_s:
-            message = travelling.popleft()[1]
+        now_s, in_flight = self._network.world.now + _ROUNDING_S, self._in_flight
+        while self._on_message is not None and not self.is_closed and in_flight and in_flight[0][0] <= now_s:
+            message = in_flight.popleft()[1]
             if message is None:
                 self.close()
             else:
-                self._take(message)
+                self._on_message(message)
 
 
-class Network:
+class DaxNetwork:
     """All links of a run."""
 
     def __init__(self, world: World, latency_s: float) -> None:
         self.world = world
-        self.draw = world.random_stream("dax/links")
+        self.rng = world.random_stream("dax/links")
         self.paths: defaultdict[tuple[str, str], Path] = defaultdict(Path)
         # In the order in which they were opened.
         self.open_ends: dict[LinkEnd, None] = {}
@@ -111,7 +111,7 @@ class Network:
     def delay_s(self, path: Path) -> float:
         now_s = self.world.now
         latency_s = 0.4 if now_s < path.slow_until_s else self._latency_s
-        return max(0.0, path.cut_until_s - now_s) + latency_s * self.draw.uniform(0.2, 1.8)
+        return max(0.0, path.cut_until_s - now_s) + latency_s * self.rng.uniform(0.2, 1.8)
 
     def dial(self, node_id: str, life: Life, peer_id: str) -> LinkEnd:
         """Open a link from a process of `node_id`."""

@@ -23,7 +23,7 @@ from runtime.json_type import Json
 from simulation.clock import DriftingClock
 from simulation.dax.database import TABLE, Host
 from simulation.dax.history import ABSENT
-from simulation.dax.plan import Plan
+from simulation.dax.plan import DaxPlan
 from simulation.life import Life
 from simulation.router import REGION
 from simulation.world import World
@@ -67,7 +67,7 @@ class ModelDatabase:
     def __init__(
         self,
         world: World,
-        plan: Plan,
+        plan: DaxPlan,
         settings: ClusterSettings,
         conditions: Conditions,
         applied: Callable[[str, str], None],
@@ -78,7 +78,7 @@ class ModelDatabase:
         self.lists: dict[int, Names] = {}
         # By key, with the newest version last.
         self.items: defaultdict[str, list[Item | None]] = defaultdict(lambda: [None])
-        self.draw = world.random_stream("dax/database")
+        self.rng = world.random_stream("dax/database")
         self.world = world
         self._plan = plan
         self._applied = applied
@@ -88,8 +88,8 @@ class ModelDatabase:
         """The table exists from the beginning."""
 
     def start_process(self, node_id: str) -> Host:
-        clock = DriftingClock(self.world, self.draw, self._plan.clock_drift)
-        life = Life(node_id, self.world, self.draw, clock)
+        clock = DriftingClock(self.world, self.rng, self._plan.clock_drift)
+        life = Life(node_id, self.world, self.rng, clock)
         return Host(life, clock, _ModelRecord(self, life), _ModelTables(self, life), _ModelLists(self, life))
 
     def end_process(self, host: Host) -> None:
@@ -110,7 +110,7 @@ class ModelDatabase:
 
     def is_flaky(self, probability: float) -> bool:
         """Whether something goes wrong now that does so with this probability while the database is unreliable."""
-        return self.world.now < self.conditions.flaky_until_s and self.draw.random() < probability
+        return self.world.now < self.conditions.flaky_until_s and self.rng.random() < probability
 
     def maybe_later(self, effect: Callable[[], object]) -> None:
         """The fate of a write with an unknown outcome."""
@@ -118,8 +118,8 @@ class ModelDatabase:
         def apply() -> None:
             _outcome_of(effect)
 
-        if self.draw.random() < 0.8:
-            self.world.at(self.draw.uniform(0.0, self.draw.choice((0.05, 1.0, LATE_S_MAX))), apply)
+        if self.rng.random() < 0.8:
+            self.world.at(self.rng.uniform(0.0, self.rng.choice((0.05, 1.0, LATE_S_MAX))), apply)
 
     async def request(self, life: Life, effect: Callable[[], _Result], *, is_write: bool = False) -> _Result:
         """Run `effect` in the database on behalf of a process. Raises DynamoError."""
@@ -131,16 +131,16 @@ class ModelDatabase:
         there_s, back_s = self._latency_s(), self._latency_s()
         timeout = internal_server_error() if is_write else service_unavailable()
         if not life.is_alive or self.world.now < self.conditions.cut_until_s.get(life.name, 0.0):
-            respond(*self.draw.choice(((0.001, service_unavailable()), (self._timeout_s, timeout))))
+            respond(*self.rng.choice(((0.001, service_unavailable()), (self._timeout_s, timeout))))
         elif self.is_flaky(0.1):
             respond(there_s + back_s, service_unavailable())
         elif self.is_flaky(0.3):
-            respond(self.draw.uniform(0.0, self._timeout_s), timeout)
+            respond(self.rng.uniform(0.0, self._timeout_s), timeout)
             if is_write:
                 self.maybe_later(effect)
         else:
             if is_write and self.world.now < self.conditions.late_until_s:
-                there_s = self.draw.uniform(0.0, LATE_S_MAX)
+                there_s = self.rng.uniform(0.0, LATE_S_MAX)
             self.world.at(there_s, lambda: respond(back_s, _outcome_of(effect)))
             if there_s + back_s > self._timeout_s:
                 respond(self._timeout_s, timeout)
@@ -149,9 +149,9 @@ class ModelDatabase:
         return outcome
 
     def _latency_s(self) -> float:
-        if self.world.now < self.conditions.slow_until_s and self.draw.random() < 0.5:
-            return self.draw.uniform(0.0, self.draw.choice((_SLOW_S, _SLOW_S, LATE_S_MAX)))
-        return self._plan.database_latency_s * self.draw.uniform(0.1, 1.9)
+        if self.world.now < self.conditions.slow_until_s and self.rng.random() < 0.5:
+            return self.rng.uniform(0.0, self.rng.choice((_SLOW_S, _SLOW_S, LATE_S_MAX)))
+        return self._plan.database_latency_s * self.rng.uniform(0.1, 1.9)
 
 
 def _outcome_of(effect: Callable[[], _Result]) -> _Result | DynamoError:
@@ -191,7 +191,7 @@ class _ModelLists(_Client):
 
     async def get(self, list_id: int, *, is_strong: bool) -> Names | None:
         names = await self.database.request(self.life, lambda: self.database.lists.get(list_id))
-        return names if is_strong or self.database.draw.random() < 0.8 else None
+        return names if is_strong or self.database.rng.random() < 0.8 else None
 
     async def add(self, list_id: int, names: Names) -> bool:
         def store() -> bool:
@@ -218,7 +218,7 @@ class _ModelTables(_Client):
         database = self.database
 
         def read(key: ItemKey) -> Item | None:
-            return database.draw.choice(database.items[key.attributes["k"]["S"]][-1 if is_strong else -3 :])
+            return database.rng.choice(database.items[key.attributes["k"]["S"]][-1 if is_strong else -3 :])
 
         read_keys = [keys[0], *(key for key in keys[1:] if not database.is_flaky(0.2))]
         return await database.request(self.life, lambda: {key.cache_key: read(key) for key in read_keys})

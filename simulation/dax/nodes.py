@@ -18,8 +18,8 @@ from dynamo.errors import DynamoError
 from dynamo.values import Item
 from simulation.dax.database import Database
 from simulation.dax.history import History
-from simulation.dax.links import LinkEnd, Network
-from simulation.dax.plan import Plan
+from simulation.dax.links import DaxNetwork, LinkEnd
+from simulation.dax.plan import DaxPlan
 from simulation.world import World
 from topology.settings.dax import CacheNodeSettings, DaxSettings
 
@@ -131,12 +131,12 @@ class CacheProcess:
 class CacheCluster:
     """All cache nodes of a run."""
 
-    def __init__(self, world: World, plan: Plan, database: Database, history: History) -> None:
+    def __init__(self, world: World, plan: DaxPlan, database: Database, history: History) -> None:
         self.world = world
         self.plan = plan
         self.database = database
         self.history = history
-        self.network = Network(world, plan.link_latency_s)
+        self.network = DaxNetwork(world, plan.link_latency_s)
         dax = DaxSettings(
             nodes=tuple(
                 CacheNodeSettings(id=node_id, az="az-a", port=1, peer_port=2, metrics_port=3)
@@ -152,7 +152,7 @@ class CacheCluster:
         self.suspended: list[CacheProcess] = []
         self.takeovers = 0
         self.record_writes = 0
-        self._draw = world.random_stream("dax/nodes")
+        self._rng = world.random_stream("dax/nodes")
 
     def start(self, node_id: str) -> None:
         self.world.trace_event(f"{node_id} starts")
@@ -181,7 +181,7 @@ class CacheCluster:
             return
 
         async def stop() -> None:
-            await asyncio.sleep(self._draw.uniform(0.0, _DRAIN_S_MAX))
+            await asyncio.sleep(self._rng.uniform(0.0, _DRAIN_S_MAX))
             process.node.stop()
             await process.has_left.wait()
             self.kill(node_id, down_s)

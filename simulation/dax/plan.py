@@ -15,7 +15,7 @@ _STORED_EVERY = 5
 DRIFT_MAX = 0.14
 
 
-class Fault(enum.Enum):
+class DaxFault(enum.Enum):
     """What can happen to a cache cluster."""
 
     KILL = "dax_kill"
@@ -39,15 +39,15 @@ class Fault(enum.Enum):
     LATE_WRITES = "late_writes"  # they take effect seconds later, and a node ends in the meantime
 
 
-_FAILOVERS = (Fault.KILL, Fault.PAUSE, Fault.ISOLATE, Fault.DATABASE_SLOW)
-_PARTITIONS = (Fault.CUT, Fault.ISOLATE, Fault.DATABASE_CUT, Fault.RECORD_READ_ONLY, Fault.CLOCK_RATE)
-_RESTARTS = (Fault.STOP, Fault.STOP_ALL, Fault.KILL_ALL, Fault.DATABASE_FLAKY, Fault.LATE_WRITES)
-_LINKS = (Fault.RESET, Fault.SLOW_LINK, Fault.CONGESTION, Fault.FLUSH)
+_FAILOVERS = (DaxFault.KILL, DaxFault.PAUSE, DaxFault.ISOLATE, DaxFault.DATABASE_SLOW)
+_PARTITIONS = (DaxFault.CUT, DaxFault.ISOLATE, DaxFault.DATABASE_CUT, DaxFault.RECORD_READ_ONLY, DaxFault.CLOCK_RATE)
+_RESTARTS = (DaxFault.STOP, DaxFault.STOP_ALL, DaxFault.KILL_ALL, DaxFault.DATABASE_FLAKY, DaxFault.LATE_WRITES)
+_LINKS = (DaxFault.RESET, DaxFault.SLOW_LINK, DaxFault.CONGESTION, DaxFault.FLUSH)
 _MIXES = (_FAILOVERS, _PARTITIONS, _RESTARTS, _LINKS)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class DaxPlan:
     """The shape of one run. Times are in seconds."""
 
     is_stored: bool
@@ -65,7 +65,7 @@ class Plan:
     # Replace the constants of dax.cache.doubts. With the real ones, an unknown outcome would end a key's caching.
     doubt_s: float
     doubted_keys_max: int
-    faults: tuple[Fault, ...]
+    faults: tuple[DaxFault, ...]
     fault_interval_s: float
     faults_s: float
     # Whether the last scenario cuts the leader off from the database, instead of ending it.
@@ -76,25 +76,25 @@ class Plan:
         return [f"d{number}" for number in range(1, self.nodes + 1)]
 
 
-def draw_plan(seed: int, draw: random.Random) -> Plan:
+def draw_plan(seed: int, rng: random.Random) -> DaxPlan:
     """The plan of a seed."""
-    faults = draw.choice(_MIXES) if draw.random() < 0.4 else tuple(draw.sample(list(Fault), draw.randint(1, 5)))
-    return Plan(
+    faults = rng.choice(_MIXES) if rng.random() < 0.4 else tuple(rng.sample(list(DaxFault), rng.randint(1, 5)))
+    return DaxPlan(
         is_stored=seed % _STORED_EVERY == 0,
-        nodes=draw.choice((1, 2, 2, 3, 3, 3, 3, 4, 5)),
-        keys=draw.choice((2, 5, 12, 30)),
-        pause_s=draw.choice((0.06, 0.12, 0.25)),
-        write_share=draw.choice((0.1, 0.3, 0.6)),
-        bypass_share=draw.choice((0.0, 0.0, 0.05)),
-        cache_bytes=draw.choice((4096, 1 << 20, 1 << 20)),
-        ttl_ms=draw.choice((0, 500, 3000, 300_000, 300_000)),
-        link_latency_s=draw.choice((0.0003, 0.003, 0.02)),
-        database_latency_s=draw.choice((0.002, 0.01, 0.04)),
-        clock_drift=draw.choice((0.0, 0.0, DRIFT_MAX)),
-        doubt_s=draw.choice((2.0, 6.0, 6.0, 12.0)),
-        doubted_keys_max=draw.choice((3, 1000, 1000, 1000)),
+        nodes=rng.choice((1, 2, 2, 3, 3, 3, 3, 4, 5)),
+        keys=rng.choice((2, 5, 12, 30)),
+        pause_s=rng.choice((0.06, 0.12, 0.25)),
+        write_share=rng.choice((0.1, 0.3, 0.6)),
+        bypass_share=rng.choice((0.0, 0.0, 0.05)),
+        cache_bytes=rng.choice((4096, 1 << 20, 1 << 20)),
+        ttl_ms=rng.choice((0, 500, 3000, 300_000, 300_000)),
+        link_latency_s=rng.choice((0.0003, 0.003, 0.02)),
+        database_latency_s=rng.choice((0.002, 0.01, 0.04)),
+        clock_drift=rng.choice((0.0, 0.0, DRIFT_MAX)),
+        doubt_s=rng.choice((2.0, 6.0, 6.0, 12.0)),
+        doubted_keys_max=rng.choice((3, 1000, 1000, 1000)),
         faults=faults,
-        fault_interval_s=draw.choice((1.0, 2.5, 5.0)),
+        fault_interval_s=rng.choice((1.0, 2.5, 5.0)),
         faults_s=25.0,
-        ends_with_cut_leader=draw.random() < 0.15,
+        ends_with_cut_leader=rng.random() < 0.15,
     )

@@ -7,13 +7,13 @@ from contextlib import contextmanager
 
 from dax.cache import doubts
 from simulation.cluster import cluster_settings
-from simulation.dax.clients import Clients
+from simulation.dax.clients import DaxClients
 from simulation.dax.database import Database
-from simulation.dax.faults import FAULT_S_MAX, Faults
+from simulation.dax.faults import FAULT_S_MAX, DaxFaults
 from simulation.dax.history import History
 from simulation.dax.model import LATE_S_MAX, Conditions, ModelDatabase
 from simulation.dax.nodes import CacheCluster, CacheProcess
-from simulation.dax.plan import Plan, draw_plan
+from simulation.dax.plan import DaxPlan, draw_plan
 from simulation.dax.scenarios import Scenarios
 from simulation.dax.stored import StoredDatabase, draw_storage, storage_knobs
 from simulation.report import Report, new_report
@@ -44,21 +44,21 @@ class DaxRun:
             self.knobs = storage_knobs(world)
             self._database = ModelDatabase(world, plan, cluster_settings(self.knobs), self._conditions, self._applied)
         self._cluster = CacheCluster(world, plan, self._database, self._history)
-        self._clients = Clients(self._cluster)
-        self._faults = Faults(self._cluster, self._conditions)
+        self._clients = DaxClients(self._cluster)
+        self._faults = DaxFaults(self._cluster, self._conditions)
 
     def execute(self) -> None:
         """Run to the end. Raises Violation."""
         with _short_doubts(self.plan):
             self._run_faults()
-            self._history.judge()
+            self._history.check()
             self._recover()
-            self._history.judge()
+            self._history.check()
             self._check_entries()
             self._run_scenarios()
-            self._history.judge()
+            self._history.check()
         if isinstance(self._database, StoredDatabase):
-            self._database.judge()
+            self._database.check()
 
     def _run_faults(self) -> None:
         world, plan = self.world, self.plan
@@ -90,12 +90,12 @@ class DaxRun:
     def _recover(self) -> None:
         world = self.world
         ends_s = world.now + _RECOVERY_S_MAX + 2 * self.plan.doubt_s
-        while unrest := self._unrest():
+        while pending_work := self._pending_work():
             if world.now > ends_s:
-                raise world.violation(f"the cache cluster does not recover: {unrest}")
+                raise world.violation(f"the cache cluster does not recover: {pending_work}")
             world.run_until(world.now + 0.5)
 
-    def _unrest(self) -> str:
+    def _pending_work(self) -> str:
         """What keeps the cluster from being quiescent, if anything."""
         cluster, node_ids = self._cluster, self.plan.node_ids
         if (leader := cluster.leader()) is None or len(cluster.processes) < len(node_ids):
@@ -155,7 +155,7 @@ def _leftovers(process: CacheProcess, replicas: int) -> list[str]:
 
 
 @contextmanager
-def _short_doubts(plan: Plan) -> Iterator[None]:
+def _short_doubts(plan: DaxPlan) -> Iterator[None]:
     constants = vars(doubts)
     before = {name: constants[name] for name in ("DOUBT_S", "KEYS_MAX")}
     constants.update(DOUBT_S=plan.doubt_s, KEYS_MAX=plan.doubted_keys_max)

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from dynamo.errors import DynamoError
-from simulation.dax.clients import Clients
+from simulation.dax.clients import DaxClients
 from simulation.dax.model import Conditions
 from simulation.dax.nodes import CacheCluster, CacheProcess
 from simulation.dax.plan import DRIFT_MAX
@@ -34,11 +34,11 @@ _FOREVER_S = 3600.0
 
 
 class Scenarios:
-    def __init__(self, cluster: CacheCluster, clients: Clients) -> None:
+    def __init__(self, cluster: CacheCluster, clients: DaxClients) -> None:
         self._cluster = cluster
         self._clients = clients
         self._world = cluster.world
-        self._draw = cluster.world.random_stream("dax/scenarios")
+        self._rng = cluster.world.random_stream("dax/scenarios")
 
     def bypass_stays_unseen_until_the_ttl(self) -> None:
         """Neither reads nor failed writes on any node refresh an entry."""
@@ -49,7 +49,7 @@ class Scenarios:
         while world.now < began_s + _TTL_S / (1 + DRIFT_MAX) - _ROUND_S_MAX:
             writer = self._any_process()
             failure = writer.life.loop.create_task(self._fail_to_write(writer, key))
-            self._wait(self._draw.uniform(0.0, 2 * self._cluster.plan.database_latency_s))
+            self._wait(self._rng.uniform(0.0, 2 * self._cluster.plan.database_latency_s))
             if (found := self._read(key)) != value:
                 raise world.violation(f"a read returned {found!r} before the TTL of {value!r} had ended")
             world.run_until(world.now + _REQUEST_S_MAX, failure.done)
@@ -82,7 +82,7 @@ class Scenarios:
         if leader is None or len(cluster.processes) == 1:
             return
         conditions.cut_until_s[leader.node_id] = self._world.now + _FOREVER_S
-        other = self._draw.choice([node_id for node_id in cluster.processes if node_id != leader.node_id])
+        other = self._rng.choice([node_id for node_id in cluster.processes if node_id != leader.node_id])
         cluster.kill(other, _SPREAD_S)
         self._wait(_GIVE_WAY_S_MAX / (1 - DRIFT_MAX))
         writer = cluster.processes[other]
@@ -94,7 +94,7 @@ class Scenarios:
         value, leader = self._cache_everywhere(key), cluster.leader()
         if leader is None or len(cluster.processes) == 1:
             return
-        how = self._draw.choice(list(_FAILOVER_S_MAX))
+        how = self._rng.choice(list(_FAILOVER_S_MAX))
         self._world.trace_event(f"the last failover: {how} {leader.node_id}")
         if how == "pause":
             leader.life.pause(_FOREVER_S)
@@ -114,7 +114,7 @@ class Scenarios:
         for process in self._cluster.processes.values():
             process.node.caches.set_ttls(round(ttl_s * 1000), 0)
         writer = self._any_process()
-        self._do(writer, partial(self._clients.write, writer, self._draw.choice(("put", "update_old")), [key]))
+        self._do(writer, partial(self._clients.write, writer, self._rng.choice(("put", "update_old")), [key]))
         self._wait(_SPREAD_S)
         value = self._clients.cached(writer, key)
         if not value:
@@ -144,7 +144,7 @@ class Scenarios:
         return task.result()
 
     def _any_process(self) -> CacheProcess:
-        return self._draw.choice(list(self._cluster.processes.values()))
+        return self._rng.choice(list(self._cluster.processes.values()))
 
     def _wait(self, seconds: float) -> None:
         self._world.run_until(self._world.now + seconds)

@@ -149,7 +149,7 @@ class StoredDatabase:
             if region.cluster.knobs.has_workers:
                 region.workers.begin()
         self._workloads.set_up()
-        owner = Workload(self._home.scene, 0.0)
+        owner = Workload(self._home.context, 0.0)
         self._workloads.complete({owner: self._make_table(owner)}, _SETUP_S_MAX, "create the cached table")
         routers = [router.process for router in self.cluster.routers.values() if router.process is not None]
         found = (table for router in routers if (table := router.core.copy.tables.find(REGION, TABLE)))
@@ -164,8 +164,8 @@ class StoredDatabase:
             "MultiRegionConsistency": "STRONG" if self._is_strong else "EVENTUAL",
             "ReplicaUpdates": [{"Create": {"RegionName": region.name}} for region in self._regions[1:]],
         }
-        await owner.insist("UpdateTable", request, lambda answer: answer.is_ok or answer.outcome is Outcome.ERROR)
-        await owner.insist("DescribeTable", {"TableName": TABLE}, _has_active_replicas)
+        await owner.send_until("UpdateTable", request, lambda answer: answer.is_ok or answer.outcome is Outcome.ERROR)
+        await owner.send_until("DescribeTable", {"TableName": TABLE}, _has_active_replicas)
 
     def start_process(self, node_id: str) -> Host:
         self._processes += 1
@@ -202,15 +202,15 @@ class StoredDatabase:
         for region in self._regions:
             region.faults.finish(self._world)
         self._world.run_until(self._world.now + _RECOVERY_S)
-        self._workloads.finish(self._home.unrest_of_routers)
+        self._workloads.finish(self._home.pending_router_work)
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Check the cluster and its other tables at the end of the run. Raises Violation."""
         for region in self._regions:
             region.workers.dismiss()
-        self._workloads.wait_until_no(self.cluster.unrest)
+        self._workloads.wait_until_no(self.cluster.pending_work)
         self.cluster.check_for_plaintext(self.cluster.machines)
-        self._workloads.judge()
+        self._workloads.check()
 
     def add_to(self, report: Report) -> None:
         for region in self._regions:

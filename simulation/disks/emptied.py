@@ -14,11 +14,11 @@ from simulation.cluster import Cluster
 from simulation.process import Machine
 
 
-def empty_founders(cluster: Cluster, draw: random.Random, seconds: float) -> None:
+def empty_founders(cluster: Cluster, rng: random.Random, seconds: float) -> None:
     """Do nothing unless all nodes know the first directories of the two."""
     machines = cluster.machines
     founders = [machines[node_id] for node_id in cluster.knobs.nodes if node_id in machines]
-    victims = draw.sample(founders, min(2, len(founders)))
+    victims = rng.sample(founders, min(2, len(founders)))
     names = {victim.node_id for victim in victims}
     if not all(names <= stored_directories(machine.store.crash()).keys() for machine in machines.values()):
         return
@@ -32,5 +32,5 @@ def empty_founders(cluster: Cluster, draw: random.Random, seconds: float) -> Non
         )
         stand_in.address, stand_in.founders, stand_in.founding = victim.address, victim.founders, victim.founding
         victim.stand_in = stand_in
-        cluster.world.at(draw.uniform(0.0, 0.1), stand_in.start)
+        cluster.world.at(rng.uniform(0.0, 0.1), stand_in.start)
         cluster.world.at(seconds, victim.restore_directory)

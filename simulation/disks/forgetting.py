@@ -24,17 +24,17 @@ class ForgetfulDisks:
     def __init__(self, cluster: Cluster, randomness: random.Random) -> None:
         self._cluster = cluster
         self._world = cluster.world
-        self._draw = randomness
+        self._rng = randomness
         # No disk forgets what happened before the faults began, such as the founding of the cluster.
         self.earliest_s = 0.0
 
     def strike(self, first: Machine) -> None:
         """Cut the power of `first`, and perhaps of one or all other machines."""
-        draw, machines = self._draw, list(self._cluster.machines.values())
+        rng, machines = self._rng, list(self._cluster.machines.values())
         others = [machine for machine in machines if machine is not first]
-        victims = [first, *draw.sample(others, draw.choice((0, 1, len(others), len(others))))]
-        lost = self._draw_lost() if len(victims) > 1 and draw.random() < _LOST_DISK_PROBABILITY else None
-        for forgotten_s in _FORGOTTEN_S[draw.randrange(3) :]:
+        victims = [first, *rng.sample(others, rng.choice((0, 1, len(others), len(others))))]
+        lost = self._draw_lost() if len(victims) > 1 and rng.random() < _LOST_DISK_PROBABILITY else None
+        for forgotten_s in _FORGOTTEN_S[rng.randrange(3) :]:
             moments = {victim: self._draw_moment(forgotten_s) for victim in victims if victim is not lost}
             stores = {victim: victim.cut_store(moment) for victim, moment in moments.items()}
             if lost is not None:
@@ -46,7 +46,7 @@ class ForgetfulDisks:
             for victim, store in stores.items():
                 what = f"forgets the time since {moments[victim]:.6f}" if victim in moments else "loses its disk"
                 self._world.trace_event(f"{victim.node_id} {what}")
-                victim.continue_with(store, draw.uniform(*_RESTART_S), is_replaced=victim is lost)
+                victim.continue_with(store, rng.uniform(*_RESTART_S), is_replaced=victim is lost)
             return
 
     def _draw_lost(self) -> Machine:
@@ -57,10 +57,10 @@ class ForgetfulDisks:
         }
         later = {voter for voter, group_id in voters if voter not in cluster.placement.get(group_id, (voter,))}
         machines = list(cluster.machines.values())
-        return self._draw.choices(machines, [1 + 5 * (machine.node_id in later) for machine in machines])[0]
+        return self._rng.choices(machines, [1 + 5 * (machine.node_id in later) for machine in machines])[0]
 
     def _draw_moment(self, forgotten_s: float) -> float:
-        seconds = self._draw.choice((0.0, 1.0, 1.0)) * self._draw.uniform(0.0, forgotten_s) * self._cluster.knobs.pace
+        seconds = self._rng.choice((0.0, 1.0, 1.0)) * self._rng.uniform(0.0, forgotten_s) * self._cluster.knobs.pace
         return max(self.earliest_s, self._world.now - seconds)
 
     def _loses_nothing(self, stores: dict[Machine, SimulatedStore]) -> bool:

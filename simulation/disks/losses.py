@@ -17,8 +17,8 @@ from topology.placement.moves import is_assigned_to
 from topology.placement.nodes import held_by
 
 # How often, and how many times at most, somebody looks whether an isolated leader has a successor.
-_LOOK_S = 0.02
-_LOOKS_MAX = 60
+_POLL_S = 0.02
+_POLLS_MAX = 60
 _SUCCESSOR_CUT_S = (0.5, 3.0)
 _RESTART_S = (0.005, 0.05)
 
@@ -50,14 +50,14 @@ class LostDisks:
 
     def lose(self, machine: Machine) -> None:
         """Take a machine's disk, unless another one is not whole."""
-        if self._are_whole:
+        if self._may_lose_disk:
             machine.lose_disk()
 
     def lose_machine(self, machine: Machine) -> None:
         """Switch a machine off for good, if its zone has another one. If losses may overlap, a disk often follows."""
         zone = [one for one in self._machines.values() if one.az == machine.az]
         # A cluster that loses a second machine at once takes that for an outage, and replaces neither.
-        if len(zone) > 1 and len(self._machines) == len(machine.founders) and self._are_whole:
+        if len(zone) > 1 and len(self._machines) == len(machine.founders) and self._may_lose_disk:
             machine.retire()
             if self._may_lose and self._randomness.random() < 0.8:
                 # In another zone, or no group has both. Less often its only machine, which stops every such group.
@@ -66,7 +66,7 @@ class LostDisks:
                 self._randomness.choices(others, [zones.count(one.az) for one in others])[0].lose_disk()
 
     @property
-    def _are_whole(self) -> bool:
+    def _may_lose_disk(self) -> bool:
         return not self._is_stopped and (self._may_lose or self.can_survive_loss())
 
     def can_survive_loss(self) -> bool:
@@ -76,7 +76,7 @@ class LostDisks:
             return False
         if self._nodes_change and not all(self._sees_full_groups(one) for one in machines):
             return False
-        return not any(self._misses_something(one) for one in machines)
+        return not any(self._needs_rebuild(one) for one in machines)
 
     def _sees_full_groups(self, machine: Machine) -> bool:
         """Whether a machine runs, and knows of no group with a voter that is missing, gone or about to be dropped."""
@@ -91,13 +91,13 @@ class LostDisks:
             for membership in group.journal.memberships_since(group.commit_index)
         )
 
-    def _misses_something(self, machine: Machine) -> bool:
+    def _needs_rebuild(self, machine: Machine) -> bool:
         """Whether a group counts on what this machine has lost. A group that is not here, and that nobody believes to
         be here, may keep its mark for ever."""
         marked = machine.rebuilding
-        return bool(marked) and any(group_id in self._believed(machine.node_id) for group_id in marked)
+        return bool(marked) and any(group_id in self._groups_expecting(machine.node_id) for group_id in marked)
 
-    def _believed(self, node_id: str) -> set[int]:
+    def _groups_expecting(self, node_id: str) -> set[int]:
         """Groups in which somebody takes a node for a member, or may, being down."""
         groups: set[int] = set()
         for machine in self._machines.values():
@@ -123,7 +123,7 @@ class LostDisks:
                 for other in self._machines:
                     if other != machine.node_id:
                         self._cut(machine.node_id, other)
-                self._await_successor(machine, group_id, term, _LOOKS_MAX)
+                self._await_successor(machine, group_id, term, _POLLS_MAX)
                 return
 
     def _cut(self, one: str, other: str) -> None:
@@ -131,23 +131,23 @@ class LostDisks:
         self._network.cut(one, other, seconds)
         self._network.cut(other, one, seconds)
 
-    def _await_successor(self, deposed: Machine, group_id: int, term: int, looks_left: int) -> None:
+    def _await_successor(self, deposed: Machine, group_id: int, term: int, polls_left: int) -> None:
         if self._is_stopped:
             return
         for machine in self._machines.values():
             led_term = _led_term(machine, group_id)
             if led_term is not None and machine is not deposed:
                 if led_term > term:
-                    self._forget(group_id, deposed, machine)
+                    self._wipe_voter(group_id, deposed, machine)
                 return
-        if looks_left:
-            self._world.at(_LOOK_S * self._pace, lambda: self._await_successor(deposed, group_id, term, looks_left - 1))
+        if polls_left:
+            self._world.at(_POLL_S * self._pace, lambda: self._await_successor(deposed, group_id, term, polls_left - 1))
 
-    def _forget(self, group_id: int, deposed: Machine, successor: Machine) -> None:
+    def _wipe_voter(self, group_id: int, deposed: Machine, successor: Machine) -> None:
         processes = [machine.process for machine in self._machines.values() if machine.process is not None]
         holders = [process.machine for process in processes if group_id in process.host.replicas]
         voter = next((machine for machine in holders if machine not in (deposed, successor)), None)
-        if voter is None or not self._are_whole:
+        if voter is None or not self._may_lose_disk:
             return
         self._cut(successor.node_id, voter.node_id)
         self._cut(successor.node_id, deposed.node_id)

@@ -70,8 +70,8 @@ def may_stop(disks: Disks, group_id: int) -> bool:
     membership = known if known.index > newest.last_index else newest.membership
     # The group waits if only a node that it has left remembers the most recent entries.
     best = [node_id for node_id, log in logs.items() if log.ends_with(newest.last_index, newest.last_term)]
-    has_majority = [disks[one].condition(group_id) for one in membership.voters if one in disks]
-    is_outdone = (
-        set(best).isdisjoint(membership.voters) and has_majority.count(LogCondition.INTACT) < membership.majority
+    conditions = [disks[one].condition(group_id) for one in membership.voters if one in disks]
+    is_newest_on_non_voter = (
+        set(best).isdisjoint(membership.voters) and conditions.count(LogCondition.INTACT) < membership.majority
     )
-    return is_outdone or not can_recover(disks, group_id, membership)
+    return is_newest_on_non_voter or not can_recover(disks, group_id, membership)

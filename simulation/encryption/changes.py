@@ -29,11 +29,11 @@ from wire import data_pb2, services
 
 # Times of a cluster of pace 1, in seconds.
 _PAUSE_S = (0.2, 2.0)
-_LOOK_S = 0.2
+_POLL_S = 0.2
 _FINISH_BOUND_S = 60.0
 # For leases and for waits that are equally long at any pace.
 _TIMERS_S = 90.0
-_PATIENCE_S = 40.0
+_REQUEST_TIMEOUT_S = 40.0
 _MANAGED_KEY = {"Enabled": True, "SSEType": "KMS"}
 _REFUSALS = ("ResourceInUse", "ResourceNotFound", "LimitExceeded", "ValidationException")
 
@@ -44,7 +44,7 @@ class KeyChanges:
         self.key_changes = self.rotations = 0
         self._cluster = cluster
         self._knobs = cluster.knobs
-        self._draw = cluster.world.random_stream("encryption")
+        self._rng = cluster.world.random_stream("encryption")
         self._task: asyncio.Task[None] | None = None
         self._is_stopped = False
         self._waiting_for = "a response"
@@ -71,29 +71,29 @@ class KeyChanges:
 
     async def _run(self) -> None:
         if self._knobs.encryption in (Encryption.ALL_LATER, Encryption.KEY_LATER):
-            await asyncio.sleep(self._draw.uniform(0.0, self._knobs.faults_end_s / 2))
+            await asyncio.sleep(self._rng.uniform(0.0, self._knobs.faults_end_s / 2))
             self._cluster.world.trace_event("encryption is switched on")
             if self._knobs.encryption is Encryption.ALL_LATER:
                 await self._restart_routers_encrypting_all()
         while not self._is_stopped:
             await self._encrypt_existing_tables()
-            await asyncio.sleep(self._draw.uniform(*_PAUSE_S) * self._knobs.pace)
-            if self._draw.random() < 0.3:
+            await asyncio.sleep(self._rng.uniform(*_PAUSE_S) * self._knobs.pace)
+            if self._rng.random() < 0.3:
                 self._cluster.world.trace_event("the root key is rotated")
                 self.rotations += bool(await self._call(lambda cluster: rotate_root_key(cluster, {"Generate": True})))
             elif tables := self._tables():
-                await self._change_key(self._draw.choice(tables))
-        while obstacle := self._obstacle():
-            self._waiting_for = obstacle
+                await self._change_key(self._rng.choice(tables))
+        while reason := self._pending_work():
+            self._waiting_for = reason
             await self._encrypt_existing_tables()
             await self._remove_lost_nodes()
-            await asyncio.sleep(_LOOK_S * self._knobs.pace)
+            await asyncio.sleep(_POLL_S * self._knobs.pace)
 
     def _tables(self) -> list[pb.Table]:
         catalog = self._cluster.newest_catalog() or pb.Catalog()
         return [table for table in catalog.tables if table.region != SYSTEM_REGION and table.state == pb.TABLE_ACTIVE]
 
-    def _obstacle(self) -> str:
+    def _pending_work(self) -> str:
         if (catalog := self._cluster.newest_catalog()) is None:
             return "there is no catalog"
         for table in catalog.tables:
@@ -110,7 +110,7 @@ class KeyChanges:
         for router in self._cluster.routers.values():
             router.settings = router.settings.model_copy(update={"security": SecuritySettings(encryption="all")})
             router.crash()
-            await asyncio.sleep(self._draw.uniform(*_PAUSE_S))
+            await asyncio.sleep(self._rng.uniform(*_PAUSE_S))
 
     async def _encrypt_existing_tables(self) -> None:
         if self._knobs.encryption in (Encryption.KEY, Encryption.KEY_LATER):
@@ -125,14 +125,14 @@ class KeyChanges:
         for node in (self._cluster.newest_catalog() or pb.Catalog()).nodes:
             if node.lost and node.id not in machines and node.state != pb.NODE_LEAVING:
                 request = pb.ChangeNode(node_id=node.id, change=pb.REMOVE_NODE)
-                asked = self._draw.choice(list(machines))
-                await self._operator.call(asked, services.ADMIN_SET_NODE, request, data_pb2.NodeReply)
+                contacted = self._rng.choice(list(machines))
+                await self._operator.call(contacted, services.ADMIN_SET_NODE, request, data_pb2.NodeReply)
 
     async def _change_key(self, table: pb.Table) -> None:
         """To a new customer managed key, to the AWS managed key, or to the AWS owned key."""
-        specification = self._draw.choice((_MANAGED_KEY, {"Enabled": False}))
+        specification = self._rng.choice((_MANAGED_KEY, {"Enabled": False}))
         # With a customer managed key, the user who adds replicas would have to name a key for each one.
-        if self._draw.random() < 0.5 and not self._knobs.regions.own:
+        if self._rng.random() < 0.5 and not self._knobs.regions.own:
             created = await self._call(lambda cluster: create_key(cluster, table.region, {}))
             if not created:
                 return
@@ -141,14 +141,14 @@ class KeyChanges:
 
     async def _update(self, table: pb.Table, specification: dict[str, Any]) -> None:
         request = {"TableName": table.name, "SSESpecification": specification}
-        answer = await self._cluster.clients.ask(self._draw.choice(ROUTERS), "UpdateTable", request, _PATIENCE_S)
+        answer = await self._cluster.clients.ask(self._rng.choice(ROUTERS), "UpdateTable", request, _REQUEST_TIMEOUT_S)
         if answer.outcome is Outcome.ERROR and not answer.code.startswith(_REFUSALS):
             raise self._cluster.world.violation(f"UpdateTable {request} failed with {answer.code}")
         self.key_changes += answer.is_ok
 
     async def _call(self, handler: Callable[[RouterCluster], Awaitable[Json]]) -> Json:
         """Run a handler of the KMS or the admin port on a router. Returns its response, or nothing if it failed."""
-        if (router := self._cluster.routers[self._draw.choice(ROUTERS)].process) is None:
+        if (router := self._cluster.routers[self._rng.choice(ROUTERS)].process) is None:
             return {}
 
         async def handle() -> Json:
@@ -157,6 +157,6 @@ class KeyChanges:
             return {}
 
         with suppress(TimeoutError, ProcessDied):
-            async with asyncio.timeout(_PATIENCE_S):
+            async with asyncio.timeout(_REQUEST_TIMEOUT_S):
                 return await run_on(router.loop, handle())
         return {}

@@ -76,7 +76,7 @@ class PlaintextChecks:
         # The number of writes and stored rows that had to be encrypted.
         self.checked = 0
 
-    def learn(self, catalog: pb.Catalog) -> bool:
+    def update_catalog(self, catalog: pb.Catalog) -> bool:
         """Take note of a committed catalog. Returns whether a table has just become ENCRYPTED."""
         if catalog.version <= self._version:
             return False

@@ -23,6 +23,6 @@ class Ledger(Backups):
 
     async def items_of(self, table: str) -> list[Json]:
         """All items of a restored table, which is smaller than one page."""
-        page = (await self.insist("Scan", {"TableName": table, "ConsistentRead": True}, lambda one: one.is_ok)).body
+        page = (await self.send_until("Scan", {"TableName": table, "ConsistentRead": True}, lambda one: one.is_ok)).body
         assert "LastEvaluatedKey" not in page
         return list(page["Items"])

@@ -46,7 +46,7 @@ HOME, REPLICA = "us-east-1", "us-west-1"
 FAULTS_S = 35.0
 # For each phase without faults: elections, leases that run out, restores and copies, one after the other.
 BOUND_S = 200.0
-_LOOK_S = 0.5
+_POLL_S = 0.5
 # The mean pause of a feature's client, and the mean time between two faults of workers at pace 1.
 _STEP_PAUSE_S = 0.5
 _WORKER_FAULT_INTERVAL_S = 2.5
@@ -56,18 +56,18 @@ _CLOCK_ERROR_S = 2.1
 _Result = TypeVar("_Result")
 
 
-def draw_region(draw: random.Random, name: str) -> Knobs:
+def draw_region(rng: random.Random, name: str) -> Knobs:
     """The knobs of HOME or REPLICA."""
-    drawn = with_backups(draw_knobs(draw, may_be_dense=False), draw)
+    drawn = with_backups(draw_knobs(rng, may_be_dense=False), rng)
     drawn = replace(
         drawn,
-        fault_interval_s=draw.choice((3.0, 8.0)),
+        fault_interval_s=rng.choice((3.0, 8.0)),
         faults_end_s=FAULTS_S,
-        partitions=draw.choice((2, 3) if name == HOME else (1, 2)),
-        request_rate=draw.choice((1.0, 2.0)),
+        partitions=rng.choice((2, 3) if name == HOME else (1, 2)),
+        request_rate=rng.choice((1.0, 2.0)),
         padding_bytes=min(drawn.padding_bytes, 50),
-        index_limits=IndexLimits(step_items_max=draw.choice((5, 200))),
-        object_bytes=draw.choice((0, 2000)),
+        index_limits=IndexLimits(step_items_max=rng.choice((5, 200))),
+        object_bytes=rng.choice((0, 2000)),
         regions=RegionSettings(
             own=name,
             others=other_regions(name, (HOME, REPLICA)),
@@ -75,7 +75,7 @@ def draw_region(draw: random.Random, name: str) -> Knobs:
             horizon_interval_ms=4000,
         ),
     )
-    return with_expiry(drawn, draw)
+    return with_expiry(drawn, rng)
 
 
 class EverythingRun:
@@ -83,25 +83,25 @@ class EverythingRun:
 
     def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, trace)
-        self._draw = draw = world.random_stream("everything")
-        self.regions = {name: Region(world, draw_region(draw, name), 0, splits) for name in (HOME, REPLICA)}
+        self._rng = rng = world.random_stream("everything")
+        self.regions = {name: Region(world, draw_region(rng, name), 0, splits) for name in (HOME, REPLICA)}
         self.home = home = self.regions[HOME]
         # Constants of modules (simulation.limited) cannot differ between regions.
         self.knobs = home.cluster.knobs
-        self.function = RecordingFunction(home.scene)
+        self.function = RecordingFunction(home.context)
         kinds = {**possible_job_kinds(self.knobs, has_backups=True), MAPPING: Kind(self.function.run_job)}
         home.workers = Workers(home.cluster, interval_s=_WORKER_FAULT_INTERVAL_S, jobs=kinds)
-        self.links = Links(world, self.regions, draw.choice((0.005, 0.04, 0.1)))
-        self.ledger = Ledger(home.scene, WORKERS / self.knobs.request_rate)
+        self.links = Links(world, self.regions, rng.choice((0.005, 0.04, 0.1)))
+        self.ledger = Ledger(home.context, WORKERS / self.knobs.request_rate)
         self.writers = [Writers(one, number, is_strong=False) for number, one in enumerate(self.regions.values())]
-        asks = {writers.region.name: partial(self._ask, writers) for writers in self.writers}
-        self.table = shared_table(home.scene, TABLE, asks, self.function)
+        senders = {writers.region.name: partial(self._send, writers) for writers in self.writers}
+        self.table = shared_table(home.context, TABLE, senders, self.function)
         self.features = AllFeatures(self.table)
         self._findings: list[FeatureFinding] = []
 
-    async def _ask(self, workload: Workload, action: str, request: Json) -> Reply:
-        asking = workload.ask(self._draw.randrange(len(ROUTERS)), action, request)
-        return reply_of(await run_on(workload.clients.loop, asking))
+    async def _send(self, workload: Workload, action: str, request: Json) -> Reply:
+        sending = workload.ask(self._rng.randrange(len(ROUTERS)), action, request)
+        return reply_of(await run_on(workload.clients.loop, sending))
 
     def execute(self) -> None:
         """Run to the end. Raises Violation."""
@@ -115,12 +115,12 @@ class EverythingRun:
         self._wait_until_no(self.differences)
         for region in self.regions.values():
             region.workers.dismiss()
-        self.world.run_until(self.world.now + _LOOK_S)
-        self._wait_until_no(lambda: (region.cluster.unrest() for region in self.regions.values()))
+        self.world.run_until(self.world.now + _POLL_S)
+        self._wait_until_no(lambda: (region.cluster.pending_work() for region in self.regions.values()))
         for region in self.regions.values():
             region.cluster.check_for_plaintext(region.cluster.machines)
-        self.ledger.judge()
-        self._judge_conflicts()
+        self.ledger.check()
+        self._check_conflicts()
 
     async def _set_up(self) -> None:
         await self.ledger.setup()
@@ -130,7 +130,7 @@ class EverythingRun:
                 0, "UpdateTable", described | {"ReplicaUpdates": [{"Create": {"RegionName": REPLICA}}]}
             )
             await self.ledger.pause()
-        await replica.insist("DescribeTable", described, is_active)
+        await replica.send_until("DescribeTable", described, is_active)
         await self.features.enable()
         self.ledger.note_table()
 
@@ -140,7 +140,7 @@ class EverythingRun:
             workload.clients.begin(workload.start)
         clients = [self._start(self._repeat(step)) for step in self.features.steps()]
         end_s = world.now + FAULTS_S
-        self.links.break_until(end_s)
+        self.links.inject_faults_until(end_s)
         for region in self.regions.values():
             region.faults.begin()
         world.run_until(end_s)
@@ -151,20 +151,20 @@ class EverythingRun:
             workload.stop()
         for region in self.regions.values():
             region.faults.finish(world)
-        self._wait_until_no(lambda: (f"{one.name} waits for responses" for one in workloads if one.waiting))
+        self._wait_until_no(lambda: (f"{one.name} waits for responses" for one in workloads if one.busy_workers))
         for client in clients:
             self._result_of("finish their requests", client)
 
     async def _repeat(self, step: Step) -> None:
         while self.ledger.is_working:
             await step()
-            await asyncio.sleep(self._draw.expovariate(1 / _STEP_PAUSE_S))
+            await asyncio.sleep(self._rng.expovariate(1 / _STEP_PAUSE_S))
 
     async def _read_results(self) -> None:
         await self.ledger.finish()
         for name, moment_ms in self.ledger.restored.items():
             self.table.restored.append(Restored(moment_ms, await self.ledger.items_of(name)))
-        keys = [self.ledger.place_of(account)["Key"] for account in ACCOUNTS]
+        keys = [self.ledger.table_and_key(account)["Key"] for account in ACCOUNTS]
         keys += [key_item(call.key) for call in self.writers[0].calls]
         self.table.transaction_keys.update(map(item_text, keys))
 
@@ -184,7 +184,7 @@ class EverythingRun:
             raise self.world.violation(f"clients cannot {what}: {error}") from error
 
     def _wait_until_no(self, problems: Callable[[], Iterable[str]]) -> None:
-        self.world.wait_until_no(lambda: next(filter(None, problems()), ""), BOUND_S, _LOOK_S)
+        self.world.wait_until_no(lambda: next(filter(None, problems()), ""), BOUND_S, _POLL_S)
 
     # ------------------------------------------------------------------ checks
     def check_features(self) -> None:
@@ -199,7 +199,7 @@ class EverythingRun:
         for key, _ in sorted(here.items() ^ there.items()):
             yield f"{name_of(key)} is {here.get(key)!r} in {HOME}, and {there.get(key)!r} in {REPLICA}"
 
-    def _judge_conflicts(self) -> None:
+    def _check_conflicts(self) -> None:
         """The last writer wins, for the items that both regions write."""
         calls = {one.name: one.calls + one.eventual for one in self.writers}
         keys = {call.key for own in calls.values() for call in own}

@@ -26,16 +26,16 @@ def progress_bound_s(knobs: Knobs) -> float:
     return DRAIN_S + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + elections_s
 
 
-def choose_outcasts(cluster: Cluster, draw: random.Random) -> list[Machine] | None:
+def choose_faulty_minority(cluster: Cluster, rng: random.Random) -> list[Machine] | None:
     """The machines of one zone, one machine or none, which no group needs. None if a group has no intact majority."""
     machines = list(cluster.machines.values())
     disks = {machine.node_id: DiskContents(machine, machine.store.crash()) for machine in machines}
     zones = list(dict.fromkeys(machine.az for machine in machines))
-    by_zone = [[machine for machine in machines if machine.az == az] for az in draw.sample(zones, len(zones))]
-    for outcasts in (*by_zone, *([machine] for machine in draw.sample(machines, len(machines))), []):
-        healed = disks.keys() - {machine.node_id for machine in outcasts}
+    by_zone = [[machine for machine in machines if machine.az == az] for az in rng.sample(zones, len(zones))]
+    for minority in (*by_zone, *([machine] for machine in rng.sample(machines, len(machines))), []):
+        healed = disks.keys() - {machine.node_id for machine in minority}
         if all(_has_majority(disks, healed, group_id, voters) for group_id, voters in _voters(cluster, disks)):
-            return outcasts
+            return minority
     return None
 
 
@@ -55,7 +55,7 @@ def _has_majority(disks: Disks, healed: set[str], group_id: int, voters: tuple[s
     return 2 * len(intact) > len(voters)
 
 
-def cast_out(cluster: Cluster, machine: Machine, draw: random.Random) -> None:
+def keep_faulty(cluster: Cluster, machine: Machine, rng: random.Random) -> None:
     """Give a machine a fault that lasts until everything is healed."""
     process = machine.process
     if process is None:
@@ -67,6 +67,6 @@ def cast_out(cluster: Cluster, machine: Machine, draw: random.Random) -> None:
     else:
         for peer in (one for one in cluster.machines if one != machine.node_id):
             outgoing, incoming = (machine.node_id, peer), (peer, machine.node_id)
-            for pair in draw.choice(((outgoing,), (incoming,), (outgoing, incoming), ())):
+            for pair in rng.choice(((outgoing,), (incoming,), (outgoing, incoming), ())):
                 cluster.world.trace_event(f"link {pair[0]}>{pair[1]} stays cut")
                 cluster.network.cut(*pair, math.inf)

@@ -27,7 +27,7 @@ from services.jobs.worker import FAILURE_PAUSE_S
 from services.triggers.lineage import ENDED
 from simulation.knobs import Knobs
 from simulation.liveness.stalls import Sample
-from simulation.liveness.view import View
+from simulation.liveness.view import ClusterSnapshot
 from simulation.network import HELLO_TIMEOUT_S, NOTICED_LATE_S
 from topology.base import job_kinds as kinds
 from topology.catalog.global_tables import REPLICATION
@@ -47,7 +47,7 @@ _TIMED = (kinds.SCHEDULE, kinds.UPKEEP, kinds.KEY_CHECKS, kinds.KMS_DELETION)
 
 
 # ------------------------------------------------------------------ replicas
-def _copy(view: View, group_id: int) -> Hashable:
+def _copy_progress(view: ClusterSnapshot, group_id: int) -> Hashable:
     """How far the members of a group have been changed and brought up to date."""
     if group_id not in view.leaders:
         return None
@@ -56,54 +56,56 @@ def _copy(view: View, group_id: int) -> Hashable:
     return group.membership.index, tuple(group.snapshot_progress().items()), behind
 
 
-def _snapshot(view: View, group_id: int, nodes: tuple[str, ...]) -> Hashable:
+def _snapshot(view: ClusterSnapshot, group_id: int, nodes: tuple[str, ...]) -> Hashable:
     """Identifies the snapshot that is being sent to one of these nodes."""
     leader = view.group(group_id).leader
     senders = {} if leader is None else leader.replicator.snapshots._senders
     return next(((node_id, senders[node_id].index) for node_id in nodes if node_id in senders), None)
 
 
-def _can_move(view: View, group_id: int, target: tuple[str, ...]) -> bool:
+def _can_move(view: ClusterSnapshot, group_id: int, target: tuple[str, ...]) -> bool:
     """A replica that is being rebuilt needs a confirmation from every member."""
-    members = view.group(group_id).membership.members if any(view.marked(group_id)) else ()
+    members = view.group(group_id).membership.members if any(view.rebuilding(group_id)) else ()
     return view.is_healthy(view.relatives(group_id), (*target, *members)) and view.have_space(target)
 
 
-def _moves(view: View) -> Samples:
+def _moves(view: ClusterSnapshot) -> Samples:
     for one in (one for one in view.partitions if one.target_replicas):
         target = tuple(one.target_replicas)
         snapshot = _snapshot(view, one.id, view.group(one.id).membership.learners)
-        yield Sample(f"partition {one.id} to {target}", _copy(view, one.id), _can_move(view, one.id, target), snapshot)
+        yield Sample(
+            f"partition {one.id} to {target}", _copy_progress(view, one.id), _can_move(view, one.id, target), snapshot
+        )
 
 
-def _splits(view: View) -> Samples:
+def _splits(view: ClusterSnapshot) -> Samples:
     for one in (one for one in view.partitions if one.split.child):
         membership, state = view.group(one.id).membership, view.states[one.id]
         is_settled = not one.target_replicas and set(membership.voters) == set(membership.members) == set(one.replicas)
         is_healthy = _can_move(view, one.id, () if is_settled else wanted_replicas(one))
         is_healthy = is_healthy and (not state.transactions.unfinished or view.can_serve)
-        measure = len(state.lineage.record.children), None if is_settled else _copy(view, one.id)
+        measure = len(state.lineage.record.children), None if is_settled else _copy_progress(view, one.id)
         yield Sample(f"partition {one.id} into {one.split.child}", measure, is_healthy)
 
 
-def _rebuilds(view: View) -> Samples:
+def _rebuilds(view: ClusterSnapshot) -> Samples:
     for group_id in view.leaders:
-        for node_id in (process.node_id for process in view.marked(group_id)):
+        for node_id in (process.node_id for process in view.rebuilding(group_id)):
             if node_id in (members := view.group(group_id).membership.members):
                 is_healthy = view.is_healthy(view.relatives(group_id), members) and view.have_space([node_id])
                 snapshot = _snapshot(view, group_id, (node_id,))
-                yield Sample(f"group {group_id} on {node_id}", _copy(view, group_id), is_healthy, snapshot)
+                yield Sample(f"group {group_id} on {node_id}", _copy_progress(view, group_id), is_healthy, snapshot)
 
 
-def _hand_overs(view: View) -> Samples:
+def _hand_overs(view: ClusterSnapshot) -> Samples:
     for one in view.partitions:
         preferred = preferred_leader(one, view.group(one.id).membership)
         if preferred not in ("", view.leaders[one.id].node_id):
             is_healthy = _can_move(view, one.id, (preferred,))
-            yield Sample(f"partition {one.id} to {preferred}", _copy(view, one.id), is_healthy)
+            yield Sample(f"partition {one.id} to {preferred}", _copy_progress(view, one.id), is_healthy)
 
 
-def _losses(view: View) -> Samples:
+def _losses(view: ClusterSnapshot) -> Samples:
     present = [node for node in view.catalog.nodes if not node.lost]
     gone = [node for node in present if any(node.id == one.node_id for one in view.cluster.retired)]
     for node in gone if not is_outage(gone, len(present)) else ():
@@ -112,7 +114,7 @@ def _losses(view: View) -> Samples:
         yield Sample(node.id, view.group(CATALOG_PARTITION).term if is_healthy else None, is_healthy)
 
 
-def _heals(view: View) -> Samples:
+def _heals(view: ClusterSnapshot) -> Samples:
     """A replica on a lost or draining node waits for a move, perhaps behind the moves of other partitions."""
     nodes = {node.id: node for node in view.catalog.nodes}
     for old in (node.id for node in nodes.values() if not is_serving(node)):
@@ -121,12 +123,14 @@ def _heals(view: View) -> Samples:
             successors = [node.id for node in nodes.values() if is_serving(node) and node.az not in zones]
             is_healthy = any(view.is_healthy([one.id], [new]) and view.have_space([new]) for new in successors)
             moving = [other for other in view.catalog.partitions if other.target_replicas]
-            measure = tuple((*other.target_replicas, other.is_move_stalled, _copy(view, other.id)) for other in moving)
+            measure = tuple(
+                (*other.target_replicas, other.is_move_stalled, _copy_progress(view, other.id)) for other in moving
+            )
             yield Sample(f"partition {one.id} on {old}", measure, is_healthy)
 
 
 # ------------------------------------------------------------------ tables
-def _feeds(view: View) -> Samples:
+def _feeds(view: ClusterSnapshot) -> Samples:
     for group_id, state in view.states.items():
         # A new partition waits until its parent has delivered the older changes.
         first = view.states.get(state.lineage.parent, state) if state.lineage.waits_for_parent else None
@@ -136,7 +140,7 @@ def _feeds(view: View) -> Samples:
             yield Sample(f"partition {group_id} to {target}", measure, view.can_serve)
 
 
-def _backfills(view: View) -> Samples:
+def _backfills(view: ClusterSnapshot) -> Samples:
     for group_id, state in view.states.items():
         for index_id in state.unfinished_backfills:
             # It waits while the outbox is full, and while another index is being built.
@@ -145,7 +149,7 @@ def _backfills(view: View) -> Samples:
             yield Sample(f"index {index_id} in partition {group_id}", measure, is_healthy)
 
 
-def _rewrites(view: View) -> Samples:
+def _rewrites(view: ClusterSnapshot) -> Samples:
     for node_id, process in view.running.items():
         if process.store.to_rewrite or len(process.store.keys.keys) > 1:
             measure = tuple(pair for pair in process.store.to_rewrite.items() if pair[1])
@@ -154,18 +158,18 @@ def _rewrites(view: View) -> Samples:
             yield Sample(node_id, measure, is_healthy, frozen_steps=steps)
 
 
-def _table_work(view: View) -> Hashable:
+def _table_work(view: ClusterSnapshot) -> Hashable:
     work = tuple(one.measure for row in (_backfills, _feeds, _rewrites) for one in row(view))
     return tuple(table.revision for table in unsettled_tables(view.catalog)), work
 
 
-def _waits_for_learner(view: View, table: pb.Table) -> bool:
+def _waits_for_learner(view: ClusterSnapshot, table: pb.Table) -> bool:
     """A node confirms a purge only when its new replicas have their copies. The row for moves watches those."""
     learns = any(view.group(group_id).membership.learners for group_id in view.leaders)
     return learns and table.encryption == pb.ENCRYPTION_PURGING
 
 
-def _table_changes(view: View) -> Samples:
+def _table_changes(view: ClusterSnapshot) -> Samples:
     """Creating, deleting or encrypting a table or an index, unless that waits for a worker."""
     for table in unsettled_tables(view.catalog):
         if not (table.load_job_json or table.recordings or table.has_plaintext_archive or table.global_table.id):
@@ -176,12 +180,12 @@ def _table_changes(view: View) -> Samples:
             )
 
 
-def _transactions(view: View) -> Samples:
+def _transactions(view: ClusterSnapshot) -> Samples:
     for transaction_id, one in view.cluster.checks.transactions.open.items():
         yield Sample(transaction_id.hex(), (len(one.votes), len(one.ends)), view.is_healthy(one.partitions))
 
 
-def _expiries(view: View) -> Samples:
+def _expiries(view: ClusterSnapshot) -> Samples:
     for table in expiring_tables(view.catalog):
         for group_id, state in view.states.items():
             start, now_s = (
@@ -195,7 +199,7 @@ def _expiries(view: View) -> Samples:
 
 
 # ------------------------------------------------------------------ streams
-def _records(view: View, age_ms: float = -math.inf) -> Iterator[tuple[str, int, pb.Stream, StreamRecords]]:
+def _records(view: ClusterSnapshot, age_ms: float = -math.inf) -> Iterator[tuple[str, int, pb.Stream, StreamRecords]]:
     """Each stream in each partition in which it has records of at least this age."""
     for stream in view.catalog.streams:
         for group_id, state in view.states.items():
@@ -204,13 +208,13 @@ def _records(view: View, age_ms: float = -math.inf) -> Iterator[tuple[str, int, 
                 yield f"stream {stream.stream_id} in partition {group_id}", group_id, stream, records
 
 
-def _trims(view: View) -> Samples:
+def _trims(view: ClusterSnapshot) -> Samples:
     for subject, group_id, stream, records in _records(view, view.cluster.knobs.streams.retention_ms):
         if not stream.consumer:
             yield Sample(subject, records.oldest, view.has_steady_clocks and view.is_healthy([group_id]))
 
 
-def _shipments(view: View) -> Samples:
+def _shipments(view: ClusterSnapshot) -> Samples:
     for subject, _, stream, records in _records(view, view.cluster.knobs.archive.ship_interval_ms):
         if stream.job_json and stream.state == pb.STREAM_ENABLED:
             job = Job.from_catalog(stream.job_json)
@@ -218,7 +222,7 @@ def _shipments(view: View) -> Samples:
                 yield Sample(subject, records.oldest, view.has_steady_clocks and view.can_run_workers)
 
 
-def _region_outboxes(view: View) -> Samples:
+def _region_outboxes(view: ClusterSnapshot) -> Samples:
     for subject, _, stream, records in _records(view):
         if stream.view.member_id and not stream.view.is_strong:
             groups = [table.global_table for table in view.catalog.tables if table.table_id == stream.table_id]
@@ -227,7 +231,7 @@ def _region_outboxes(view: View) -> Samples:
                 yield Sample(subject, records.oldest, view.cluster.progress.are_regions_healthy())
 
 
-def _triggers(view: View) -> Samples:
+def _triggers(view: ClusterSnapshot) -> Samples:
     for job in (job for job in view.jobs if job.kind in _CONSUMERS):
         checkpoints = job.progress.get("checkpoints", {})
         reached = max((int(at) for at in checkpoints.values() if at != ENDED), default=0)
@@ -237,7 +241,7 @@ def _triggers(view: View) -> Samples:
 
 
 # ------------------------------------------------------------------ workers and routers
-def _one_off_jobs(view: View) -> Samples:
+def _one_off_jobs(view: ClusterSnapshot) -> Samples:
     """They wait for each other's turn, and for the indexes and the encryption of their tables."""
     if jobs := [job for job in view.jobs if job.kind in _ONE_OFF]:
         saved = tuple(orjson.dumps(job.progress | {"problem": ""}) for job in jobs), _table_work(view)
@@ -248,13 +252,13 @@ def _one_off_jobs(view: View) -> Samples:
             yield Sample(f"{job.kind} {job.id}", (saved, written), is_healthy, job.lease_counter)
 
 
-def _leases(view: View) -> Samples:
+def _leases(view: ClusterSnapshot) -> Samples:
     """A job without an end must be held by a worker, which saves its progress with every renewal."""
     for job in (job for job in view.jobs if job.kind in (*_ENDLESS, *_TIMED)):
         yield Sample(f"{job.kind} {job.id}/{job.revision}", job.renewals, view.can_run_workers, job.lease_counter)
 
 
-def _scalers(view: View) -> Samples:
+def _scalers(view: ClusterSnapshot) -> Samples:
     for router_id, router in view.cluster.routers.items():
         scaler = router.process.core.cluster.part(Scaler) if router.process is not None else None
         if scaler and any(used_ms > scaler._evaluated_until_ms for used_ms in scaler._last_used_ms.values()):
@@ -263,9 +267,9 @@ def _scalers(view: View) -> Samples:
                 yield Sample(router_id, scaler._evaluated_until_ms, view.has_steady_clocks and view.has_routers)
 
 
-class Row(NamedTuple):
+class WatchedJob(NamedTuple):
     job: str
-    due: Callable[[View], Samples]
+    due: Callable[[ClusterSnapshot], Samples]
     bound_s: float
     # The tasks and the kinds of job that do this work.
     done_by: tuple[str, ...]
@@ -273,7 +277,7 @@ class Row(NamedTuple):
     is_awaited: bool = True
 
 
-def rows(knobs: Knobs, settings: ClusterSettings) -> list[Row]:
+def rows(knobs: Knobs, settings: ClusterSettings) -> list[WatchedJob]:
     """The bounds follow from the timers of this cluster."""
     replication = knobs.replication
     # To notice and replace a broken stream, to find the catalog's leader, and for elections and transfers.
@@ -284,25 +288,25 @@ def rows(knobs: Knobs, settings: ClusterSettings) -> list[Row]:
     worker_s = step_s + LEASE_S + FAILURE_PAUSE_S + 2 * knobs.operation_ms / 1000
     capacity = settings.capacity
     return [
-        Row("move", _moves, copy_s, ("replicas",)),
-        Row("split", _splits, copy_s + knobs.split_report_delay_s, ("tables",)),
-        Row("rebuild", _rebuilds, copy_s, ()),
-        Row("hand-over", _hand_overs, copy_s + SETTLED_S + RETRY_S, ("leaders",), is_awaited=False),
-        Row("detection of the loss", _losses, step_s + knobs.membership.replace_after_ms / 1000, ("tables",)),
-        Row("heal", _heals, copy_s + SIZES_TIMEOUT_S + stall_timeout_s(replication), ("tables",)),
-        Row("index feed", _feeds, step_s, ()),
-        Row("backfill", _backfills, step_s, ()),
-        Row("rewrite", _rewrites, step_s, ("encryption",)),
-        Row("change", _table_changes, step_s + knobs.split_report_delay_s, ("tables",)),
-        Row("transaction recovery", _transactions, step_s, ()),
-        Row("expiry", _expiries, step_s + knobs.ttl_sweep_interval_ms / 1000, ("expiry",)),
-        Row("trim", _trims, step_s + knobs.streams.retention_ms / 1000, ("tables",)),
-        Row("shipping", _shipments, worker_s + knobs.archive.ship_interval_ms / 1000, (kinds.RECOVERY,)),
-        Row("region outbox", _region_outboxes, worker_s, (REPLICATION,)),
-        Row("trigger", _triggers, worker_s, _CONSUMERS),
-        Row("job", _one_off_jobs, worker_s, _ONE_OFF),
-        Row("lease", _leases, worker_s, ("job:{}", "worker", *_TIMED)),
-        Row(
+        WatchedJob("move", _moves, copy_s, ("replicas",)),
+        WatchedJob("split", _splits, copy_s + knobs.split_report_delay_s, ("tables",)),
+        WatchedJob("rebuild", _rebuilds, copy_s, ()),
+        WatchedJob("hand-over", _hand_overs, copy_s + SETTLED_S + RETRY_S, ("leaders",), is_awaited=False),
+        WatchedJob("detection of the loss", _losses, step_s + knobs.membership.replace_after_ms / 1000, ("tables",)),
+        WatchedJob("heal", _heals, copy_s + SIZES_TIMEOUT_S + stall_timeout_s(replication), ("tables",)),
+        WatchedJob("index feed", _feeds, step_s, ()),
+        WatchedJob("backfill", _backfills, step_s, ()),
+        WatchedJob("rewrite", _rewrites, step_s, ("encryption",)),
+        WatchedJob("change", _table_changes, step_s + knobs.split_report_delay_s, ("tables",)),
+        WatchedJob("transaction recovery", _transactions, step_s, ()),
+        WatchedJob("expiry", _expiries, step_s + knobs.ttl_sweep_interval_ms / 1000, ("expiry",)),
+        WatchedJob("trim", _trims, step_s + knobs.streams.retention_ms / 1000, ("tables",)),
+        WatchedJob("shipping", _shipments, worker_s + knobs.archive.ship_interval_ms / 1000, (kinds.RECOVERY,)),
+        WatchedJob("region outbox", _region_outboxes, worker_s, (REPLICATION,)),
+        WatchedJob("trigger", _triggers, worker_s, _CONSUMERS),
+        WatchedJob("job", _one_off_jobs, worker_s, _ONE_OFF),
+        WatchedJob("lease", _leases, worker_s, ("job:{}", "worker", *_TIMED)),
+        WatchedJob(
             "auto scaling",
             _scalers,
             worker_s + capacity.scaling_period_s + capacity.save_interval_ms / 1000,

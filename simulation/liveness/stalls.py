@@ -30,7 +30,7 @@ class Sample(NamedTuple):
 
 @dataclass(slots=True)
 class _Series:
-    moved_at: float
+    progressed_at: float
     measures: set[Hashable]
     attempts: set[Hashable] = field(default_factory=set)
 
@@ -43,11 +43,11 @@ class Stalls:
         self._healthy: dict[str, _Series] = {}
         self._without_space: dict[str, int] = {}
 
-    def have_moved(self, since_s: float) -> bool:
+    def have_progressed(self, since_s: float) -> bool:
         """Whether every job that has been due and healthy since then has made progress."""
-        return all(series.moved_at > since_s for series in self._healthy.values())
+        return all(series.progressed_at > since_s for series in self._healthy.values())
 
-    def take(self, samples: Iterable[Sample], now: float) -> str:
+    def check(self, samples: Iterable[Sample], now: float) -> str:
         """Take the samples of all jobs that are due. Returns what is wrong, or an empty string."""
         healthy, self._healthy = self._healthy, {}
         without_space, self._without_space = self._without_space, {}
@@ -66,11 +66,11 @@ class Stalls:
     def _extend(self, series: _Series, sample: Sample, now: float) -> str:
         if sample.measure not in series.measures:
             series.measures.add(sample.measure)
-            series.moved_at = now
+            series.progressed_at = now
         if sample.attempt is not None:
             series.attempts.add(sample.attempt)
         if len(series.attempts) - 1 > RESTARTS_MAX:
             return f"has restarted {len(series.attempts) - 1} times"
-        if now - series.moved_at > self._bound_s:
-            return f"has made no progress for {now - series.moved_at:.0f} s (at {str(sample.measure)[:300]})"
+        if now - series.progressed_at > self._bound_s:
+            return f"has made no progress for {now - series.progressed_at:.0f} s (at {str(sample.measure)[:300]})"
         return ""

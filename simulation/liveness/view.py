@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from simulation.cluster import Cluster
 
 
-class View:
-    def __init__(self, cluster: Cluster, previous: View | None) -> None:
+class ClusterSnapshot:
+    def __init__(self, cluster: Cluster, previous: ClusterSnapshot | None) -> None:
         self.cluster = cluster
         self.now = cluster.world.now
         self.catalog = cluster.newest_catalog() or pb.Catalog()
@@ -102,7 +102,7 @@ class View:
         are_running = all(one.process is not None and not one.process.is_paused for one in routers.values())
         return self.can_serve and are_running and not any(self.cluster.pipes.is_cut(*pair) for pair in pairs)
 
-    def marked(self, group_id: int) -> Iterator[Process]:
+    def rebuilding(self, group_id: int) -> Iterator[Process]:
         """The nodes whose replica is being rebuilt."""
         for process in self.running.values():
             if group_id in process.host.replicas and process.host.group(group_id).journal.is_rebuilding:
@@ -110,18 +110,18 @@ class View:
 
     def _has_majority(self, group_id: int) -> bool:
         leader, voters = self.leaders[group_id].node_id, self.group(group_id).membership.voters
-        intact = set(voters) - {process.node_id for process in self.marked(group_id)}
+        intact = set(voters) - {process.node_id for process in self.rebuilding(group_id)}
         return 2 * sum(self._can_cooperate({leader, voter}) for voter in intact) > len(voters)
 
     def _can_cooperate(self, nodes: set[str]) -> bool:
         is_disturbed = self.cluster.network.is_disturbed
-        return nodes <= self._sound and not any(is_disturbed(*pair) for pair in permutations(nodes, 2))
+        return nodes <= self._stable_nodes and not any(is_disturbed(*pair) for pair in permutations(nodes, 2))
 
     @cached_property
-    def _sound(self) -> set[str]:
+    def _stable_nodes(self) -> set[str]:
         """The nodes that have run without a pause since the previous sample, and whose disks work."""
         ran = {name: one for name, one in self.running.items() if self._ran.get(name) is one and not one.is_paused}
-        return {name for name, process in ran.items() if self._has_sound_disk(process.machine)}
+        return {name for name, process in ran.items() if self._has_working_disk(process.machine)}
 
-    def _has_sound_disk(self, machine: Machine) -> bool:
+    def _has_working_disk(self, machine: Machine) -> bool:
         return not machine.store.is_full and machine.slow_syncs_until < self._since_s

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from simulation.liveness.rows import rows
 from simulation.liveness.stalls import Stalls
-from simulation.liveness.view import View
+from simulation.liveness.view import ClusterSnapshot
 from simulation.situations import JOB_WAITS_FOR_SPACE
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ class ProgressWatcher:
         self.are_regions_healthy: Callable[[], bool] = lambda: False
         # As of the latest sample, for the other regions. A view is valid only at its own moment.
         self.can_run_workers = False
-        self._view: View | None = None
+        self._view: ClusterSnapshot | None = None
         self._cluster = cluster
         self._interval_s = _SAMPLE_S * cluster.knobs.pace
         self._rows = [(row, Stalls(row.job, row.bound_s)) for row in rows(cluster.knobs, cluster.settings)]
@@ -48,16 +48,16 @@ class ProgressWatcher:
         awaited = [stalls for row, stalls in self._rows if row.is_awaited and row.bound_s <= _AWAITED_BOUND_S_MAX]
         world.run_until(world.now + (2 if self._is_disturbed else 1) * self._interval_s)
         since_s = world.now
-        while not all(stalls.have_moved(since_s) for stalls in awaited):
+        while not all(stalls.have_progressed(since_s) for stalls in awaited):
             world.run_until(world.now + self._interval_s)
 
     def _sample(self) -> None:
         cluster = self._cluster
-        view = self._view = View(cluster, self._view)
+        view = self._view = ClusterSnapshot(cluster, self._view)
         self.can_run_workers = view.can_run_workers
         for row, stalls in self._rows:
             samples = (one._replace(is_healthy=False) if self._is_disturbed else one for one in row.due(view))
-            if problem := stalls.take(samples, view.now):
+            if problem := stalls.check(samples, view.now):
                 raise cluster.world.violation(problem)
         self._is_disturbed = False
         if any(process.host.space.waiting_jobs() for process in view.running.values()):

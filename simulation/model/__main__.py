@@ -28,8 +28,8 @@ def main(arguments: Sequence[str]) -> int:
         started = clock.monotonic()
         results = [search(bounds, Rules(), options.states_max) for bounds in PAIRS[pair]]
         failure = next((result.failure for result in results if result.failure), None)
-        states, verdict = sum(result.states for result in results), f"FAILED: {failure}" if failure else "ok"
-        sys.stdout.write(f"{pair:12} {states:8,} states {clock.monotonic() - started:5.1f} s  {verdict}\n")
+        states, summary = sum(result.states for result in results), f"FAILED: {failure}" if failure else "ok"
+        sys.stdout.write(f"{pair:12} {states:8,} states {clock.monotonic() - started:5.1f} s  {summary}\n")
         sys.stdout.flush()
         status |= failure is not None
     return status

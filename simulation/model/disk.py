@@ -16,7 +16,7 @@ from replication.raft.log_survey import LogCondition
 from replication.raft.replica import RaftReplica
 from runtime.clock import ManualClock
 from simulation.lone import SETTINGS, ListMachine
-from simulation.model.state import CUT, LOST, NODES, PARENT, WHOLE, Replica
+from simulation.model.state import DISK_LOST, INTACT, NODES, PARENT, TAIL_LOST, Replica
 
 GROUP_IDS = (1, 2)
 
@@ -33,8 +33,8 @@ class Disk:
         for group, replica in replicas:
             group_id = GROUP_IDS[group]
             put_hard_state(store, group_id, replica.term, None)
-            if replica.mark is not WHOLE:
-                mark_lost_tail(store, [group_id], [group_id] if replica.mark is CUT else [], nonce=1)
+            if replica.mark is not INTACT:
+                mark_lost_tail(store, [group_id], [group_id] if replica.mark is TAIL_LOST else [], nonce=1)
             if replica.former is not None:
                 retire(store, group_id, replica.former.position)
             if replica.log is not None:
@@ -46,8 +46,8 @@ class Disk:
 
     def condition(self, group_id: int) -> LogCondition:
         if read_mark(self.store, group_id) is None:
-            return WHOLE
-        return CUT if has_lost_tail_mark(self.store, group_id) else LOST
+            return INTACT
+        return TAIL_LOST if has_lost_tail_mark(self.store, group_id) else DISK_LOST
 
     def start(self, node: str, known: Membership) -> RaftReplica:
         """Start the disk's only replica, and let so much time pass that it is loyal to nobody and due to campaign."""

@@ -8,13 +8,13 @@ from functools import cache
 from simulation.model.rules import Rules, known_membership
 from simulation.model.state import (
     CHILD,
-    CUT,
+    DISK_LOST,
     FOUNDERS,
     FOUNDING,
-    LOST,
     MOVED,
     NODES,
     PARENT,
+    TAIL_LOST,
     Log,
     Replica,
     State,
@@ -32,7 +32,7 @@ def steps_from(state: State, rules: Rules) -> Iterator[Step]:
         GroupSteps(state, group, rules) for group in ((PARENT, CHILD) if state.catalog.child_replicas else (PARENT,))
     ]
     # This bound saves most of the states: after the last fault, followers catch up first and in a fixed order.
-    for group in () if state.left.losses or state.left.cuts or state.left.upsets else groups:
+    for group in () if state.left.losses or state.left.cuts or state.left.leader_changes else groups:
         if steps := group.catch_up():
             yield from steps
             return
@@ -48,7 +48,7 @@ def steps_from(state: State, rules: Rules) -> Iterator[Step]:
     if state.left.losses or state.left.cuts:
         used = tuple(node for node in NODES if node in FOUNDERS or state.replica(PARENT, node) != Replica())
         for node in used if state.left.losses else ():
-            yield Step(f"{node} loses its disk", _forgive(_lose_disk(state.spend("losses"), node)), True)
+            yield Step(f"{node} loses its disk", _excuse_lost_entries(_lose_disk(state.spend("losses"), node)), True)
         if state.left.cuts:
             yield Step("the power fails", state.spend("cuts")._replace(undecided=used), True)
 
@@ -60,46 +60,48 @@ def _with_disk(state: State, node: str, parent: Replica, child: Replica) -> Stat
 
 
 def _lose_disk(state: State, node: str) -> State:
-    return _with_disk(state, node, Replica(FOUNDING if node in FOUNDERS else None, mark=LOST), Replica(mark=LOST))
+    return _with_disk(
+        state, node, Replica(FOUNDING if node in FOUNDERS else None, mark=DISK_LOST), Replica(mark=DISK_LOST)
+    )
 
 
 def _power_returns(state: State) -> Iterator[Step]:
     """Decide the fate of one node. Deciding for all of them in one step would repeat the same work many times."""
     node, state = state.undecided[0], state._replace(undecided=state.undecided[1:])
-    fates = [(f"{node} is not affected", state)]
+    outcomes = [(f"{node} is not affected", state)]
     for text, parent, child in _earlier_disks(node, state.replica(PARENT, node), state.replica(CHILD, node)):
-        fates.append((f"{node}'s disk is cut: {text}", _with_disk(state, node, parent, child)))
-    if all(replica.mark is not LOST for replica in state.groups[PARENT].replicas):
-        fates.append((f"{node}'s disk is lost", _lose_disk(state, node)))
-    for text, after in fates:
-        yield Step(text, after if after.undecided else _forgive(after), True)
+        outcomes.append((f"{node}'s disk is cut: {text}", _with_disk(state, node, parent, child)))
+    if all(replica.mark is not DISK_LOST for replica in state.groups[PARENT].replicas):
+        outcomes.append((f"{node}'s disk is lost", _lose_disk(state, node)))
+    for text, after in outcomes:
+        yield Step(text, after if after.undecided else _excuse_lost_entries(after), True)
 
 
 @cache
 def _earlier_disks(node: str, parent: Replica, child: Replica) -> list[tuple[str, Replica, Replica]]:
     """What a disk may return to. The child appears in the same batch in which the parent applies the split."""
     disks = []
-    unborn = _cut(child, None)
+    no_child = _with_lost_tail(child, None)
     # A cut may undo the deletion of a replica.
     newest = parent.log or parent.former
     for log in newest.prefixes() if newest else ():
         if node in FOUNDERS or node in log.membership.members:
             text = f"the parent's log ends at {log.index}"
-            disks.append((text, _cut(parent, log), unborn))
+            disks.append((text, _with_lost_tail(parent, log), no_child))
             if log.split_entry and (parent.has_split or not parent.log):
-                applied = _cut(parent, log)._replace(has_split=True)
+                applied = _with_lost_tail(parent, log)._replace(has_split=True)
                 for rest in child.log.prefixes() if child.log else ():
-                    disks.append((f"{text}, the child's at {rest.index}", applied, _cut(child, rest)))
+                    disks.append((f"{text}, the child's at {rest.index}", applied, _with_lost_tail(child, rest)))
     if parent.log is None or node not in FOUNDERS:
-        disks.append(("it has no replica", _cut(parent, None)._replace(former=parent.former), unborn))
+        disks.append(("it has no replica", _with_lost_tail(parent, None)._replace(former=parent.former), no_child))
     return disks
 
 
-def _cut(replica: Replica, log: Log | None) -> Replica:
-    return Replica(log, log.term if log else 0, LOST if replica.mark is LOST else CUT)
+def _with_lost_tail(replica: Replica, log: Log | None) -> Replica:
+    return Replica(log, log.term if log else 0, DISK_LOST if replica.mark is DISK_LOST else TAIL_LOST)
 
 
-def _forgive(state: State) -> State:
+def _excuse_lost_entries(state: State) -> State:
     """Stop expecting the committed entries that no voter has any more. A recovery asks no learner or former voter."""
     for number, group in enumerate(state.groups):
         known = known_membership(state.catalog, number)

@@ -9,7 +9,7 @@ from replication.membership import Membership
 from simulation.disks.recoverable import may_stop
 from simulation.model.disk import GROUP_IDS, Disk
 from simulation.model.rules import Rules, known_membership
-from simulation.model.state import CHILD, EMPTY, GROUP_NAMES, NODES, PARENT, WHOLE, Group, Replica, State
+from simulation.model.state import CHILD, EMPTY, GROUP_NAMES, INTACT, NODES, PARENT, Group, Replica, State
 
 
 def violation_in(state: State, rules: Rules) -> str | None:
@@ -48,7 +48,7 @@ def _too_few_rows(state: State) -> str | None:
     for node in entry.membership.voters:
         parent, child = state.replica(PARENT, node), state.replica(CHILD, node)
         will_create = child.log is None and not parent.has_split and parent.log and parent.log.contains(entry)
-        if will_create or child.log not in (None, EMPTY) or child.mark is not WHOLE:
+        if will_create or child.log not in (None, EMPTY) or child.mark is not INTACT:
             holders.append(node)
     if len(holders) >= entry.membership.majority:
         return None
@@ -70,7 +70,7 @@ def _serving_leader(group: Group) -> Replica | None:
     for leader in group.replicas:
         if leader.log and leader.commit:
             voters = (group.replicas[NODES.index(voter)] for voter in leader.log.membership.voters)
-            following = [one for one in voters if one.log and one.term == leader.term and one.mark is WHOLE]
+            following = [one for one in voters if one.log and one.term == leader.term and one.mark is INTACT]
             if len(following) >= leader.log.membership.majority:
                 return leader
     return None

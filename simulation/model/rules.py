@@ -35,7 +35,7 @@ class Candidacy(NamedTuple):
 
     membership: Membership
     pre_votes: tuple[str, ...]  # the nodes that it asks for an ordinary pre-vote
-    census: tuple[str, ...]  # the nodes that it asks for the state of their logs
+    surveyed: tuple[str, ...]  # the nodes that it asks for the state of their logs
 
 
 @cache
@@ -71,16 +71,16 @@ def _request(kind: Kind, replica: Replica, log: Log, *, is_survey: bool = False)
 
 
 @cache
-def candidacy(node: str, replica: Replica, known: Membership, knows_of_cut: bool) -> Candidacy:
+def candidacy(node: str, replica: Replica, known: Membership, knows_of_lost_tail: bool) -> Candidacy:
     assert replica.log is not None
     disk = Disk([(PARENT, replica)], known)
     real = disk.start(node, known)
-    if knows_of_cut:
+    if knows_of_lost_tail:
         real.receive("candidate", _request(Kind.PRE_VOTE_REQUEST, replica, replica.log, is_survey=True))
     real.tick()
     asked = [(peer, message.is_survey) for peer, message in disk.sent if message.kind is Kind.PRE_VOTE_REQUEST]
-    census = tuple(peer for peer, flag in asked if flag) if real.journal.covers_previous_replica else ()
-    return Candidacy(real.membership, tuple(peer for peer, flag in asked if not flag), census)
+    surveyed = tuple(peer for peer, flag in asked if flag) if real.journal.covers_previous_replica else ()
+    return Candidacy(real.membership, tuple(peer for peer, flag in asked if not flag), surveyed)
 
 
 @cache
@@ -90,7 +90,7 @@ def votes_for(node: str, replica: Replica, log: Log, request: Kind) -> bool:
 
 
 @cache
-def census_report(node: str, replica: Replica, log: Log, known: Membership) -> VoterReport | None:
+def survey_report(node: str, replica: Replica, log: Log, known: Membership) -> VoterReport | None:
     response = _response(node, replica, known, _request(Kind.PRE_VOTE_REQUEST, replica, log, is_survey=True))
     if response is None:
         return None

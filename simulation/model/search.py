@@ -14,26 +14,26 @@ from simulation.model.state import GROUP_NAMES, Bounds, State, first_state
 STATES_MAX = 200_000
 # A pair has two searches where one with all of their events would be too large.
 PAIRS = {
-    "move+lost": [Bounds(moves=1, losses=1, upsets=1), Bounds(moves=2, losses=1)],
+    "move+lost": [Bounds(moves=1, losses=1, leader_changes=1), Bounds(moves=2, losses=1)],
     "move+cut": [Bounds(moves=1, cuts=1)],
-    "move+split": [Bounds(moves=1, splits=1, upsets=1)],
-    "move+lease": [Bounds(moves=1, leases=1, upsets=1), Bounds(moves=2, upsets=1)],
-    "lost+cut": [Bounds(losses=1, cuts=1, upsets=1)],
-    "lost+split": [Bounds(losses=1, splits=1, upsets=1)],
-    "lost+lease": [Bounds(losses=1, leases=1, upsets=2)],
+    "move+split": [Bounds(moves=1, splits=1, leader_changes=1)],
+    "move+lease": [Bounds(moves=1, leases=1, leader_changes=1), Bounds(moves=2, leader_changes=1)],
+    "lost+cut": [Bounds(losses=1, cuts=1, leader_changes=1)],
+    "lost+split": [Bounds(losses=1, splits=1, leader_changes=1)],
+    "lost+lease": [Bounds(losses=1, leases=1, leader_changes=2)],
     "cut+split": [Bounds(cuts=1, splits=1)],
-    "cut+lease": [Bounds(cuts=1, leases=1, upsets=1)],
-    "split+lease": [Bounds(splits=1, leases=1, upsets=1)],
+    "cut+lease": [Bounds(cuts=1, leases=1, leader_changes=1)],
+    "split+lease": [Bounds(splits=1, leases=1, leader_changes=1)],
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class SearchResult:
     states: int
     failure: str | None = None  # what is wrong, followed by the shortest way there
 
 
-def search(bounds: Bounds, rules: Rules, states_max: int = STATES_MAX) -> Result:
+def search(bounds: Bounds, rules: Rules, states_max: int = STATES_MAX) -> SearchResult:
     """Check all properties. Stops at the first violation, or after `states_max` states."""
     states = [first_state(bounds)]
     numbers = {states[0]: 0}
@@ -42,9 +42,11 @@ def search(bounds: Bounds, rules: Rules, states_max: int = STATES_MAX) -> Result
     sources: list[list[int]] = [[]]
     for number, state in enumerate(states):
         if violation := violation_in(state, rules):
-            return Result(len(states), _trace(violation, number, states, found_from, rules))
+            return SearchResult(len(states), _trace(violation, number, states, found_from, rules))
         if len(states) > states_max:
-            return Result(len(states), f"the search is incomplete: it stopped at the limit of {states_max:,} states")
+            return SearchResult(
+                len(states), f"the search is incomplete: it stopped at the limit of {states_max:,} states"
+            )
         for _, after, is_fault in steps_from(state, rules):
             target = numbers.setdefault(after, len(states))
             if target == len(states):
@@ -58,10 +60,10 @@ def search(bounds: Bounds, rules: Rules, states_max: int = STATES_MAX) -> Result
     # A state that is stuck and unrecoverable is a violation too, if a recoverable one leads to it without a fault.
     recoverable = {number for number in _leading_to(stuck, sources) if is_recoverable(states[number])}
     if not recoverable:
-        return Result(len(states))
+        return SearchResult(len(states))
     first = next(number for number in stuck if not recoverable.isdisjoint(_leading_to([number], sources)))
     violation = "decision 0012 promises a recovery, but no steps lead to a state in which all keys are served"
-    return Result(len(states), _trace(violation, first, states, found_from, rules))
+    return SearchResult(len(states), _trace(violation, first, states, found_from, rules))
 
 
 def _leading_to(targets: Iterable[int], sources: list[list[int]]) -> set[int]:

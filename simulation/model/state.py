@@ -13,7 +13,7 @@ NODES = ("a", "b", "c", "d")
 FOUNDERS, MOVED = ("a", "b", "c"), ("a", "b", "d")
 PARENT, CHILD = 0, 1
 GROUP_NAMES = ("parent", "child")
-WHOLE, CUT, LOST = LogCondition.INTACT, LogCondition.TAIL_LOST, LogCondition.DISK_LOST
+INTACT, TAIL_LOST, DISK_LOST = LogCondition.INTACT, LogCondition.TAIL_LOST, LogCondition.DISK_LOST
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -67,7 +67,7 @@ EMPTY, FOUNDING = first_log(0, 1, ()), first_log(0, 1, FOUNDERS)
 class Replica(NamedTuple):
     log: Log | None = None  # None: the node has no replica of the group
     term: int = 0
-    mark: LogCondition = WHOLE
+    mark: LogCondition = INTACT
     former: Log | None = None  # the log that the node has deleted, whose end is the floor
     has_split: bool = False  # it has applied the Split entry
     leads: bool = False
@@ -100,7 +100,7 @@ class Bounds(NamedTuple):
     cuts: int = 0
     splits: int = 0
     leases: int = 0  # not used up: 1 enables leases
-    upsets: int = 0  # a leader restarts, hands over, or is replaced without noticing it
+    leader_changes: int = 0  # a leader restarts, hands over, or is replaced without noticing it
 
 
 class State(NamedTuple):

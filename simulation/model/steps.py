@@ -15,15 +15,27 @@ from replication.raft.recovery import INDEXES_SKIPPED, TERMS_SKIPPED
 from simulation.model.rules import (
     Candidacy,
     Rules,
-    census_report,
     is_settled,
     known_membership,
     may_delete,
     may_open,
     may_promote,
     next_step,
+    survey_report,
 )
-from simulation.model.state import CHILD, CUT, EMPTY, GROUP_NAMES, PARENT, WHOLE, Log, Replica, State, Step, append
+from simulation.model.state import (
+    CHILD,
+    EMPTY,
+    GROUP_NAMES,
+    INTACT,
+    PARENT,
+    TAIL_LOST,
+    Log,
+    Replica,
+    State,
+    Step,
+    append,
+)
 
 
 class GroupSteps:
@@ -44,7 +56,7 @@ class GroupSteps:
                 yield from self._delete(node, replica, replica.log)
         if not has_leader:
             yield from self._elections()
-        elif self.state.left.upsets:
+        elif self.state.left.leader_changes:
             yield from (Step(text, state.spend("upsets"), True) for text, state, _ in self._elections())
 
     def catch_up(self) -> list[Step]:
@@ -67,29 +79,29 @@ class GroupSteps:
         replica, state = self.replicas[node], self.state
         if replica.log is not None:
             return replica
-        parent, is_marked = state.replica(PARENT, node), replica.mark is not WHOLE
+        parent, is_marked = state.replica(PARENT, node), replica.mark is not INTACT
         opens = may_open(node, self.group, kind, state.catalog, parent, is_marked)
         return replica._replace(log=EMPTY) if opens else None
 
     # ------------------------------------------------------------------ elections
     def _elections(self) -> Iterator[Step]:
-        knows_of_cut = any(replica.mark is CUT for replica in self.replicas.values())
+        knows_of_lost_tail = any(replica.mark is TAIL_LOST for replica in self.replicas.values())
         candidates = {
-            node: (replica.log, self.rules.candidacy(node, replica, self.known, knows_of_cut))
+            node: (replica.log, self.rules.candidacy(node, replica, self.known, knows_of_lost_tail))
             for node, replica in self.replicas.items()
-            if replica.log is not None and not replica.leads and not self._is_bound(node)
+            if replica.log is not None and not replica.leads and not self._has_promised_lease(node)
         }
         for node, (log, candidacy) in candidates.items():
-            free = tuple(voter for voter in candidacy.pre_votes if not self._is_bound(voter))
+            free = tuple(voter for voter in candidacy.pre_votes if not self._has_promised_lease(voter))
             yield from self._elect(self.state, node, log, candidacy._replace(pre_votes=free), "is elected")
             # A voter that hears of a more recent log neither campaigns nor votes in a recovery.
-            if candidacy.census and not any(
-                other.position > log.position and {*rival.pre_votes, *rival.census} & {*candidacy.membership.voters}
+            if candidacy.surveyed and not any(
+                other.position > log.position and {*rival.pre_votes, *rival.surveyed} & {*candidacy.membership.voters}
                 for other, rival in candidates.values()
             ):
                 yield from self._recover(node, log, candidacy)
 
-    def _is_bound(self, node: str) -> bool:
+    def _has_promised_lease(self, node: str) -> bool:
         return self.group == PARENT and any(follower == node for follower, _ in self.state.promises)
 
     def _voters_for(self, log: Log, asked: Sequence[str], request: Kind) -> dict[str, Replica]:
@@ -103,16 +115,16 @@ class GroupSteps:
             after = state
             for voter in quorum:
                 after = after.with_replica(self.group, voter, _follower(voters[voter], term))
-            after = _take_office(after, self.group, node, append(log, term))
+            after = _become_leader(after, self.group, node, append(log, term))
             yield Step(f"{self.name}: {node} {how} in term {term}, with the vote of {', '.join(quorum)}", after)
 
     def _recover(self, node: str, log: Log, candidacy: Candidacy) -> Iterator[Step]:
         """The census, the election by all voters, and the start of the winner's new log."""
         reports = {}
-        for asked in (node, *candidacy.census):
+        for asked in (node, *candidacy.surveyed):
             replica = self._reach(asked, Kind.PRE_VOTE_REQUEST)
-            report = replica and census_report(asked, replica, log, self.known if asked != node else Membership())
-            if report is None or self._is_bound(asked):
+            report = replica and survey_report(asked, replica, log, self.known if asked != node else Membership())
+            if report is None or self._has_promised_lease(asked):
                 return
             reports[asked] = report
         others = [voter for voter in candidacy.membership.voters if voter != node]
@@ -125,33 +137,38 @@ class GroupSteps:
         term = max(report.term for report in reports.values()) + TERMS_SKIPPED + 1
         state = self._apply(self.state, node, log)
         for voter, replica in voters.items():
-            elector = _follower(replica, term)._replace(is_elector=replica.mark is not WHOLE)
+            elector = _follower(replica, term)._replace(is_elector=replica.mark is not INTACT)
             state = state.with_replica(self.group, voter, elector)
-        state = _take_office(state, self.group, node, append(log, term, candidacy.membership, skip=INDEXES_SKIPPED))
+        state = _become_leader(state, self.group, node, append(log, term, candidacy.membership, skip=INDEXES_SKIPPED))
         yield Step(f"{self.name}: {node} is elected in term {term} by all voters", state)
 
     # ------------------------------------------------------------------ leaders
     def _lead(self, node: str, leader: Replica, log: Log) -> Iterator[Step]:
         state, membership = self.state, log.membership
-        is_deposed, heard = False, {node}
+        is_deposed, responsive = False, {node}
         for peer, follower in self._followers(node, log):
             is_deposed |= follower.term > leader.term
-            if follower.mark is WHOLE or follower.is_elector:
-                heard.add(peer)
+            if follower.mark is INTACT or follower.is_elector:
+                responsive.add(peer)
             yield from self._replicate(node, leader, log, peer, follower)
             may_promise = state.left.leases and self.group == PARENT and peer in membership.voters
-            if may_promise and follower.mark is WHOLE and follower.term == leader.term and not self._is_bound(peer):
+            if (
+                may_promise
+                and follower.mark is INTACT
+                and follower.term == leader.term
+                and not self._has_promised_lease(peer)
+            ):
                 after = state._replace(promises=state.promises | {(peer, node)})
                 yield Step(f"parent: {peer} grants {node} a lease", after)
         resigned = _follower(leader, leader.term)
-        if is_deposed or len(heard.intersection(membership.voters)) < membership.majority:
+        if is_deposed or len(responsive.intersection(membership.voters)) < membership.majority:
             yield Step(f"{self.name}: {node} steps down", state.with_replica(self.group, node, resigned))
-        elif state.left.upsets:
+        elif state.left.leader_changes:
             after = state.spend("upsets").with_replica(self.group, node, resigned)
             yield Step(f"{self.name}: {node} restarts", after, True)
         if self.group == CHILD or leader.commit is None:
             return
-        if state.left.upsets and state.left.leases:
+        if state.left.leader_changes and state.left.leases:
             handovers = self._hand_over(node, log, membership.voters)
             yield from (Step(text, after.spend("upsets"), True) for text, after, _ in handovers)
         if membership.index > leader.commit.index:
@@ -171,8 +188,8 @@ class GroupSteps:
             yield Step(f"parent: {peer} opens an empty replica", opened)
         elif follower.log is not log or follower.term < leader.term or leader.has_split > follower.has_split:
             yield from self._copy(node, leader, log, peer, _follower(follower, leader.term))
-        elif follower.mark is not WHOLE and (follower.is_elector or self._is_confirmed(node, leader, log, peer)):
-            after = state.with_replica(group, peer, follower._replace(mark=WHOLE, is_elector=False))
+        elif follower.mark is not INTACT and (follower.is_elector or self._is_confirmed(node, leader, log, peer)):
+            after = state.with_replica(group, peer, follower._replace(mark=INTACT, is_elector=False))
             yield Step(f"{self.name}: {node} ends the rebuild of {peer}", self._count_copies(after, node, log))
 
     def _is_confirmed(self, node: str, leader: Replica, log: Log, peer: str) -> bool:
@@ -184,7 +201,7 @@ class GroupSteps:
     def _following(self, leader: Replica) -> tuple[str, ...]:
         """The intact replicas in the leader's term, including the leader."""
         replicas = self.replicas.items()
-        return tuple(node for node, one in replicas if one.log and one.term == leader.term and one.mark is WHOLE)
+        return tuple(node for node, one in replicas if one.log and one.term == leader.term and one.mark is INTACT)
 
     def _copy(self, node: str, leader: Replica, log: Log, peer: str, follower: Replica) -> Iterator[Step]:
         """The follower gets the leader's whole log. Only for a split does it matter whether by a snapshot."""
@@ -206,7 +223,7 @@ class GroupSteps:
         replicas = state.groups[self.group].by_node()
         leader, voters = replicas[node], (replicas[voter] for voter in log.membership.voters)
         copies = [
-            one.log for one in voters if one.log and one.log.term == leader.term == one.term and one.mark is WHOLE
+            one.log for one in voters if one.log and one.log.term == leader.term == one.term and one.mark is INTACT
         ]
         if len(copies) < log.membership.majority:
             return state
@@ -222,11 +239,11 @@ class GroupSteps:
         parent, child, entry = state.replica(PARENT, node), state.replica(CHILD, node), log.split_entry
         if entry is None or parent.has_split:
             return state
-        born = self.rules.child_after_split(node, parent, child, entry, None)
-        state = state.with_replica(PARENT, node, parent._replace(has_split=True)).with_replica(CHILD, node, born)
+        new_child = self.rules.child_after_split(node, parent, child, entry, None)
+        state = state.with_replica(PARENT, node, parent._replace(has_split=True)).with_replica(CHILD, node, new_child)
         state = state._replace(catalog=state.catalog._replace(child_replicas=entry.membership.voters))
-        if born.log and not child.log and born.mark is WHOLE and parent.leads and parent.term == entry.term:
-            return _take_office(state, CHILD, node, append(born.log, entry.term))
+        if new_child.log and not child.log and new_child.mark is INTACT and parent.leads and parent.term == entry.term:
+            return _become_leader(state, CHILD, node, append(new_child.log, entry.term))
         return state
 
     # ------------------------------------------------------------------ moves
@@ -270,7 +287,7 @@ class GroupSteps:
         )
         committed = self.state.groups[PARENT].committed or EMPTY
         applied = next((one.index for one in log.prefixes() if committed.contains(one)), 1)
-        if may_delete(node, log, self.state.catalog, is_dismissed, replica.mark is not WHOLE, applied):
+        if may_delete(node, log, self.state.catalog, is_dismissed, replica.mark is not INTACT, applied):
             former = max(log, replica.former or log, key=lambda one: one.position)
             deleted = Replica(None, replica.term, replica.mark, former)
             yield Step(f"parent: {node} deletes its replica", self.state.with_replica(PARENT, node, deleted))
@@ -285,7 +302,7 @@ def _follower(replica: Replica, term: int) -> Replica:
     return Replica(replica.log, term, replica.mark, replica.former, replica.has_split, is_elector=is_elector)
 
 
-def _take_office(state: State, group: int, node: str, log: Log) -> State:
+def _become_leader(state: State, group: int, node: str, log: Log) -> State:
     own = state.replica(group, node)
-    state = state.with_replica(group, node, Replica(log, log.term, WHOLE, own.former, own.has_split, leads=True))
+    state = state.with_replica(group, node, Replica(log, log.term, INTACT, own.former, own.has_split, leads=True))
     return state.with_group(group, state.groups[group]._replace(terms=(*state.groups[group].terms, log.term)))

@@ -25,11 +25,11 @@ _LOCAL_LATENCY_S = 0.001
 _SLOW_S_MAX = 3.0
 _LOSS_PROBABILITY = 0.3
 # Longer than a short `regions.leave_wait_ms`, and shorter than the timeout of a call.
-_NARROW_S = 5.0
+_SLOW_SHIPMENT_S = 5.0
 # That a caller knows of a cut or a paused router, and does not send.
 _NOTICED_PROBABILITY = 0.7
 
-_End = Callable[[RegionAnswer | RegionUnreachable], None]
+_Respond = Callable[[RegionAnswer | RegionUnreachable], None]
 
 
 def _broken() -> RegionUnreachable:
@@ -44,16 +44,16 @@ class Links:
         # Pairs of regions of which the first cannot call the second, as behind a firewall.
         self.cut: set[tuple[str, str]] = set()
         # Regions whose shipments of writes take seconds, while their other calls are as fast as ever.
-        self.narrow: set[str] = set()
+        self.slow_shippers: set[str] = set()
         # By caller: when each exchange of news that was answered began and ended.
         self._exchanges: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
         self.on_sent: Callable[[RegionRequest], None] = lambda _request: None
         self._world = world
         self._regions = regions
         self._latency_s = latency_s
-        self._draw = world.random_stream("links")
-        self._kinds = self._draw.sample(_FAULTS, self._draw.randint(1, len(_FAULTS)))
-        self._interval_s = self._draw.choice((8.0, 20.0))
+        self._rng = world.random_stream("links")
+        self._kinds = self._rng.sample(_FAULTS, self._rng.randint(1, len(_FAULTS)))
+        self._interval_s = self._rng.choice((8.0, 20.0))
         # By fault, source and target.
         self._until_s: defaultdict[tuple[str, str, str], float] = defaultdict(lambda: -math.inf)
         self._routers: dict[str, RouterMachine] = {}
@@ -65,29 +65,29 @@ class Links:
 
     # ------------------------------------------------------------------ calls
     async def _call(self, caller: RouterProcess, address: str, request: RegionRequest) -> RegionAnswer:
-        if request.method == SHIP and request.source in self.narrow:
-            await asyncio.sleep(_NARROW_S)
+        if request.method == SHIP and request.source in self.slow_shippers:
+            await asyncio.sleep(_SLOW_SHIPMENT_S)
         router, began_s = self._routers[address], self._world.now
         source, target, server = caller.machine.region, router.region, router.process
         is_cut = (source != target and self.severed & {source, target}) or (source, target) in self.cut
         if not caller.is_alive or server is None or is_cut:
             raise RegionUnreachable("nobody listens")
         is_silent = server.is_paused or self._has("region_cut", source, target)
-        if is_silent and self._draw.random() < _NOTICED_PROBABILITY:
+        if is_silent and self._rng.random() < _NOTICED_PROBABILITY:
             raise RegionUnreachable("it does not answer")
         ended: asyncio.Future[RegionAnswer | RegionUnreachable] = caller.loop.create_future()
 
         def end(outcome: RegionAnswer | RegionUnreachable) -> None:
-            self._carry(target, source, caller, lambda: None if ended.done() else ended.set_result(outcome))
+            self._deliver(target, source, caller, lambda: None if ended.done() else ended.set_result(outcome))
 
         sent = request.SerializeToString()
         self._world.witness(sent)
         self.on_sent(request)
-        is_lost = self._has("region_lossy", source, target) and self._draw.random() < _LOSS_PROBABILITY
+        is_lost = self._has("region_lossy", source, target) and self._rng.random() < _LOSS_PROBABILITY
         if is_lost:
             end(_broken())
-        if not is_lost or self._draw.random() < 0.5:
-            self._carry(source, target, server, partial(self._serve, server, sent, end, is_lost=is_lost))
+        if not is_lost or self._rng.random() < 0.5:
+            self._deliver(source, target, server, partial(self._serve, server, sent, end, is_lost=is_lost))
         if isinstance(outcome := await ended, RegionUnreachable):
             raise outcome
         if request.method == MEMBER_NEWS and outcome.body:
@@ -101,39 +101,41 @@ class Links:
             longest_s, since_s = max(longest_s, ended_s - since_s), max(since_s, began_s)
         return max(longest_s, self._world.now - since_s)
 
-    def _serve(self, server: RouterProcess, sent: bytes, end: _End, *, is_lost: bool) -> None:
+    def _serve(self, server: RouterProcess, sent: bytes, end: _Respond, *, is_lost: bool) -> None:
         task = server.loop.create_task(server.core.cluster.regions.serve(RegionRequest.FromString(sent)))
         task.add_done_callback(lambda _: end(task.result() if server.is_alive and not task.cancelled() else _broken()))
         if is_lost:
             # A method is cancelled, wherever it is, when the end of its connection is noticed.
-            server.loop.call_later(self._draw.expovariate(1 / self._latency_s), task.cancel)
+            server.loop.call_later(self._rng.expovariate(1 / self._latency_s), task.cancel)
 
-    def _carry(self, source: str, target: str, receiver: RouterProcess, arrive: Action) -> None:
-        delay_s = (_LOCAL_LATENCY_S if source == target else self._latency_s) * self._draw.uniform(0.7, 1.3)
+    def _deliver(self, source: str, target: str, receiver: RouterProcess, arrive: Action) -> None:
+        delay_s = (_LOCAL_LATENCY_S if source == target else self._latency_s) * self._rng.uniform(0.7, 1.3)
         if self._has("region_slow", source, target):
-            delay_s += self._draw.uniform(0.0, _SLOW_S_MAX)
+            delay_s += self._rng.uniform(0.0, _SLOW_S_MAX)
         receiver.later(delay_s + max(0.0, self._until_s["region_cut", source, target] - self._world.now), arrive)
 
     def _are_regions_healthy(self) -> bool:
-        is_faulty = self.severed or self.cut or self.narrow or self._world.now < max(self._until_s.values(), default=0)
+        is_faulty = (
+            self.severed or self.cut or self.slow_shippers or self._world.now < max(self._until_s.values(), default=0)
+        )
         return not is_faulty and all(region.cluster.progress.can_run_workers for region in self._regions.values())
 
     def _has(self, fault: str, source: str, target: str) -> bool:
         return self._world.now < self._until_s[fault, source, target]
 
     # ------------------------------------------------------------------ faults
-    def break_until(self, end_s: float) -> None:
+    def inject_faults_until(self, end_s: float) -> None:
         """Faults come again and again, and are all over by then."""
-        pause_s = self._draw.expovariate(1 / self._interval_s)
+        pause_s = self._rng.expovariate(1 / self._interval_s)
         if self._world.now + pause_s < end_s:
-            self._world.at(pause_s, partial(self._break, end_s))
+            self._world.at(pause_s, partial(self._inject_fault, end_s))
 
-    def _break(self, end_s: float) -> None:
+    def _inject_fault(self, end_s: float) -> None:
         fault, (one, *others) = (
-            self._draw.choice(self._kinds),
-            self._draw.sample(list(self._regions), len(self._regions)),
+            self._rng.choice(self._kinds),
+            self._rng.sample(list(self._regions), len(self._regions)),
         )
-        seconds = min(self._draw.uniform(*FAULT_S), end_s - self._world.now)
+        seconds = min(self._rng.uniform(*FAULT_S), end_s - self._world.now)
         self.faults[fault] += 1
         where = one
         if fault == "region_down":
@@ -147,4 +149,4 @@ class Links:
             where = f"{one} to {others[0]}"
             self._until_s[fault, one, others[0]] = self._world.now + seconds
         self._world.trace_event(f"fault {fault}: {where} for {seconds:.1f} s")
-        self.break_until(end_s)
+        self.inject_faults_until(end_s)

@@ -11,40 +11,40 @@ from typing import Any
 from simulation.client import Answer, Outcome
 from simulation.knobs import ROUTERS
 from simulation.regions.links import Links
-from simulation.regions.plan import SHORT_LEAVE_WAIT_S, Plan
+from simulation.regions.plan import SHORT_LEAVE_WAIT_S, RegionsPlan
 from simulation.regions.region import TABLE, Region
 from simulation.regions.writers import Writers
 from simulation.world import World
 from topology.catalog.global_tables import others_of
 
-_AGAIN_S = 0.7
+_RETRY_S = 0.7
 # Longer than any pause of a router: a request that she has given up could undo her next one.
-_PATIENCE_S = 40.0
+_REQUEST_TIMEOUT_S = 40.0
 # A replica that was never silent for so long must not be given up. The margin is for clocks that disagree.
 _EXCUSING_SILENCE_S = 0.7 * SHORT_LEAVE_WAIT_S
 _REFUSALS = ("ResourceInUse", "ResourceNotFound", "ValidationException")
 
 
 async def _pause() -> None:
-    await asyncio.sleep(_AGAIN_S)
+    await asyncio.sleep(_RETRY_S)
 
 
-class Owner:
-    def __init__(self, world: World, plan: Plan, regions: Mapping[str, Region], links: Links) -> None:
+class TableOwner:
+    def __init__(self, world: World, plan: RegionsPlan, regions: Mapping[str, Region], links: Links) -> None:
         self.counts = Counter(dict.fromkeys(("added", "removed", "removed_lost", "removed_healing"), 0))
         # Of all replicas that there ever were; and by region, of those that are meant to stay.
         self.writers: list[Writers] = []
         self.replicas: dict[str, Writers] = {}
         # Removed replicas that may have been given up, and may have taken writes along.
-        self.given_up: list[Writers] = []
-        self.doing = ""
+        self.abandoned: list[Writers] = []
+        self.current_step = ""
         self._world = world
         self._plan = plan
         self._regions = regions
         self._links = links
-        self._draw = world.random_stream("owner")
+        self._rng = world.random_stream("owner")
 
-    async def found(self) -> None:
+    async def create_table(self) -> None:
         """Make the table. A strong one gets its replicas at once, for it has to be empty."""
         first, *others = self._regions
         await self._new_writers(first).setup()
@@ -53,38 +53,40 @@ class Owner:
             for region in replicas:
                 self._new_writers(region)
             while not await self._status(first, replicas[0]):
-                await self._ask(first, "UpdateTable", MultiRegionConsistency="STRONG", **self._all_but(first, "Create"))
+                await self._send(
+                    first, "UpdateTable", MultiRegionConsistency="STRONG", **self._all_but(first, "Create")
+                )
             await self._all_active()
         for writers in self.writers:
             writers.clients.begin(writers.start)
 
     async def change_replicas(self, until_s: float) -> None:
         """Leaves two or three of them ACTIVE."""
-        pause_s_max = self._draw.choice((10.0, 30.0, 100.0))
-        ends_healing = self._plan.gives_up and self._draw.random() < 0.6
+        pause_s_max = self._rng.choice((10.0, 30.0, 100.0))
+        ends_healing = self._plan.has_short_leave_wait and self._rng.random() < 0.6
         if ends_healing:
-            until_s = self._draw.uniform(self._world.now, until_s)
-        await asyncio.sleep(self._draw.uniform(1.0, 6.0))
+            until_s = self._rng.uniform(self._world.now, until_s)
+        await asyncio.sleep(self._rng.uniform(1.0, 6.0))
         while self._world.now < until_s or len(self.replicas) < 2:
             free = [region for region in self._regions if region not in self.replicas]
-            if len(self.replicas) < 2 or (free and self._draw.random() < 0.75):
-                await self._add(self._draw.choice(free))
+            if len(self.replicas) < 2 or (free and self._rng.random() < 0.75):
+                await self._add(self._rng.choice(free))
             else:
-                await self._remove(self._draw.choice(list(self.replicas)))
-            if len(self.replicas) > 1 and self._draw.random() < 0.7:
-                await asyncio.sleep(min(self._draw.uniform(0.0, pause_s_max), until_s - self._world.now))
+                await self._remove(self._rng.choice(list(self.replicas)))
+            if len(self.replicas) > 1 and self._rng.random() < 0.7:
+                await asyncio.sleep(min(self._rng.uniform(0.0, pause_s_max), until_s - self._world.now))
         # It comes last: a later loss of the one replica that has its writes would excuse their loss.
         if ends_healing:
             for region in [one for one in self._regions if one not in self.replicas]:
                 await self._add(region)
-            await self._remove_while_links_heal(*self._draw.sample(list(self.replicas), 3))
+            await self._remove_while_links_heal(*self._rng.sample(list(self.replicas), 3))
         await self._all_active()
 
     async def dissolve(self, survivor: str) -> None:
         """Make an ordinary table of a strong one."""
         self._begin(f"keeps only {survivor}")
-        while (await self._described(survivor)).get("Replicas"):
-            await self._ask(survivor, "UpdateTable", **self._all_but(survivor, "Delete"))
+        while (await self._describe(survivor)).get("Replicas"):
+            await self._send(survivor, "UpdateTable", **self._all_but(survivor, "Delete"))
         self.counts["removed"] += len(self.replicas) - 1
         self.replicas = {survivor: self.replicas[survivor]}
 
@@ -104,41 +106,41 @@ class Owner:
         return writers
 
     async def _add(self, region: str) -> None:
-        source = self._draw.choice(list(self.replicas))
+        source = self._rng.choice(list(self.replicas))
         self._begin(f"adds {region} in {source}")
         await self._wait(source, source, "ACTIVE")
         for witness in (region, *self.replicas):
             await self._wait(witness, region, "")
         for earlier in [one for one in self.writers if one.region.name == region]:
             earlier.stop()
-            while earlier.waiting:
+            while earlier.busy_workers:
                 await _pause()
         writers = self._new_writers(region)
         writers.clients.begin(writers.start)
         # A router that is cut off from its nodes may still describe an earlier replica in that region.
         while not (await self._status(source, region) and self._is_member(source, region)):
-            await self._ask(source, "UpdateTable", ReplicaUpdates=[{"Create": {"RegionName": region}}])
+            await self._send(source, "UpdateTable", ReplicaUpdates=[{"Create": {"RegionName": region}}])
         self.counts["added"] += 1
 
     def _is_member(self, source: str, region: str) -> bool:
         return any(member.region == region for member in others_of(self._regions[source].table().global_table))
 
     async def _remove(self, region: str) -> None:
-        remover = self._draw.choice([one for one in self.replicas if one != region])
-        how = self._draw.choice(("down", "severed", "up") if self._plan.gives_up else ("up", "by itself"))
-        if self._plan.gives_up:
+        remover = self._rng.choice([one for one in self.replicas if one != region])
+        how = self._rng.choice(("down", "severed", "up") if self._plan.has_short_leave_wait else ("up", "by itself"))
+        if self._plan.has_short_leave_wait:
             # A new replica that only a lost one knew of is lost with it.
             await self._all_active()
         self._begin(f"removes {region} ({how}) in {remover}")
         await self._wait(remover, remover, "ACTIVE")
         await self._wait(remover, region, "CREATING", "ACTIVE")
         removed = self.replicas.pop(region)
-        if self._plan.gives_up:
-            self.given_up.append(removed)
+        if self._plan.has_short_leave_wait:
+            self.abandoned.append(removed)
         if how == "by itself":
             await self._wait(region, region, "ACTIVE")
             while await self._status(region, region) not in ("", "DELETING"):
-                await self._ask(region, "DeleteTable")
+                await self._send(region, "DeleteTable")
         elif how == "up":
             await self._delete(remover, region)
         else:
@@ -151,19 +153,19 @@ class Owner:
         self._begin(f"removes {region} (while links heal) in {remover}")
         links, removed = self._links, self.replicas.pop(region)
         links.cut.update(permutations(self._regions, 2))
-        links.narrow.add(region)
+        links.slow_shippers.add(region)
         await self._delete(remover, region)
-        await asyncio.sleep(self._draw.uniform(1.0, 3.0) * SHORT_LEAVE_WAIT_S)
+        await asyncio.sleep(self._rng.uniform(1.0, 3.0) * SHORT_LEAVE_WAIT_S)
         healed_s = self._world.now
-        self._world.at(5 * SHORT_LEAVE_WAIT_S, links.narrow.clear)
-        heir = self._draw.choice((remover, remover, remover, third))
+        self._world.at(5 * SHORT_LEAVE_WAIT_S, links.slow_shippers.clear)
+        receiver = self._rng.choice((remover, remover, remover, third))
         # Sometimes only the removed region can call: its writes arrive at a replica whose own calls all fail.
-        links.cut -= {(region, heir)} if self._draw.random() < 0.3 else {(region, heir), (heir, region)}
-        await asyncio.sleep(self._draw.uniform(0.0, 1.0))
+        links.cut -= {(region, receiver)} if self._rng.random() < 0.3 else {(region, receiver), (receiver, region)}
+        await asyncio.sleep(self._rng.uniform(0.0, 1.0))
         links.cut -= {(remover, third), (third, remover)}
         await self._wait(remover, region, "")
         if links.longest_silence_s(region, healed_s) >= _EXCUSING_SILENCE_S:
-            self.given_up.append(removed)
+            self.abandoned.append(removed)
         else:
             self.counts["removed_healing"] += 1
         links.cut.clear()
@@ -171,7 +173,7 @@ class Owner:
 
     async def _delete(self, remover: str, region: str) -> None:
         while await self._status(remover, region) not in ("", "DELETING"):
-            await self._ask(remover, "UpdateTable", ReplicaUpdates=[{"Delete": {"RegionName": region}}])
+            await self._send(remover, "UpdateTable", ReplicaUpdates=[{"Delete": {"RegionName": region}}])
 
     async def _lose(self, remover: str, region: str, *, is_down: bool) -> None:
         """It comes back when the remover has given it up, perhaps before the third region knows."""
@@ -186,36 +188,38 @@ class Owner:
         self.counts["removed_lost"] += 1
 
     def _begin(self, what: str) -> None:
-        self.doing = f"the owner {what}"
-        self._world.trace_event(self.doing)
+        self.current_step = f"the owner {what}"
+        self._world.trace_event(self.current_step)
 
     async def _all_active(self) -> None:
         self._begin(f"waits until {list(self.replicas)} are ACTIVE")
         await asyncio.gather(*[self._wait(one, other, "ACTIVE") for one in self.replicas for other in self.replicas])
 
-    async def _wait(self, asked: str, about: str, *wanted: str) -> None:
-        while await self._status(asked, about) not in wanted:
+    async def _wait(self, queried: str, about: str, *wanted: str) -> None:
+        while await self._status(queried, about) not in wanted:
             await _pause()
 
-    async def _status(self, asked: str, about: str) -> str:
+    async def _status(self, queried: str, about: str) -> str:
         """Of a replica, as a region tells it; empty: there is none."""
-        table = await self._described(asked)
+        table = await self._describe(queried)
         statuses = {one["RegionName"]: one["ReplicaStatus"] for one in table.get("Replicas", ())}
-        status: str = table.get("TableStatus", "") if asked == about else statuses.get(about, "")
+        status: str = table.get("TableStatus", "") if queried == about else statuses.get(about, "")
         return "ACTIVE" if status == "UPDATING" else status
 
-    async def _described(self, region: str) -> dict[str, Any]:
-        while (answer := await self._ask(region, "DescribeTable")).outcome not in (Outcome.OK, Outcome.ERROR):
+    async def _describe(self, region: str) -> dict[str, Any]:
+        while (answer := await self._send(region, "DescribeTable")).outcome not in (Outcome.OK, Outcome.ERROR):
             pass
         return dict(answer.body.get("Table", {}))
 
-    async def _ask(self, region: str, action: str, **request: Any) -> Answer:
+    async def _send(self, region: str, action: str, **request: Any) -> Answer:
         """Pauses behind all but a description."""
-        clients, is_look = self._regions[region].cluster.clients, action == "DescribeTable"
+        clients, is_describe = self._regions[region].cluster.clients, action == "DescribeTable"
         request["TableName"] = TABLE
-        answer = await clients.ask(self._draw.choice(ROUTERS), action, request, None if is_look else _PATIENCE_S)
+        answer = await clients.ask(
+            self._rng.choice(ROUTERS), action, request, None if is_describe else _REQUEST_TIMEOUT_S
+        )
         if answer.outcome is Outcome.ERROR and not answer.code.startswith(_REFUSALS):
             raise self._world.violation(f"{region}: {action} {request} was answered {answer.code}")
-        if not (is_look and answer.is_ok):
+        if not (is_describe and answer.is_ok):
             await _pause()
         return answer

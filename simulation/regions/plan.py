@@ -29,7 +29,7 @@ _OUTBOX_LIMITS: tuple[dict[str, Any], ...] = (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class RegionsPlan:
     """The shape of one run."""
 
     knobs: dict[str, Knobs] = field(repr=False)
@@ -39,9 +39,9 @@ class Plan:
     is_strong: bool
     has_witness: bool
     # Whether a silent replica is soon given up when it is removed. If not, a removal must lose no write.
-    gives_up: bool
+    has_short_leave_wait: bool
     # Whether versions are dropped within the run.
-    forgets: bool
+    has_short_horizon: bool
 
     @property
     def clock_error_s(self) -> float:
@@ -50,30 +50,34 @@ class Plan:
         return math.inf if are_set or any(self.clock_offsets_ms.values()) else _CLOCK_ERROR_S
 
 
-def draw_plan(draw: random.Random) -> Plan:
+def draw_plan(rng: random.Random) -> RegionsPlan:
     """Each region has a cluster as ordinary seeds do, with a number of partitions that no other has."""
-    is_strong, gives_up, forgets = draw.random() < _STRONG_PROBABILITY, draw.random() < 0.5, draw.random() < 0.8
+    is_strong, has_short_leave_wait, has_short_horizon = (
+        rng.random() < _STRONG_PROBABILITY,
+        rng.random() < 0.5,
+        rng.random() < 0.8,
+    )
     shared = RegionSettings(
         token="known-to-all-regions",
         # Nodes' clocks are set by hours, and no run lasts until such writes would be let through.
         clock_ahead_max_ms=DAY_MS,
-        horizon_interval_ms=draw.choice((1000, 4000)) if forgets else DAY_MS,
-        leave_wait_ms=int(SHORT_LEAVE_WAIT_S * 1000) if gives_up else DAY_MS,
+        horizon_interval_ms=rng.choice((1000, 4000)) if has_short_horizon else DAY_MS,
+        leave_wait_ms=int(SHORT_LEAVE_WAIT_S * 1000) if has_short_leave_wait else DAY_MS,
     )
-    counts = zip(REGIONS, draw.sample((1, 2, 3), len(REGIONS)), strict=True)
-    offset_ms_max = draw.choice((0, 10_000, 300_000, 300_000))
-    return Plan(
-        knobs={name: _draw_region(draw, name, partitions, shared) for name, partitions in counts},
-        clock_offsets_ms={name: draw.randint(-offset_ms_max, offset_ms_max) for name in REGIONS},
-        latency_s=draw.choice((0.005, 0.04, 0.1)),
+    counts = zip(REGIONS, rng.sample((1, 2, 3), len(REGIONS)), strict=True)
+    offset_ms_max = rng.choice((0, 10_000, 300_000, 300_000))
+    return RegionsPlan(
+        knobs={name: _draw_region(rng, name, partitions, shared) for name, partitions in counts},
+        clock_offsets_ms={name: rng.randint(-offset_ms_max, offset_ms_max) for name in REGIONS},
+        latency_s=rng.choice((0.005, 0.04, 0.1)),
         is_strong=is_strong,
-        has_witness=is_strong and draw.random() < 0.5,
-        gives_up=gives_up and not is_strong,
-        forgets=forgets,
+        has_witness=is_strong and rng.random() < 0.5,
+        has_short_leave_wait=has_short_leave_wait and not is_strong,
+        has_short_horizon=has_short_horizon,
     )
 
 
-def with_loads_at_home(plan: Plan, seed: int) -> Plan:
+def with_loads_at_home(plan: RegionsPlan, seed: int) -> RegionsPlan:
     """The same plan, whose first region in some seeds also has workloads on tables of its own."""
     home = with_extra_loads(plan.knobs[REGIONS[0]], seed, _EXTRA_LOADS_WEIGHT)
     return replace(plan, knobs=plan.knobs | {REGIONS[0]: home})
@@ -88,20 +92,20 @@ def other_regions(own: str, names: Sequence[str]) -> tuple[OtherRegion, ...]:
     )
 
 
-def _draw_region(draw: random.Random, name: str, partitions: int, shared: RegionSettings) -> Knobs:
-    drawn = draw_knobs(draw, may_be_dense=False)
+def _draw_region(rng: random.Random, name: str, partitions: int, shared: RegionSettings) -> Knobs:
+    drawn = draw_knobs(rng, may_be_dense=False)
     return replace(
         drawn,
         loads=(),
         partitions=partitions,
         # Rare: a write needs two clusters and a lease at once, and a horizon all of them.
-        fault_interval_s=draw.choice((8.0, 20.0, 60.0)),
+        fault_interval_s=rng.choice((8.0, 20.0, 60.0)),
         faults_end_s=FAULTS_S,
-        request_rate=draw.choice((1.5, 4.0)),
+        request_rate=rng.choice((1.5, 4.0)),
         padding_bytes=min(drawn.padding_bytes, 50),
         # With batches of two and slow disks, the index of a new replica is never filled while the others write.
-        index_limits=IndexLimits(step_items_max=draw.choice((5, 200))),
-        object_bytes=draw.choice((0, 500)),
-        streams=StreamSettings(when_full="trim").model_copy(update=draw.choice(_OUTBOX_LIMITS)),
+        index_limits=IndexLimits(step_items_max=rng.choice((5, 200))),
+        object_bytes=rng.choice((0, 500)),
+        streams=StreamSettings(when_full="trim").model_copy(update=rng.choice(_OUTBOX_LIMITS)),
         regions=shared.model_copy(update={"own": name, "others": other_regions(name, REGIONS)}),
     )

@@ -11,7 +11,7 @@ from simulation.index_rows import schema_of
 from simulation.jobs import WORKER_FAULTS, Workers
 from simulation.knobs import Knobs, with_operators
 from simulation.table import TABLE_KEY
-from simulation.workloads.base import Scene
+from simulation.workloads.base import WorkloadContext
 from simulation.workloads.running import Workloads
 from simulation.world import Action, Violation, World
 from wire import catalog_pb2
@@ -23,7 +23,7 @@ _WORKER_FAULT_INTERVAL_S = 5.0
 _OTHER_REGIONS_S = 70.0
 
 
-class _View(World):
+class _RegionWorld(World):
     """The time of another world. Machines are named alike in all regions, so they draw and tell under theirs."""
 
     def __init__(self, world: World, name: str) -> None:
@@ -58,10 +58,12 @@ class Region:
     def __init__(self, world: World, knobs: Knobs, clock_offset_ms: int, splits: bool | None = None) -> None:
         self.name = knobs.regions.own
         knobs = with_operators(knobs, world.seed, splits)
-        self.cluster = cluster = Cluster(_View(world, self.name) if self.name else world, knobs)
+        self.cluster = cluster = Cluster(_RegionWorld(world, self.name) if self.name else world, knobs)
         self.faults = Faults(cluster)
         self.workers = Workers(cluster, WORKER_FAULTS, _WORKER_FAULT_INTERVAL_S)
-        self.scene = Scene(cluster.world, knobs, cluster.clients, cluster.machines, cluster.checks, cluster.objects)
+        self.context = WorkloadContext(
+            cluster.world, knobs, cluster.clients, cluster.machines, cluster.checks, cluster.objects
+        )
         self._outages = 0
         cluster.clock_offset_ms = clock_offset_ms
         for machine in cluster.machines.values():
@@ -76,7 +78,7 @@ class Region:
         self.workers = Workers(self.cluster, WORKER_FAULTS, _WORKER_FAULT_INTERVAL_S, workloads.job_kinds())
         return workloads
 
-    def unrest_of_routers(self) -> str:
+    def pending_router_work(self) -> str:
         """Whether one may still carry out a write that its client has given up."""
         routers = [router.process for router in self.cluster.routers.values()]
         is_idle = all(router is not None and router.core.dispatcher.state.idle for router in routers)
@@ -109,7 +111,7 @@ class Region:
 
     def states(self) -> dict[int, PartitionState]:
         """By partition, the running replica that has applied most."""
-        held = [pair for process in self.scene.processes() for pair in process.data_states().items()]
+        held = [pair for process in self.context.processes() for pair in process.data_states().items()]
         return dict(sorted(held, key=lambda pair: pair[1].applied_time))
 
     def rows(self, table_id: int) -> dict[bytes, bytes]:

@@ -12,7 +12,7 @@ from typing import Any
 
 from simulation.index_rows import differences_in
 from simulation.regions.links import Links
-from simulation.regions.owner import Owner
+from simulation.regions.owner import TableOwner
 from simulation.regions.plan import FAULTS_S, REGIONS, draw_plan, with_loads_at_home
 from simulation.regions.region import Region
 from simulation.regions.versions import Versions, name_of
@@ -25,7 +25,7 @@ from wire import catalog_pb2
 
 # For elections, leases and copies, one after the other.
 BOUND_S = 150.0
-_LOOK_S = 0.5
+_POLL_S = 0.5
 
 
 class RegionsRun:
@@ -33,14 +33,14 @@ class RegionsRun:
 
     def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, trace)
-        self._draw = world.random_stream("regions")
-        self.plan = plan = with_loads_at_home(draw_plan(self._draw), seed)
+        self._rng = world.random_stream("regions")
+        self.plan = plan = with_loads_at_home(draw_plan(self._rng), seed)
         # Constants of modules (simulation.limited) cannot differ between regions.
         self.knobs = plan.knobs[REGIONS[0]]
         self.regions = {name: Region(world, plan.knobs[name], plan.clock_offsets_ms[name], splits) for name in REGIONS}
         self.workloads = self.regions[REGIONS[0]].add_workloads(world)
         self.links = Links(world, self.regions, plan.latency_s)
-        self.owner = Owner(world, plan, self.regions, self.links)
+        self.owner = TableOwner(world, plan, self.regions, self.links)
         self.versions = Versions(world, self.regions)
         self.links.on_sent = self.versions.sent
         self._horizons_amid_faults = 0
@@ -57,10 +57,10 @@ class RegionsRun:
         self.workloads.start()
         end_s = self.world.now + FAULTS_S
         changes = [] if self.plan.is_strong else [self._begin(home, owner.change_replicas(end_s))]
-        self._break_until(end_s)
+        self._run_faults_until(end_s)
         self._finish("change the replicas", changes)
         if self.plan.is_strong:
-            self._do_without(self.regions[self._draw.choice(REGIONS)])
+            self._run_without(self.regions[self._rng.choice(REGIONS)])
         for writers in owner.writers:
             writers.stop()
         self._converge(self.differences)
@@ -68,19 +68,19 @@ class RegionsRun:
         self._finish(
             "read", [self._begin(one.region, one.read(key)) for one in owner.replicas.values() for key in keys]
         )
-        self.workloads.finish(home.unrest_of_routers)
+        self.workloads.finish(home.pending_router_work)
         self._converge(self.differences)
         for region in self.regions.values():
             region.workers.dismiss()
-        self.world.run_until(self.world.now + _LOOK_S)
-        self._converge(self._unrest_of_clusters)
+        self.world.run_until(self.world.now + _POLL_S)
+        self._converge(self._pending_cluster_work)
         for region in self.regions.values():
             region.cluster.check_for_plaintext(region.cluster.machines)
-        self.workloads.judge()
-        self._judge()
+        self.workloads.check()
+        self._check_histories()
 
-    def _break_until(self, end_s: float) -> None:
-        self.links.break_until(end_s)
+    def _run_faults_until(self, end_s: float) -> None:
+        self.links.inject_faults_until(end_s)
         for region in self.regions.values():
             region.faults.begin()
         self.world.run_until(end_s)
@@ -92,18 +92,18 @@ class RegionsRun:
         for region in self.regions.values():
             region.faults.finish(self.world)
 
-    def _do_without(self, lost: Region) -> None:
+    def _run_without(self, lost: Region) -> None:
         """The other two serve a strong table, and can make an ordinary one of it."""
         lost.power_off()
         left = [writers for writers in self.owner.replicas.values() if writers.region is not lost]
-        self._finish(f"go on without {lost.name}", [self._begin(one.region, one.get_through()) for one in left])
-        is_back_first = self._draw.random() < 0.5
+        self._finish(f"go on without {lost.name}", [self._begin(one.region, one.write_and_read()) for one in left])
+        is_back_first = self._rng.random() < 0.5
         if is_back_first:
             lost.power_on()
-        if self._draw.random() < 0.4:
-            survivor = self._draw.choice(left)
+        if self._rng.random() < 0.4:
+            survivor = self._rng.choice(left)
             self._finish("remove the others", [self._begin(survivor.region, self.owner.dissolve(survivor.region.name))])
-            self._finish("go on alone", [self._begin(survivor.region, survivor.get_through())])
+            self._finish("go on alone", [self._begin(survivor.region, survivor.write_and_read())])
         if not is_back_first:
             lost.power_on()
 
@@ -112,17 +112,19 @@ class RegionsRun:
         return region.cluster.clients.loop.create_task(work)
 
     def _finish(self, what: str, tasks: list[asyncio.Task[None]]) -> None:
-        self._converge(lambda: (f"clients cannot {what}; {self.owner.doing}" for task in tasks if not task.done()))
+        self._converge(
+            lambda: (f"clients cannot {what}; {self.owner.current_step}" for task in tasks if not task.done())
+        )
         for task in tasks:
             task.result()
 
     def _converge(self, problems: Callable[[], Iterable[str]]) -> None:
-        self.world.wait_until_no(lambda: next(filter(None, problems()), ""), BOUND_S, _LOOK_S)
+        self.world.wait_until_no(lambda: next(filter(None, problems()), ""), BOUND_S, _POLL_S)
 
     # ------------------------------------------------------------------ the end
     def differences(self) -> Iterator[str]:
         """What the regions have yet to do, or have done wrong."""
-        yield from (f"{writers.name} waits for answers" for writers in self.owner.writers if writers.waiting)
+        yield from (f"{writers.name} waits for answers" for writers in self.owner.writers if writers.busy_workers)
         first = next(iter(self.owner.replicas.values())).region
         expected = first.rows(first.table().table_id)
         for name, region in self.regions.items():
@@ -145,44 +147,44 @@ class RegionsRun:
             ):
                 yield f"{region.name} still lists {member.region}"
         if not self.plan.is_strong:
-            yield from self.versions.losers(region)
-        for state in region.states().values() if self.plan.forgets else ():
+            yield from self.versions.wrong_winners(region)
+        for state in region.states().values() if self.plan.has_short_horizon else ():
             for outbox in state.history.outboxes.values():
                 for key, version in state.rows_after(outbox.stream_id, b""):
                     yield f"{region.name} keeps version {version.hex()} of {name_of(key)}"
 
-    def _unrest_of_clusters(self) -> Iterator[str]:
+    def _pending_cluster_work(self) -> Iterator[str]:
         for name, region in self.regions.items():
             table = region.table()
-            if unrest := region.cluster.unrest() or "".join(differences_in(table, region.states())):
-                yield f"{name}: {unrest}"
+            if pending_work := region.cluster.pending_work() or "".join(differences_in(table, region.states())):
+                yield f"{name}: {pending_work}"
 
-    def _judge(self) -> None:
-        everybody, staying = self.owner.writers, list(self.owner.replicas.values())
+    def _check_histories(self) -> None:
+        all_writers, staying = self.owner.writers, list(self.owner.replicas.values())
         final = {}
         for writers in staying:
             rows = writers.region.rows(writers.region.table().table_id)
             final[writers.name] = {name_of(key): str(from_item(record)) for key, record in rows.items()}
-        lost = [one.name for one in self.owner.given_up]
-        calls = {one.name: one.calls + one.eventual for one in everybody}
+        lost = [one.name for one in self.owner.abandoned]
+        calls = {one.name: one.calls + one.eventual for one in all_writers}
         problems = check_regions(calls, final, lost=lost, clock_error_s=self.plan.clock_error_s)
         if len({tuple(sorted(index.name for index in one.region.table().indexes)) for one in staying}) > 1:
             problems.append("the replicas have different indexes")
         if self.plan.is_strong:
-            everybody[0].judge_keys(call for one in everybody for call in one.calls)
+            all_writers[0].check_linearizable(call for one in all_writers for call in one.calls)
         else:
-            problems += [problem for one in staying for problem in self.versions.miscounted(one, everybody)]
+            problems += [problem for one in staying for problem in self.versions.wrong_version_counts(one, all_writers)]
         if problems:
             raise self.world.violation(problems[0])
 
     def report(self, violation: str) -> Report:
         """What happened so far."""
-        report, everybody = new_report(self.world, self.knobs, violation), self.owner.writers
+        report, all_writers = new_report(self.world, self.knobs, violation), self.owner.writers
         report.faults = dict(self.links.faults)
         for region in self.regions.values():
             report.add_cluster(region.cluster, region.faults, region.workers)
-        report.undecided = sum(writers.undecided for writers in everybody)
-        calls = sum(not call.is_open for writers in everybody for call in writers.calls)
+        report.undecided = sum(writers.undecided for writers in all_writers)
+        calls = sum(not call.is_open for writers in all_writers for call in writers.calls)
         report.of_kind = {
             **self.owner.counts,
             "healed": self.versions.healed,

@@ -56,12 +56,12 @@ class Versions:
         self._regions = regions
         # By member and partition.
         self._outboxes: defaultdict[int, dict[int, _Outbox]] = defaultdict(dict)
-        self._homes: dict[tuple[bytes, bytes], _Outbox] = {}
+        self._origins: dict[tuple[bytes, bytes], _Outbox] = {}
         self._sent: set[tuple[int, bytes, bytes]] = set()
         for region in regions.values():
-            region.cluster.checks.on_state = partial(self._look, region.cluster.world)
+            region.cluster.checks.on_state = partial(self._observe, region.cluster.world)
 
-    def _look(self, world: World, replica: Replica) -> None:
+    def _observe(self, world: World, replica: Replica) -> None:
         for outbox in replica.state.history.outboxes.values():
             # A child's outbox continues its parent's, which was open before.
             opened_s = 0.0 if outbox.stored.parent_partition else world.now
@@ -77,7 +77,7 @@ class Versions:
                     key = TABLE_KEY.rehashed(own_key)
                     version = encode_version(position, place, outbox.member_id)
                     seen.writes.append(_Write(version, key, record))
-                    self._homes[key, version] = seen
+                    self._origins[key, version] = seen
                     name = name_of(key)
                     world.trace_event("{} = {} has version {}", name, from_item(record), version.hex(), key=name)
 
@@ -91,19 +91,19 @@ class Versions:
         members = self._regions[request.source].table().global_table.members
         is_active = any(one.id == shipment.receiver_id and one.state == catalog_pb2.MEMBER_ACTIVE for one in members)
         for key, version in zip(map(TABLE_KEY.rehashed, shipment.rows.keys), shipment.rows.versions, strict=True):
-            name, home = name_of(key), self._homes.get((key, version))
+            name, origin = name_of(key), self._origins.get((key, version))
             self._world.trace_event(
                 "{} sends {} of {} to {}", request.source, name, version.hex(), request.target, key=name
             )
-            if home is not None and (shipment.receiver_id, key, version) not in self._sent:
+            if origin is not None and (shipment.receiver_id, key, version) not in self._sent:
                 self._sent.add((shipment.receiver_id, key, version))
                 is_own = member_of(version) == shipment.sender_id
-                self.healed += is_own and is_active and time_of(version) <= home.trimmed_position
+                self.healed += is_own and is_active and time_of(version) <= origin.trimmed_position
 
     def _writes_of(self, member_id: int) -> list[_Write]:
         return [write for outbox in self._outboxes[member_id].values() for write in outbox.writes]
 
-    def losers(self, region: Region) -> Iterator[str]:
+    def wrong_winners(self, region: Region) -> Iterator[str]:
         """Items that are not their largest version. A member that is gone may have taken a larger one along."""
         table = region.table()
         members, rows = table.global_table.members, region.rows(table.table_id)
@@ -119,13 +119,13 @@ class Versions:
                 largest = f"its largest version {writes[0].version.hex()} is {from_item(writes[0].record)}"
                 yield f"{name_of(key)} is {from_item(record)} in {region.name}, and {largest}"
 
-    def miscounted(self, writers: Writers, everybody: Iterable[Writers]) -> Iterator[str]:
+    def wrong_version_counts(self, writers: Writers, all_writers: Iterable[Writers]) -> Iterator[str]:
         """Each acknowledged write has one version, also if it changed nothing; what failed has none."""
         member_id = writers.region.table().global_table.own_id
         opened_s = max(outbox.opened_s for outbox in self._outboxes[member_id].values())
         calls = [call for call in writers.calls if call.action is not Action.READ and not call.failed]
         # A write that the clients of an earlier replica stopped waiting for may still reach the region's new table.
-        earlier = [one for one in everybody if one.region is writers.region and one is not writers]
+        earlier = [one for one in all_writers if one.region is writers.region and one is not writers]
         late = [call for one in earlier for call in one.calls if call.is_open and call.action is not Action.READ]
         most = Counter((call.key, call.value) for call in calls + late)
         least = Counter((call.key, call.value) for call in calls if not call.is_open and call.invoked_at > opened_s)

@@ -12,7 +12,7 @@ from typing import Any
 
 from simulation.client import Answer, Outcome
 from simulation.regions.region import TABLE, Region
-from simulation.workloads.base import WORKERS, key_schema, table_shape, together
+from simulation.workloads.base import WORKERS, concurrently, key_schema, table_shape
 from simulation.workloads.registers import Registers, key_of
 from testbed.histories.records import Action
 
@@ -33,7 +33,7 @@ class Writers(Registers):
     def __init__(self, region: Region, number: int, *, is_strong: bool) -> None:
         self.letter = string.ascii_letters[number]
         self.name = f"{region.name}/{self.letter}"
-        super().__init__(region.scene, WORKERS / region.scene.knobs.request_rate)
+        super().__init__(region.context, WORKERS / region.context.knobs.request_rate)
         self.region = region
         self._is_strong = is_strong
 
@@ -41,29 +41,29 @@ class Writers(Registers):
         """The table, in this region alone; mostly with an index."""
         index = {"IndexName": "by-value", "KeySchema": key_schema(("v",)), "Projection": {"ProjectionType": "ALL"}}
         more: dict[str, Any] = {}
-        if self.draw.random() < 0.7:
+        if self.rng.random() < 0.7:
             more["AttributeDefinitions"] = table_shape(("g", "k", "v"))["AttributeDefinitions"]
             more["GlobalSecondaryIndexes"] = [index]
-            if not self._is_strong and self.draw.random() < 0.3:
+            if not self._is_strong and self.rng.random() < 0.3:
                 shape = {"KeySchema": key_schema(("g", "v")), "Projection": {"ProjectionType": "KEYS_ONLY"}}
                 more["LocalSecondaryIndexes"] = [{"IndexName": "by-value-local", **shape}]
         await self.make_table(TABLE, ("g", "k"), **more)
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """Mostly one request."""
-        await together(self._request(worker, draw) for _ in range(draw.choice((1, 1, 1, 3))))
+        await concurrently(self._request(worker, rng) for _ in range(rng.choice((1, 1, 1, 3))))
 
-    async def _request(self, worker: int, draw: random.Random) -> None:
+    async def _request(self, worker: int, rng: random.Random) -> None:
         hot = int(self.clients.now / _NEW_KEY_S)
-        numbers = range(0 if draw.random() < _COLD_PROBABILITY else hot, hot + _HOT_KEYS)
-        key, *others = map(_key, draw.sample(numbers, 3))
-        chance = draw.random()
+        numbers = range(0 if rng.random() < _COLD_PROBABILITY else hot, hot + _HOT_KEYS)
+        key, *others = map(_key, rng.sample(numbers, 3))
+        chance = rng.random()
         if chance < 0.25:
-            await self._get(worker, key, is_strong=draw.random() < 0.8)
+            await self._get(worker, key, is_strong=rng.random() < 0.8)
         elif chance < 0.45:
-            await self._put(worker, key, draw)
+            await self._put(worker, key, rng)
         elif chance < 0.65:
-            await self._delete(worker, key, sees_old=draw.random() < 0.5)
+            await self._delete(worker, key, sees_old=rng.random() < 0.5)
         elif chance < 0.7:
             await self._write_batch(worker, [key, *others])
         elif chance < 0.78:
@@ -72,7 +72,7 @@ class Writers(Registers):
             # It has no transactions, and the order of values that come again takes a search.
             await self._get(worker, key, is_strong=True)
         elif chance < 0.92:
-            await self._set(worker, draw.choice(("Put", "Update")), key, self._same_value(key))
+            await self._set(worker, rng.choice(("Put", "Update")), key, self._same_value(key))
         else:
             await self._transact(worker, key, *others)
 
@@ -89,7 +89,7 @@ class Writers(Registers):
 
     async def _set(self, worker: int, kind: str, key: str, value: str) -> bool:
         call, request = self._call(key, Action.PUT, value=value), self._change(kind, key, value)
-        self._wrote(call, answer := await self.ask(worker, f"{kind}Item", request), request)
+        self._record_write(call, answer := await self.ask(worker, f"{kind}Item", request), request)
         return answer.is_ok
 
     async def _transact(self, worker: int, put: str, updated: str, deleted: str) -> None:
@@ -103,14 +103,14 @@ class Writers(Registers):
         answer = await self.ask(worker, "TransactWriteItems", request)
         if answer.outcome is not Outcome.FAILED:
             for call in calls:
-                self._wrote(call, answer, request)
+                self._record_write(call, answer, request)
 
-    def denied(self, answer: Answer, request: dict[str, Any]) -> None:
+    def check_not_rejected(self, answer: Answer, request: dict[str, Any]) -> None:
         """The table comes and goes."""
         if not answer.code.startswith("ResourceNotFound"):
-            super().denied(answer, request)
+            super().check_not_rejected(answer, request)
 
-    async def get_through(self) -> None:
+    async def write_and_read(self) -> None:
         """Return when a write and a strong read have succeeded."""
         while not await self._set(0, "Put", _key(0), self.next_value()):
             await self.pause()

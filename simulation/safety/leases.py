@@ -88,7 +88,7 @@ class Leases:
             return math.inf
         settings = host.settings.replication
         # Without long leases, a follower's loyalty ends as soon as its leader's stream breaks.
-        loyal_until = (
+        sticky_until = (
             group.election.leader_contact_at + settings.election_timeout_min_s if settings.read_lease else -math.inf
         )
-        return self._true_time(voter, max(loyal_until, group.election.promised_until))
+        return self._true_time(voter, max(sticky_until, group.election.promised_until))

@@ -13,7 +13,7 @@ class HeldReports:
     def __init__(self, world: World, delay_s_max: float) -> None:
         self._world = world
         self._delay_s_max = delay_s_max
-        self._draw = world.random_stream("held reports")
+        self._rng = world.random_stream("held reports")
         # By child.
         self._held_until: dict[int, float] = {}
 
@@ -32,7 +32,7 @@ class HeldReports:
 
     def _is_held(self, child: int) -> bool:
         if child not in self._held_until:
-            self._held_until[child] = self._world.now + self._draw.uniform(0.2, 1.0) * self._delay_s_max
+            self._held_until[child] = self._world.now + self._rng.uniform(0.2, 1.0) * self._delay_s_max
         return self._world.now < self._held_until[child]
 
 

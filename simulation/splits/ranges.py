@@ -112,7 +112,7 @@ def _written_keys(mutation: log_pb2.Mutation) -> Iterator[bytes]:
         yield from _written_keys(write)
 
 
-def unrest_of_ranges(catalog: catalog_pb2.Catalog, hosts: Mapping[str, NodeHost]) -> str:
+def pending_range_work(catalog: catalog_pb2.Catalog, hosts: Mapping[str, NodeHost]) -> str:
     """Which split is not finished, or which replica has another range than the catalog says; empty if none."""
     if splits.has_plans(catalog):
         return "a planned split is not finished"

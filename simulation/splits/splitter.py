@@ -32,7 +32,7 @@ class Splitter:
         self._cluster = cluster
         self._knobs = cluster.knobs
         self._operator = operator
-        self._draw = cluster.world.random_stream("splits")
+        self._rng = cluster.world.random_stream("splits")
         self._task: asyncio.Task[None] | None = None
         self._is_stopped = False
         self._waiting_for = ""
@@ -60,18 +60,18 @@ class Splitter:
         self._task.result()
 
     async def _run(self) -> None:
-        draw, count = self._draw, self._knobs.splits
+        rng, count = self._rng, self._knobs.splits
         for _ in range(count):
-            resume_at = self._cluster.world.now + draw.uniform(0.0, 1.5 * self._knobs.faults_end_s / (count + 1))
+            resume_at = self._cluster.world.now + rng.uniform(0.0, 1.5 * self._knobs.faults_end_s / (count + 1))
             await self._sleep_until(resume_at)
             while not (self._is_stopped and self._family) and not await self._split():
                 if not self._family and len(self._cluster.checks.ranges.children) == len(self._knobs.children):
                     return  # automatic splits have reached the limit of partitions
                 await self._wait("no partition can be split")
-            if draw.random() < _MOVE_PROBABILITY and len(self._cluster.machines) > 3:
+            if rng.random() < _MOVE_PROBABILITY and len(self._cluster.machines) > 3:
                 await self._until("the child is not in the catalog", self._has_last_child)
                 if not self._is_stopped:
-                    self._operator.move(draw.choice(self._family))
+                    self._operator.move(rng.choice(self._family))
         await self._until("the catalog still has a plan", self._is_done)
 
     def _has_last_child(self) -> bool:
@@ -82,15 +82,15 @@ class Splitter:
 
     async def _split(self) -> bool:
         """Plan one split. Returns whether that was possible."""
-        draw, catalog = self._draw, self._catalog
+        rng, catalog = self._rng, self._catalog
         free = [partition.id for partition in splits.data_partitions(catalog) if not partition.split.child]
         related = [partition for partition in self._family if partition in free]
         if not free:
             return False
-        parent = draw.choice(related if related and draw.random() < _FAMILY_PROBABILITY else free)
-        in_use = self._hashes_in_use(parent) if draw.random() < _AT_KEY_PROBABILITY else []
-        first_hash = draw.choice(in_use) if in_use else splits.middle_of(catalog, parent)
-        reply = await self._ask(data_pb2.SplitRequest(partition=parent, first_hash=first_hash))
+        parent = rng.choice(related if related and rng.random() < _FAMILY_PROBABILITY else free)
+        in_use = self._hashes_in_use(parent) if rng.random() < _AT_KEY_PROBABILITY else []
+        first_hash = rng.choice(in_use) if in_use else splits.middle_of(catalog, parent)
+        reply = await self._request_split(data_pb2.SplitRequest(partition=parent, first_hash=first_hash))
         result = f"child {reply.child}" if reply.accepted else reply.reason
         self._cluster.world.trace_event(f"split of {parent} at {first_hash.hex()}: {result}")
         if reply.accepted:
@@ -111,7 +111,7 @@ class Splitter:
         hashes = {key[:HASH_BYTES] for rows_id in ids for key, _ in state.rows_after(rows_id, b"")}
         return sorted(hashes - {state.lineage.first_hash})
 
-    async def _ask(self, request: data_pb2.SplitRequest) -> data_pb2.SplitReply:
+    async def _request_split(self, request: data_pb2.SplitRequest) -> data_pb2.SplitReply:
         """Ask until the catalog's leader responds."""
         while True:
             for node_id in list(self._cluster.machines):
@@ -123,9 +123,9 @@ class Splitter:
     async def _sleep_until(self, resume_at: float) -> None:
         await self._until("", lambda: self._is_stopped or self._cluster.world.now >= resume_at)
 
-    async def _until(self, obstacle: str, is_over: Callable[[], bool]) -> None:
+    async def _until(self, reason: str, is_over: Callable[[], bool]) -> None:
         while not is_over():
-            await self._wait(obstacle)
+            await self._wait(reason)
 
     async def _wait(self, reason: str) -> None:
         self._waiting_for = reason

@@ -5,7 +5,7 @@ from __future__ import annotations
 from simulation.knobs import Load
 from simulation.workloads.backups import Backups
 from simulation.workloads.bank import Bank
-from simulation.workloads.base import Scene, Workload
+from simulation.workloads.base import Workload, WorkloadContext
 from simulation.workloads.counters import Counters
 from simulation.workloads.indexes import Indexes
 from simulation.workloads.lists import Lists
@@ -34,6 +34,6 @@ _WORKLOADS: dict[Load, type[Workload]] = {
 }
 
 
-def make_workload(load: Load, scene: Scene, pause_s: float) -> Workload:
+def make_workload(load: Load, context: WorkloadContext, pause_s: float) -> Workload:
     """The workload of a name; every one of its workers pauses for `pause_s` seconds in the mean."""
-    return _WORKLOADS[load](scene, pause_s)
+    return _WORKLOADS[load](context, pause_s)

@@ -25,7 +25,7 @@ from simulation.replay import LogReplay
 from simulation.table import key_item
 from simulation.transactions import leaders_of
 from simulation.workloads.base import key_schema, table_shape
-from simulation.workloads.transfers import TOTAL, Account, Transfers, worth
+from simulation.workloads.transfers import TOTAL, Account, Transfers, balance_of
 from wire import catalog_pb2
 
 NOTES = tuple(f"n{group}-{number}" for group in range(6) for number in range(3))
@@ -37,7 +37,7 @@ _INDEXES = (
 )
 
 
-def _is_known(answer: Answer) -> bool:
+def _is_definite(answer: Answer) -> bool:
     return answer.outcome in (Outcome.OK, Outcome.ERROR)
 
 
@@ -49,16 +49,16 @@ class Backups(Transfers):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._replay = self.scene.checks.replay = self.scene.checks.replay or LogReplay()
+        self._replay = self.context.checks.replay = self.context.checks.replay or LogReplay()
         self._table = catalog_pb2.Table()
         # Names of restored tables, and their moments.
         self.restored: dict[str, int] = {}
         # By the same names: how many writes each table id had when that one was seen ACTIVE.
-        self._active_with: dict[str, dict[int, int]] = {}
+        self._writes_when_active: dict[str, dict[int, int]] = {}
         self._acknowledged: set[str] = set()
-        self._earliest_told_ms: set[int] = set()
+        self._reported_earliest_ms: set[int] = set()
 
-    def place_of(self, account: Account) -> dict[str, Any]:
+    def table_and_key(self, account: Account) -> dict[str, Any]:
         """All in one table: a backup is of one."""
         name = {"S": "/".join(account)}
         return {"TableName": self.table, "Key": {"g": name, "k": name}}
@@ -66,7 +66,7 @@ class Backups(Transfers):
     async def make_tables(self) -> None:
         """With no index, a global one, or a local one too: each is loaded in its own way."""
         more: dict[str, Any] = {}
-        for member, name, keys, projection in _INDEXES[: self.draw.randint(0, len(_INDEXES))]:
+        for member, name, keys, projection in _INDEXES[: self.rng.randint(0, len(_INDEXES))]:
             shape = {"KeySchema": key_schema(keys), "Projection": {"ProjectionType": projection}}
             more[member] = [{"IndexName": name, **shape}]
             more["AttributeDefinitions"] = table_shape(("g", "k", "v"))["AttributeDefinitions"]
@@ -75,10 +75,10 @@ class Backups(Transfers):
 
     def note_table(self) -> None:
         """Remember the table's id and indexes, which restored tables are compared with."""
-        self._table = self._described(self.table)
+        self._table = self._catalog_table(self.table)
 
-    def _described(self, name: str) -> catalog_pb2.Table:
-        catalog = newest_catalog(self.scene.machines.values())
+    def _catalog_table(self, name: str) -> catalog_pb2.Table:
+        catalog = newest_catalog(self.context.machines.values())
         assert catalog is not None
         return next(table for table in catalog.tables if table.name == name)
 
@@ -87,13 +87,13 @@ class Backups(Transfers):
         return f"{kind}-{self._number}"
 
     # ------------------------------------------------------------------ writes
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """Transfers, or plain writes of notes."""
-        chance, value = draw.random(), self._new_name("note")
-        key, other = map(key_item, draw.sample(NOTES, 2))
-        item = {**key, "v": {"S": value}, "pad": {"S": "x" * draw.randint(0, self.scene.knobs.padding_bytes)}}
+        chance, value = rng.random(), self._new_name("note")
+        key, other = map(key_item, rng.sample(NOTES, 2))
+        item = {**key, "v": {"S": value}, "pad": {"S": "x" * rng.randint(0, self.context.knobs.padding_bytes)}}
         if chance < 0.55:
-            await super().step(worker, draw)
+            await super().step(worker, rng)
         elif chance < 0.65:
             await self.ask(worker, "DeleteItem", {"TableName": self.table, "Key": key})
         elif chance < 0.75:
@@ -106,21 +106,21 @@ class Backups(Transfers):
     def start(self) -> None:
         """Writers, one person with backups and two with recovery."""
         super().start()
-        for act in (self._back_up, self._go_back, self._go_back):
+        for act in (self._back_up, self._restore_to_random_time, self._restore_to_random_time):
             self._workers.append(asyncio.get_running_loop().create_task(self._repeat(act)))
 
     async def _repeat(self, act: Callable[[], Awaitable[None]]) -> None:
         try:
             while self.is_working:
-                await asyncio.sleep(self.draw.uniform(*PAUSE_S) * self.scene.knobs.pace)
+                await asyncio.sleep(self.rng.uniform(*PAUSE_S) * self.context.knobs.pace)
                 await act()
         except Exception as error:
             # Nobody awaits this task.
             raise self.violation(f"a client broke: {error!r}") from error
 
-    async def _known(self, action: str, *refusals: str, **request: Any) -> Answer:
+    async def _send_until_definite(self, action: str, *refusals: str, **request: Any) -> Answer:
         """Ask until it succeeds, or is refused with one of these codes."""
-        while not _is_known(answer := await self.ask(self.draw.randrange(2), action, request)):
+        while not _is_definite(answer := await self.ask(self.rng.randrange(2), action, request)):
             await self.pause()
         if not answer.is_ok and not answer.code.startswith(refusals):
             raise self.violation(f"{action} {request} was answered {answer.code}")
@@ -128,14 +128,16 @@ class Backups(Transfers):
 
     async def _back_up(self) -> None:
         notes, paid = set(self._acknowledged), dict(self._done)
-        answer = await self._known("CreateBackup", TableName=self.table, BackupName=self._new_name("backup"))
+        answer = await self._send_until_definite(
+            "CreateBackup", TableName=self.table, BackupName=self._new_name("backup")
+        )
         arn = answer.body["BackupDetails"]["BackupArn"]
         await self._restore_backup(arn, notes, paid)
-        if self.draw.random() < 0.5:
-            await self._known("DeleteBackup", "BackupNotFound", "BackupInUse", BackupArn=arn)
+        if self.rng.random() < 0.5:
+            await self._send_until_definite("DeleteBackup", "BackupNotFound", "BackupInUse", BackupArn=arn)
 
     async def _restore_backup(self, arn: str, notes: set[str], paid: dict[Account, int]) -> None:
-        while (moment_ms := await self._moment_of(arn)) is None:
+        while (moment_ms := await self._backup_time_ms(arn)) is None:
             await self.pause()
         for write in self._replay.writes[self._table.table_id]:
             item = decode_item(record_json(write.record)) if write.record and write.time_ms > moment_ms else {}
@@ -146,38 +148,38 @@ class Backups(Transfers):
             self._check_paid(account, item, paid[account])
         await self._restore("RestoreTableFromBackup", moment_ms, BackupArn=arn)
 
-    async def _moment_of(self, arn: str) -> int | None:
-        answer = await self._known("DescribeBackup", BackupArn=arn)
+    async def _backup_time_ms(self, arn: str) -> int | None:
+        answer = await self._send_until_definite("DescribeBackup", BackupArn=arn)
         if answer.body["BackupDescription"]["BackupDetails"]["BackupStatus"] == "CREATING":
             return None
-        root_key = RootKey(next(iter(self.scene.machines.values())).root_key_file)
+        root_key = RootKey(next(iter(self.context.machines.values())).root_key_file)
         try:
-            return read_manifest(EncryptedArchive(self.scene.objects, root_key), arn.rpartition("/")[2]).moment_ms
+            return read_manifest(EncryptedArchive(self.context.objects, root_key), arn.rpartition("/")[2]).moment_ms
         except StoreUnavailable:
             return None
 
     async def _window_ms(self) -> tuple[int, int]:
         """The earliest and the latest time. Who asks first switches recovery on."""
         while True:
-            answer = await self._known("DescribeContinuousBackups", TableName=self.table)
+            answer = await self._send_until_definite("DescribeContinuousBackups", TableName=self.table)
             window = answer.body["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
             if "EarliestRestorableDateTime" in window:
                 break
             wanted = {"PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": True}}
-            await self._known("UpdateContinuousBackups", TableName=self.table, **wanted)
+            await self._send_until_definite("UpdateContinuousBackups", TableName=self.table, **wanted)
         earliest_ms, latest_ms = (round(window[f"{end}RestorableDateTime"] * 1000) for end in ("Earliest", "Latest"))
-        self._earliest_told_ms.add(earliest_ms)
-        if len(self._earliest_told_ms) > 1:
-            raise self.violation(f"the earliest time has moved: {sorted(self._earliest_told_ms)}")
+        self._reported_earliest_ms.add(earliest_ms)
+        if len(self._reported_earliest_ms) > 1:
+            raise self.violation(f"the earliest time has moved: {sorted(self._reported_earliest_ms)}")
         return earliest_ms, latest_ms
 
-    async def _go_back(self) -> None:
+    async def _restore_to_random_time(self) -> None:
         earliest_ms, latest_ms = await self._window_ms()
         writes = self._replay.writes[self._table.table_id]
         # Mistakes show at the ends, and just at or before a write.
         near = [write.time_ms for write in writes if earliest_ms < write.time_ms <= latest_ms] or [latest_ms]
-        times_ms = earliest_ms, latest_ms, near[-1], self.draw.choice(near), self.draw.choice(near) - 1
-        time_ms = self.draw.choice(times_ms)
+        times_ms = earliest_ms, latest_ms, near[-1], self.rng.choice(near), self.rng.choice(near) - 1
+        time_ms = self.rng.choice(times_ms)
         await self._restore(
             "RestoreTableToPointInTime", time_ms, SourceTableName=self.table, RestoreDateTime=time_ms / 1000
         )
@@ -186,43 +188,47 @@ class Backups(Transfers):
         name = self._new_name("restored")
         # An earlier try may have made the table; and the latest time is another one at each router.
         refusals = "TableAlreadyExists", "TableInUse", "InvalidRestoreTime"
-        answer = await self._known(action, *refusals, TargetTableName=name, **request)
+        answer = await self._send_until_definite(action, *refusals, TargetTableName=name, **request)
         if "damage" in answer.code:
             raise self.violation(f"the archive loses nothing here, but {action} was answered {answer.code}")
         if answer.code.startswith(refusals[-1]):
             return
-        while (status := (await self._known("DescribeTable", TableName=name)).body["Table"]["TableStatus"]) != "ACTIVE":
+        while (
+            status := (await self._send_until_definite("DescribeTable", TableName=name)).body["Table"]["TableStatus"]
+        ) != "ACTIVE":
             if status == "DELETING":
                 raise self.violation(f"the restore of {name} has failed")
             await self.pause()
         self.restored[name] = moment_ms
-        self._active_with[name] = {key: len(writes) for key, writes in self._replay.writes.items()}
+        self._writes_when_active[name] = {key: len(writes) for key, writes in self._replay.writes.items()}
 
     # ------------------------------------------------------------------ the end
     async def finish(self) -> None:
         """The table is deleted, and comes back from the backup that recovery leaves."""
         await super().finish()
         await self._window_ms()
-        while not (left := (await self._known("ListBackups", BackupType="SYSTEM")).body["BackupSummaries"]):
+        while not (
+            left := (await self._send_until_definite("ListBackups", BackupType="SYSTEM")).body["BackupSummaries"]
+        ):
             # Refused while a backup is taken whose answer was lost.
-            await self._known("DeleteTable", "ResourceNotFound", "ResourceInUse", TableName=self.table)
+            await self._send_until_definite("DeleteTable", "ResourceNotFound", "ResourceInUse", TableName=self.table)
             await self.pause()
         await self._restore_backup(left[0]["BackupArn"], self._acknowledged, self._done)
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Only now, when no transaction is open, do the logs say all about each moment."""
-        leaders = leaders_of(self.scene.machines)
+        leaders = leaders_of(self.context.machines)
         states = {group_id: leader.host.replicas[group_id].state for group_id, leader in leaders.items() if group_id}
         for name, moment_ms in self.restored.items():
-            table = self._described(name)
+            table = self._catalog_table(name)
             rows = {key: record for state in states.values() for key, record in state.rows_after(table.table_id, b"")}
-            if (total := sum(map(worth, _accounts(rows)))) != TOTAL:
+            if (total := sum(map(balance_of, _accounts(rows)))) != TOTAL:
                 raise self.violation(f"the total of {name} at {moment_ms} is {total} and not {TOTAL}")
             logged = self._replay.table_at(self._table.table_id, moment_ms)
             expected = {schema_of(table).rehashed(key): record for key, record in logged.items()}
             for key, _ in sorted(rows.items() ^ expected.items()):
                 raise self.violation(f"{name} has {rows.get(key)!r}, the logs at {moment_ms} {expected.get(key)!r}")
-            if len(self._replay.writes[table.table_id]) != self._active_with[name].get(table.table_id):
+            if len(self._replay.writes[table.table_id]) != self._writes_when_active[name].get(table.table_id):
                 raise self.violation(f"{name} was still loaded when it was ACTIVE")
             if _index_names(table) != _index_names(self._table):
                 raise self.violation(f"{name} has the indexes {_index_names(table)}, not {_index_names(self._table)}")

@@ -10,7 +10,7 @@ import random
 from typing import Any
 
 from simulation.client import Outcome
-from simulation.workloads.base import Workload, together
+from simulation.workloads.base import Workload, concurrently
 
 BANKS = tuple(f"b{number}" for number in range(3))
 ACCOUNTS = tuple(f"a{number}" for number in range(4))
@@ -38,19 +38,19 @@ class Bank(Workload):
             item = {"k": {"S": bank}, **accounts, "transfers": {"N": "0"}}
             # Only once: a first try that seemed lost may happen when money has moved already.
             request = {"TableName": self.table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
-            await self.insist("PutItem", request, lambda answer: answer.is_ok or answer.outcome is Outcome.FAILED)
+            await self.send_until("PutItem", request, lambda answer: answer.is_ok or answer.outcome is Outcome.FAILED)
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """A few requests at once."""
-        await together(self._request(worker, draw) for _ in range(draw.choice(BURSTS)))
+        await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
-    async def _request(self, worker: int, draw: random.Random) -> None:
-        bank, chance = draw.choice(BANKS), draw.random()
+    async def _request(self, worker: int, rng: random.Random) -> None:
+        bank, chance = rng.choice(BANKS), rng.random()
         if chance < 0.45:
             await self._read(worker, bank, is_strong=chance < 0.2)
         else:
-            payer, payee = draw.sample(ACCOUNTS, 2)
-            await self._transfer(worker, bank, payer, payee, draw.randint(1, TRANSFER_MAX))
+            payer, payee = rng.sample(ACCOUNTS, 2)
+            await self._transfer(worker, bank, payer, payee, rng.randint(1, TRANSFER_MAX))
 
     async def _transfer(self, worker: int, bank: str, payer: str, payee: str, amount: int) -> None:
         request = {
@@ -66,10 +66,10 @@ class Bank(Workload):
         match answer.outcome:
             case Outcome.OK:
                 self._done[bank] += 1
-                self._check(bank, answer.body["Attributes"])
+                self._check_balances(bank, answer.body["Attributes"])
             case Outcome.FAILED:
                 item = answer.body["Item"]
-                self._check(bank, item)
+                self._check_balances(bank, item)
                 if int(item[payer]["N"]) >= amount:
                     raise self.violation(f"a transfer of {amount} from {payer} failed though there is enough: {item}")
             case Outcome.UNKNOWN:
@@ -89,7 +89,7 @@ class Bank(Workload):
             if is_strong:
                 raise self.violation(f"bank {bank} is gone")
             return None  # a replica that has not heard of its opening
-        self._check(bank, item)
+        self._check_balances(bank, item)
         transfers = int(item["transfers"]["N"])
         if is_strong and transfers < done_before:
             raise self.violation(
@@ -97,7 +97,7 @@ class Bank(Workload):
             )
         return transfers
 
-    def _check(self, bank: str, item: dict[str, Any]) -> None:
+    def _check_balances(self, bank: str, item: dict[str, Any]) -> None:
         balances = [int(item[account]["N"]) for account in ACCOUNTS]
         if sum(balances) != OPENING_BALANCE * len(ACCOUNTS) or min(balances) < 0:
             raise self.violation(f"the money in {bank} is not what it was: {item}")
@@ -111,7 +111,7 @@ class Bank(Workload):
                 transfers = await self._read(number, bank, is_strong=True)
             self._final[bank] = transfers
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Transfers that were acknowledged happened once, those with an unknown end at most once."""
         for bank, transfers in self._final.items():
             least, most = self._done[bank], self._done[bank] + self._unknown[bank]

@@ -1,6 +1,6 @@
 """A workload: what it sets up, what its workers do while things break, what must be true of all that they were told.
 
-Driven by simulation.run: `setup` before the first fault, `work` again and again, `finish` and `judge` when the cluster
+Driven by simulation.run: `setup` before the first fault, `work` again and again, `finish` and `check` when the cluster
 is quiescent. Invariant: a workload speaks DynamoDB to routers; only what it checks then may look into nodes.
 """
 
@@ -23,7 +23,7 @@ from testbed.histories.records import Call
 
 WORKERS = 4
 # How often setting up is tried again while the cluster is not there yet, in seconds of a cluster of pace 1.
-_AGAIN_S = 0.2
+_RETRY_S = 0.2
 _ON_DEMAND = {"BillingMode": "PAY_PER_REQUEST"}
 _SLEEP = asyncio.sleep
 # Answered when they have had their effect.
@@ -32,7 +32,7 @@ READS = frozenset(("GetItem", "Query", "Scan", "TransactGetItems", "DescribeStre
 
 
 @dataclass(frozen=True, slots=True)
-class Scene:
+class WorkloadContext:
     """What every workload of a run is given."""
 
     world: World
@@ -54,10 +54,10 @@ class Workload:
     # Whether its single writes go through the SDK in the seeds that use it.
     uses_sdk = True
 
-    def __init__(self, scene: Scene, pause_s: float) -> None:
-        self.scene = scene
-        self.clients = scene.clients
-        self.draw = scene.world.random_stream(f"workload/{self.name}")
+    def __init__(self, context: WorkloadContext, pause_s: float) -> None:
+        self.context = context
+        self.clients = context.clients
+        self.rng = context.world.random_stream(f"workload/{self.name}")
         self.is_working = False
         self.undecided = 0
         self._pause_s = pause_s
@@ -68,21 +68,21 @@ class Workload:
         """Make what the workers need, however often it has to be asked for."""
         raise NotImplementedError
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """What one worker does next."""
         raise NotImplementedError
 
     def writes_end_in(self, seconds: float) -> None:
         """Workers go on for `seconds` only, without faults."""
 
-    def unrest(self) -> str:
+    def pending_work(self) -> str:
         """What is not done yet; empty: nothing."""
         return ""
 
     async def finish(self) -> None:
         """Read what there is, for the judgement."""
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Everything that clients were told, and what is left. Raises Violation."""
         raise NotImplementedError
 
@@ -92,79 +92,79 @@ class Workload:
         self.is_working = True
         loop = asyncio.get_running_loop()
         self._workers = [
-            loop.create_task(self._work(number, self.scene.world.random_stream(f"{self.name}/{number}")))
+            loop.create_task(self._work(number, self.context.world.random_stream(f"{self.name}/{number}")))
             for number in range(WORKERS)
         ]
 
-    async def _work(self, number: int, draw: random.Random) -> None:
+    async def _work(self, number: int, rng: random.Random) -> None:
         while self.is_working:
-            await _SLEEP(draw.expovariate(1 / self._pause_s))
+            await _SLEEP(rng.expovariate(1 / self._pause_s))
             if self.is_working:
-                await self.step(number, draw)
+                await self.step(number, rng)
 
     def stop(self) -> None:
         """Workers end what they have under way and begin nothing."""
         self.is_working = False
 
     @property
-    def waiting(self) -> int:
+    def busy_workers(self) -> int:
         """Workers that are not done."""
         return sum(not task.done() for task in self._workers)
 
     @property
-    def keeps_tokens(self) -> bool:
+    def tokens_stay_valid(self) -> bool:
         """Whether the token of a transaction is good for all of the run: its ten minutes are those of the clocks."""
-        return Fault.CLOCK_JUMP not in self.scene.knobs.faults
+        return Fault.CLOCK_JUMP not in self.context.knobs.faults
 
     # ------------------------------------------------------------------ requests
     async def ask(self, worker: int, action: str, request: dict[str, Any]) -> Answer:
         """One request of a worker, mostly to the router in its zone."""
-        router_id = self.clients.choose_router(self.draw, ROUTERS[worker % len(ROUTERS)])
-        patience_s = self.scene.knobs.client_timeout_s * (4 if action in _SLOW_ACTIONS else 1)
-        answer = await self.clients.ask(router_id, action, request, patience_s, may_use_sdk=self.uses_sdk)
+        router_id = self.clients.choose_router(self.rng, ROUTERS[worker % len(ROUTERS)])
+        timeout_s = self.context.knobs.client_timeout_s * (4 if action in _SLOW_ACTIONS else 1)
+        answer = await self.clients.ask(router_id, action, request, timeout_s, may_use_sdk=self.uses_sdk)
         if action in READS and answer.outcome is Outcome.UNKNOWN and "Internal" in answer.code:
-            raise self.scene.world.violation(f"a read was answered {answer.code}: {action} {request}")
+            raise self.context.world.violation(f"a read was answered {answer.code}: {action} {request}")
         return answer
 
-    async def insist(self, action: str, request: dict[str, Any], enough: Callable[[Answer], bool]) -> Answer:
+    async def send_until(self, action: str, request: dict[str, Any], is_accepted: Callable[[Answer], bool]) -> Answer:
         """Ask, in turn of all routers, until an answer is enough; the run's own bound ends what never is."""
         while True:
             for router_id in ROUTERS:
                 answer = await self.clients.ask(router_id, action, request)
-                if enough(answer):
+                if is_accepted(answer):
                     return answer
-            await _SLEEP(_AGAIN_S * self.scene.knobs.pace)
+            await _SLEEP(_RETRY_S * self.context.knobs.pace)
 
-    async def insist_at(self, router_id: str, action: str, request: dict[str, Any]) -> None:
+    async def send_until_ok(self, router_id: str, action: str, request: dict[str, Any]) -> None:
         """Ask one router until it succeeds."""
         while not (await self.clients.ask(router_id, action, request)).is_ok:
             await self.pause()
 
     async def pause(self) -> None:
         """Before somebody looks or asks again."""
-        await _SLEEP(_AGAIN_S * self.scene.knobs.pace)
+        await _SLEEP(_RETRY_S * self.context.knobs.pace)
 
     async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
         """Create a table with text keys, and wait until it is ACTIVE."""
         request = {"TableName": name, **table_shape(keys), **more}
-        await self.insist("CreateTable", request, lambda answer: answer.is_ok or "InUse" in answer.code)
-        await self.insist("DescribeTable", {"TableName": name}, is_active)
+        await self.send_until("CreateTable", request, lambda answer: answer.is_ok or "InUse" in answer.code)
+        await self.send_until("DescribeTable", {"TableName": name}, is_active)
 
     # ------------------------------------------------------------------ judging
     def violation(self, what: str) -> Exception:
         """What to raise when clients were told what cannot be."""
-        return self.scene.world.violation(f"{self.name}: {what}")
+        return self.context.world.violation(f"{self.name}: {what}")
 
-    def judge_keys(self, calls: Iterable[Call]) -> None:
+    def check_linearizable(self, calls: Iterable[Call]) -> None:
         """Every key's history could be that of one copy."""
         by_key: dict[str, list[Call]] = {}
         for call in calls:
             by_key.setdefault(call.key, []).append(call)
         for key, of_key in sorted(by_key.items()):
-            judgement = check_linearizability(of_key)
-            if judgement.verdict is Verdict.VIOLATED:
-                raise self.violation(f"key {key} is not linearizable: {judgement.text()}")
-            self.undecided += judgement.verdict is Verdict.UNDECIDED
+            result = check_linearizability(of_key)
+            if result.verdict is Verdict.VIOLATED:
+                raise self.violation(f"key {key} is not linearizable: {result.text()}")
+            self.undecided += result.verdict is Verdict.UNDECIDED
 
 
 def table_shape(keys: tuple[str, ...]) -> dict[str, Any]:
@@ -190,6 +190,6 @@ def is_active(answer: Answer) -> bool:
     return table["TableStatus"] == "ACTIVE" and all(index["IndexStatus"] == "ACTIVE" for index in indexes)
 
 
-def together(work: Iterable[Awaitable[Any]]) -> Awaitable[list[Any]]:
+def concurrently(work: Iterable[Awaitable[Any]]) -> Awaitable[list[Any]]:
     """Requests that leave at the same moment."""
     return asyncio.gather(*work)

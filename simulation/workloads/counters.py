@@ -10,11 +10,11 @@ import random
 from typing import Any
 
 from simulation.client import Answer, Outcome
-from simulation.workloads.base import Workload, together
+from simulation.workloads.base import Workload, concurrently
 from testbed.histories.records import Action, Call
 
-ADDED = tuple(f"a{number}" for number in range(3))
-RAISED = tuple(f"c{number}" for number in range(3))
+ADD_KEYS = tuple(f"a{number}" for number in range(3))
+CONDITIONAL_KEYS = tuple(f"c{number}" for number in range(3))
 BURSTS = (1, 1, 2, 4)
 
 
@@ -38,18 +38,18 @@ class Counters(Workload):
     async def setup(self) -> None:
         await self.make_table(self.table, ("k",))
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """A few requests at once."""
-        await together(self._request(worker, draw) for _ in range(draw.choice(BURSTS)))
+        await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
-    async def _request(self, worker: int, draw: random.Random) -> None:
-        key, chance = draw.choice((*ADDED, *RAISED)), draw.random()
+    async def _request(self, worker: int, rng: random.Random) -> None:
+        key, chance = rng.choice((*ADD_KEYS, *CONDITIONAL_KEYS)), rng.random()
         if chance < 0.35:
             await self._read(worker, key, is_strong=chance < 0.2)
-        elif key in ADDED:
+        elif key in ADD_KEYS:
             await self._add(worker, key)
         else:
-            await self._raise(worker, key)
+            await self._compare_and_increment(worker, key)
 
     def _call(self, key: str, action: Action, **more: Any) -> Call:
         return Call(key=key, action=action, invoked_at=self.clients.now, **more)
@@ -59,11 +59,11 @@ class Counters(Workload):
         request = {"TableName": self.table, "Key": {"k": {"S": key}}, "ConsistentRead": is_strong}
         answer = await self.ask(worker, "GetItem", request)
         if answer.is_ok:
-            self._told(call, _number_in(answer.body.get("Item")))
+            self._record_observed(call, _number_in(answer.body.get("Item")))
             (self._calls if is_strong else self._eventual).append(call)
         return answer.is_ok
 
-    def _told(self, call: Call, number: str | None) -> None:
+    def _record_observed(self, call: Call, number: str | None) -> None:
         call.returned_at, call.observed = self.clients.now, number
         if number is not None:
             self._seen[call.key] = number
@@ -77,9 +77,9 @@ class Counters(Workload):
             "ExpressionAttributeValues": {":one": {"N": "1"}},
             "ReturnValues": "UPDATED_NEW",
         }
-        self._changed(call, await self.ask(worker, "UpdateItem", request))
+        self._record_write(call, await self.ask(worker, "UpdateItem", request))
 
-    async def _raise(self, worker: int, key: str) -> None:
+    async def _compare_and_increment(self, worker: int, key: str) -> None:
         """To the next number, if it is what was seen: an item that is not there counts as zero."""
         seen = self._seen.get(key)
         values = {":next": {"N": str(int(seen or "0") + 1)}}
@@ -95,32 +95,32 @@ class Counters(Workload):
             "ExpressionAttributeValues": values,
             "ReturnValuesOnConditionCheckFailure": "ALL_OLD",
         }
-        self._changed(call, await self.ask(worker, "UpdateItem", request))
+        self._record_write(call, await self.ask(worker, "UpdateItem", request))
 
-    def _changed(self, call: Call, answer: Answer) -> None:
+    def _record_write(self, call: Call, answer: Answer) -> None:
         if answer.outcome is Outcome.ERROR:
             raise self.violation(f"{call} was answered {answer.code}")
         if answer.outcome is Outcome.REFUSED:
             return
         if answer.is_ok:
-            self._told(call, _number_in(answer.body.get("Attributes")))
+            self._record_observed(call, _number_in(answer.body.get("Attributes")))
             if call.action is Action.SWAP_IF:
                 self._seen[call.key] = str(call.value)
         elif answer.outcome is Outcome.FAILED:
             call.failed = True
-            self._told(call, _number_in(answer.body.get("Item")))
+            self._record_observed(call, _number_in(answer.body.get("Item")))
         self._calls.append(call)
 
     # ------------------------------------------------------------------ the end
     async def finish(self) -> None:
         """A strong read of every counter."""
-        for number, key in enumerate((*ADDED, *RAISED)):
+        for number, key in enumerate((*ADD_KEYS, *CONDITIONAL_KEYS)):
             while not await self._read(number, key, is_strong=True):
                 pass
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """One order for each counter, and no eventual read of more than was asked for by then."""
-        self.judge_keys(self._calls)
+        self.check_linearizable(self._calls)
         for read in self._eventual:
             if read.observed is None:
                 continue

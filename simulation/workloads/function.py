@@ -24,7 +24,7 @@ from services.triggers.shards import Delivery
 from services.triggers.status import TriggerStatus
 from simulation.knobs import ROUTERS
 from simulation.loop import run_on
-from simulation.workloads.base import Scene
+from simulation.workloads.base import WorkloadContext
 
 _CALL_S = 0.03
 _FAILURE_PROBABILITY = 0.1
@@ -34,12 +34,12 @@ _RETRY_S = 0.5
 class RecordingFunction:
     """Implements testbed.histories.features.table.FunctionHost and services.triggers.shards.Receiver."""
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, context: WorkloadContext) -> None:
         self.records: list[Json] = []
-        self._scene = scene
-        self._draw = draw = scene.world.random_stream("function")
+        self._scene = context
+        self._rng = rng = context.world.random_stream("function")
         self._policy = DeliveryPolicy(
-            batch_size=draw.choice((3, 100)), lanes=draw.choice((1, 3)), bisects=draw.random() < 0.5
+            batch_size=rng.choice((3, 100)), lanes=rng.choice((1, 3)), bisects=rng.random() < 0.5
         )
 
     async def attach(self, stream_arn: str) -> None:
@@ -68,11 +68,11 @@ class RecordingFunction:
 
     async def send(self, batch: list[Record]) -> DeliveryFailure | None:
         """See Receiver. The worker can die before the function runs, or before it learns the result."""
-        await asyncio.sleep(self._draw.expovariate(1 / _CALL_S))
-        if self._draw.random() < _FAILURE_PROBABILITY:
+        await asyncio.sleep(self._rng.expovariate(1 / _CALL_S))
+        if self._rng.random() < _FAILURE_PROBABILITY:
             return DeliveryFailure("the function raised an exception")
         self.records += [orjson.loads(record.body) for record in batch]
-        await asyncio.sleep(self._draw.expovariate(1 / _CALL_S))
+        await asyncio.sleep(self._rng.expovariate(1 / _CALL_S))
         return None
 
     async def report(self, discarded: Discarded) -> None:

@@ -27,13 +27,13 @@ CHECK_INTERVAL_S = 0.05
 BY_VALUE = "by-value"
 
 
-def _added(name: str) -> dict[str, Any]:
+def _added_index(name: str) -> dict[str, Any]:
     """An index whose entries stay where they are and change."""
     projection = {"ProjectionType": "INCLUDE", "NonKeyAttributes": ["v"]}
     return {"IndexName": name, "KeySchema": key_schema(("k", "g")), "Projection": projection}
 
 
-def _text(*names: str) -> list[dict[str, str]]:
+def _string_attributes(*names: str) -> list[dict[str, str]]:
     return [{"AttributeName": name, "AttributeType": "S"} for name in names]
 
 
@@ -48,7 +48,7 @@ class Indexes(Registers):
         self._added_names: set[str] = set()
         self._changes: list[asyncio.Task[None]] = []
         # Ids of every index of the table that a catalog ever showed; those that were seen filled.
-        self._known: dict[int, catalog_pb2.Index] = {}
+        self._seen_indexes: dict[int, catalog_pb2.Index] = {}
         self._filled: set[int] = set()
         self._found_at_end: dict[str, str] = {}
 
@@ -63,7 +63,7 @@ class Indexes(Registers):
         await self.make_table(
             self.table,
             ("g", "k"),
-            AttributeDefinitions=_text("g", "k", "v"),
+            AttributeDefinitions=_string_attributes("g", "k", "v"),
             LocalSecondaryIndexes=[local],
             GlobalSecondaryIndexes=[moving],
         )
@@ -72,13 +72,13 @@ class Indexes(Registers):
     def start(self) -> None:
         """Begin to write, and to change indexes."""
         super().start()
-        self._look()
-        if self.scene.knobs.adds_index:
+        self._poll()
+        if self.context.knobs.adds_index:
             self._begin(self._change_indexes())
 
     def writes_end_in(self, seconds: float) -> None:
         """One more index, at the last moment."""
-        if self.scene.knobs.adds_index:
+        if self.context.knobs.adds_index:
             early_s = self._scaled(ADDED_LAST_BEFORE_S)
             self._begin(self._add("by-key-last", max(0.0, seconds - early_s)))
 
@@ -86,11 +86,11 @@ class Indexes(Registers):
         self._changes.append(asyncio.get_running_loop().create_task(change))
 
     def _scaled(self, bounds: tuple[float, float]) -> float:
-        return self.draw.uniform(*bounds) * self.scene.knobs.pace
+        return self.rng.uniform(*bounds) * self.context.knobs.pace
 
     async def _change_indexes(self) -> None:
         await self._add("by-key", self._scaled(ADDED_AFTER_S))
-        if self.scene.knobs.drops_index:
+        if self.context.knobs.drops_index:
             await asyncio.sleep(self._scaled(DROPPED_AFTER_S))
             self._added_names.discard("by-key")
             await self._update({"Delete": {"IndexName": "by-key"}}, "ResourceNotFound")
@@ -100,32 +100,32 @@ class Indexes(Registers):
     async def _add(self, name: str, after_s: float) -> None:
         await asyncio.sleep(after_s)
         self._added_names.add(name)
-        await self._update({"Create": _added(name)}, "already exist")
+        await self._update({"Create": _added_index(name)}, "already exist")
 
     async def _update(self, change: dict[str, Any], done_already: str) -> None:
         """Ask until it is accepted, or was before: an answer may have been lost."""
         request = {
             "TableName": self.table,
-            "AttributeDefinitions": _text("g", "k", "v"),
+            "AttributeDefinitions": _string_attributes("g", "k", "v"),
             "GlobalSecondaryIndexUpdates": [change],
         }
 
-        def enough(answer: Answer) -> bool:
+        def is_accepted(answer: Answer) -> bool:
             return answer.is_ok or done_already in answer.code
 
-        await self.insist("UpdateTable", request, enough)
+        await self.send_until("UpdateTable", request, is_accepted)
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """What is done with registers, and now and then a look into an index."""
-        if draw.random() < 0.1:
-            await self._query_index(worker, draw)
+        if rng.random() < 0.1:
+            await self._query_index(worker, rng)
         else:
-            await super().step(worker, draw)
+            await super().step(worker, rng)
 
-    async def _query_index(self, worker: int, draw: random.Random) -> None:
+    async def _query_index(self, worker: int, rng: random.Random) -> None:
         if not self._last_values:
             return
-        value = draw.choice(sorted(self._last_values.values()))
+        value = rng.choice(sorted(self._last_values.values()))
         request = {
             "TableName": self.table,
             "IndexName": BY_VALUE,
@@ -134,22 +134,22 @@ class Indexes(Registers):
         }
         began = self.clients.now
         answer = await self.ask(worker, "Query", request)
-        self.denied(answer, request)
+        self.check_not_rejected(answer, request)
         for item in answer.body.get("Items", ()):
             call = Call(key=item["k"]["S"], action=Action.READ, invoked_at=began, is_strong=False)
             call.returned_at, call.observed = self.clients.now, value_in(item)
             self.eventual.append(call)
 
     # ------------------------------------------------------------------ the moment an index is filled
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Once every partition says that an index is filled, a row may lack only as a later write is on its way."""
         states = self._newest_states()
         table = self._newest_table()
         if states is not None and table is not None:
             for index in table.indexes:
-                self._known.setdefault(index.index_id, index)
+                self._seen_indexes.setdefault(index.index_id, index)
                 self._check_filled(index, table, states)
-        self.clients.later(CHECK_INTERVAL_S * self.scene.knobs.pace, self._look)
+        self.clients.later(CHECK_INTERVAL_S * self.context.knobs.pace, self._poll)
 
     def _check_filled(
         self, index: catalog_pb2.Index, table: catalog_pb2.Table, states: dict[int, PartitionState]
@@ -160,13 +160,13 @@ class Indexes(Registers):
         if not all(state.is_backfilled(index_id) for state in states.values()):
             return
         self._filled.add(index_id)
-        on_its_way = entries_waiting(states.values(), index_id)
-        lacking = [key for key in rows_lacking(index, states, table) if key not in on_its_way]
+        in_flight = entries_waiting(states.values(), index_id)
+        lacking = [key for key in rows_lacking(index, states, table) if key not in in_flight]
         if lacking:
             raise self.violation(f"index {index.name!r} is filled and differs from the items: {lacking[:5]}")
 
     def _newest_table(self) -> catalog_pb2.Table | None:
-        catalogs = [process.host.catalog for process in self.scene.processes()]
+        catalogs = [process.host.catalog for process in self.context.processes()]
         known = [catalog for catalog in catalogs if catalog is not None]
         newest = max(known, key=lambda catalog: catalog.version, default=None)
         tables = newest.tables if newest is not None else ()
@@ -174,11 +174,11 @@ class Indexes(Registers):
 
     def _newest_states(self) -> dict[int, PartitionState] | None:
         """What the leaders have applied; None while one may have been deposed, or there may be a newer one."""
-        hosts = [process.host for process in self.scene.processes()]
-        if len(hosts) < len(self.scene.machines):
+        hosts = [process.host for process in self.context.processes()]
+        if len(hosts) < len(self.context.machines):
             return None
         states = {}
-        for group_id in (*self.scene.knobs.groups, *self.scene.checks.ranges.children):
+        for group_id in (*self.context.knobs.groups, *self.context.checks.ranges.children):
             holders = [host.replicas[group_id] for host in hosts if group_id in host.replicas]
             newest = max(holders, key=lambda one: (one.group.term, one.group.is_ready_leader), default=None)
             if newest is None or not newest.group.is_ready_leader:
@@ -187,7 +187,7 @@ class Indexes(Registers):
         return states
 
     # ------------------------------------------------------------------ the end
-    def unrest(self) -> str:
+    def pending_work(self) -> str:
         """Whether people still change indexes, or the cluster still builds or feeds them."""
         if not all(task.done() for task in self._changes):
             return "changes of indexes are not accepted"
@@ -201,7 +201,7 @@ class Indexes(Registers):
         for index in table.indexes:
             if index.state != catalog_pb2.INDEX_ACTIVE:
                 return f"index {index.name} is in state {index.state}"
-        for process in self.scene.processes():
+        for process in self.context.processes():
             for group_id, partition in process.host.replicas.items():
                 backlog = partition.index_backlog
                 if backlog:
@@ -213,30 +213,30 @@ class Indexes(Registers):
         await super().finish()
         request: dict[str, Any] = {"TableName": self.table, "IndexName": BY_VALUE}
         while True:
-            answer = await self.insist("Scan", request, lambda answer: answer.is_ok)
+            answer = await self.send_until("Scan", request, lambda answer: answer.is_ok)
             for item in answer.body["Items"]:
                 self._found_at_end[item["k"]["S"]] = item["v"]["S"]
             if "LastEvaluatedKey" not in answer.body:
                 return
             request["ExclusiveStartKey"] = answer.body["LastEvaluatedKey"]
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Every row of every index is what the items say, and no other. All replicas are equal: one is enough."""
         table = self._newest_table()
         assert table is not None, "at rest it is there"
-        processes = self.scene.processes()
+        processes = self.context.processes()
         states = {group_id: state for process in processes for group_id, state in process.data_states().items()}
         differences = differences_in(table, states)
         if differences:
             raise self.violation("; ".join(differences))
-        gone = self._known.keys() - {index.index_id for index in table.indexes}
+        gone = self._seen_indexes.keys() - {index.index_id for index in table.indexes}
         for process in processes:
             for state in process.data_states().values():
                 for index_id in sorted(gone):
                     left = list(state.rows_after(index_id, b""))
                     if left:
                         raise self.violation(f"{process.node_id} holds rows of a dropped index: {left[:5]}")
-        super().judge()
+        super().check()
         # The last read of each key is that of `finish`.
         last = {call.key: call.observed for call in self.calls if call.action is Action.READ}
         expected = {key: value for key, value in last.items() if value is not None}

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from simulation.client import Outcome
-from simulation.workloads.base import Workload, together
+from simulation.workloads.base import Workload, concurrently
 
 LISTS = tuple(f"l{number}" for number in range(3))
 BURSTS = (1, 1, 2, 4)
@@ -50,12 +50,12 @@ class Lists(Workload):
     async def setup(self) -> None:
         await self.make_table(self.table, ("k",))
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """A few requests at once."""
-        await together(self._request(worker, draw) for _ in range(draw.choice(BURSTS)))
+        await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
-    async def _request(self, worker: int, draw: random.Random) -> None:
-        key, chance = draw.choice(LISTS), draw.random()
+    async def _request(self, worker: int, rng: random.Random) -> None:
+        key, chance = rng.choice(LISTS), rng.random()
         if chance < 0.4:
             await self._read(worker, key, is_strong=chance < 0.25)
         else:
@@ -101,7 +101,7 @@ class Lists(Workload):
                 elements = await self._read(number, key, is_strong=True)
             self._final[key] = elements
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Everything that is said above."""
         for key, elements in self._final.items():
             appends = {append.element: append for append in self._appends if append.key == key}
@@ -110,11 +110,11 @@ class Lists(Workload):
             lost = [one for one in appends.values() if one.returned_at < math.inf and one.element not in elements]
             if lost:
                 raise self.violation(f"list {key} lost {lost}")
-            self._judge_order(key, [appends[element] for element in elements])
+            self._check_order(key, [appends[element] for element in elements])
         for read in self._reads:
-            self._judge_read(read)
+            self._check_read(read)
 
-    def _judge_order(self, key: str, appends: list[_Append]) -> None:
+    def _check_order(self, key: str, appends: list[_Append]) -> None:
         """Nothing stands before what had been answered when it was asked for."""
         first_return = math.inf
         for append in reversed(appends):
@@ -122,7 +122,7 @@ class Lists(Workload):
                 raise self.violation(f"list {key}: {append} stands before one that was answered earlier")
             first_return = min(first_return, append.returned_at)
 
-    def _judge_read(self, read: _Read) -> None:
+    def _check_read(self, read: _Read) -> None:
         final = self._final[read.key]
         if read.elements != final[: len(read.elements)]:
             raise self.violation(f"{read} shows no beginning of {final}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from simulation.knobs import ROUTERS
-from simulation.workloads.base import Workload, together
+from simulation.workloads.base import Workload, concurrently
 
 _TABLE = "probe"
 # Enough to reach most partitions.
@@ -16,11 +16,11 @@ class Probe(Workload):
     async def setup(self) -> None:
         await self.make_table(_TABLE, ("k",))
 
-    async def get_through(self) -> None:
+    async def write_and_read(self) -> None:
         """Return when each router has served writes and strong reads."""
-        await together(self._write_and_read(number) for number in range(_KEYS))
+        await concurrently(self._probe_key(number) for number in range(_KEYS))
 
-    async def _write_and_read(self, number: int) -> None:
+    async def _probe_key(self, number: int) -> None:
         router_id, key = ROUTERS[number % len(ROUTERS)], {"k": {"S": f"probe{number}"}}
-        await self.insist_at(router_id, "PutItem", {"TableName": _TABLE, "Item": key})
-        await self.insist_at(router_id, "GetItem", {"TableName": _TABLE, "Key": key, "ConsistentRead": True})
+        await self.send_until_ok(router_id, "PutItem", {"TableName": _TABLE, "Item": key})
+        await self.send_until_ok(router_id, "GetItem", {"TableName": _TABLE, "Key": key, "ConsistentRead": True})

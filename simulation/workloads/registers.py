@@ -11,7 +11,7 @@ import random
 from typing import Any
 
 from simulation.client import Answer, Outcome
-from simulation.workloads.base import Workload, together
+from simulation.workloads.base import Workload, concurrently
 from testbed.histories.records import Action, Call
 
 # Collections whose hashes lie in both partitions.
@@ -52,38 +52,38 @@ class Registers(Workload):
     async def setup(self) -> None:
         await self.make_table(self.table, ("g", "k"))
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """A few requests at once."""
-        await together(self._request(worker, draw) for _ in range(draw.choice(BURSTS)))
+        await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
-    async def _request(self, worker: int, draw: random.Random) -> None:
-        key, chance = draw.choice(KEYS), draw.random()
+    async def _request(self, worker: int, rng: random.Random) -> None:
+        key, chance = rng.choice(KEYS), rng.random()
         if chance < 0.4:
-            await self._read(worker, key, draw)
+            await self._read(worker, key, rng)
         elif chance < 0.45:
-            await self._query(worker, key[:2], is_strong=draw.random() < 0.7)
+            await self._query(worker, key[:2], is_strong=rng.random() < 0.7)
         elif chance < 0.5:
-            await self._write_batch(worker, draw.sample(KEYS, draw.randint(2, 4)))
+            await self._write_batch(worker, rng.sample(KEYS, rng.randint(2, 4)))
         elif chance < 0.56:
-            await self._delete(worker, key, sees_old=draw.random() < 0.5)
+            await self._delete(worker, key, sees_old=rng.random() < 0.5)
         else:
-            await self._put(worker, key, draw)
+            await self._put(worker, key, rng)
 
     # ------------------------------------------------------------------ reads
-    async def _read(self, worker: int, key: str, draw: random.Random) -> None:
-        if draw.random() < 0.5:
-            await together(self._get(worker + number, key, is_strong=True) for number in range(2))
+    async def _read(self, worker: int, key: str, rng: random.Random) -> None:
+        if rng.random() < 0.5:
+            await concurrently(self._get(worker + number, key, is_strong=True) for number in range(2))
         else:
-            await self._get(worker, key, is_strong=draw.random() < 0.6)
+            await self._get(worker, key, is_strong=rng.random() < 0.6)
 
     async def _get(self, worker: int, key: str, *, is_strong: bool) -> bool:
         call = self._call(key, Action.READ)
         request = {"TableName": self.table, "Key": key_of(key), "ConsistentRead": is_strong}
         answer = await self.ask(worker, "GetItem", request)
         if answer.is_ok:
-            self._seen(call, value_in(answer.body.get("Item")), is_strong=is_strong)
+            self._record_read(call, value_in(answer.body.get("Item")), is_strong=is_strong)
         else:
-            self.denied(answer, request)
+            self.check_not_rejected(answer, request)
         return answer.is_ok
 
     async def _query(self, worker: int, group: str, *, is_strong: bool) -> None:
@@ -97,13 +97,13 @@ class Registers(Workload):
         }
         answer = await self.ask(worker, "Query", request)
         if not answer.is_ok:
-            self.denied(answer, request)
+            self.check_not_rejected(answer, request)
             return
         found = {item["k"]["S"]: item for item in answer.body["Items"]}
         for call in calls:
-            self._seen(call, value_in(found.get(call.key)), is_strong=is_strong)
+            self._record_read(call, value_in(found.get(call.key)), is_strong=is_strong)
 
-    def _seen(self, call: Call, value: str | None, *, is_strong: bool) -> None:
+    def _record_read(self, call: Call, value: str | None, *, is_strong: bool) -> None:
         call.returned_at, call.observed, call.is_strong = self.clients.now, value, is_strong
         (self.calls if is_strong else self.eventual).append(call)
         if value is not None:
@@ -121,29 +121,29 @@ class Registers(Workload):
     def item(self, key: str, value: str) -> dict[str, Any]:
         """The item of a register; how much it is padded follows from the value."""
         item = {**key_of(key), "v": {"S": value}}
-        padding = int(value[1:]) * _PADDING_STEP % (self.scene.knobs.padding_bytes + 1)
+        padding = int(value[1:]) * _PADDING_STEP % (self.context.knobs.padding_bytes + 1)
         return {**item, "padding": {"S": "x" * padding}} if padding else item
 
-    async def _put(self, worker: int, key: str, draw: random.Random) -> None:
+    async def _put(self, worker: int, key: str, rng: random.Random) -> None:
         value, expected = self.next_value(), self._last_values.get(key)
         request: dict[str, Any] = {"TableName": self.table, "Item": self.item(key, value)}
-        if expected is not None and draw.random() < 0.4:
+        if expected is not None and rng.random() < 0.4:
             call = self._call(key, Action.SWAP_IF, value=value, expected=expected)
             request["ConditionExpression"] = "v = :expected"
             request["ExpressionAttributeValues"] = {":expected": {"S": expected}}
             request["ReturnValuesOnConditionCheckFailure"] = "ALL_OLD"
         else:
-            call = self._call(key, Action.PUT, value=value, sees_old=draw.random() < 0.3)
+            call = self._call(key, Action.PUT, value=value, sees_old=rng.random() < 0.3)
             if call.sees_old:
                 request["ReturnValues"] = "ALL_OLD"
-        self._wrote(call, await self.ask(worker, "PutItem", request), request)
+        self._record_write(call, await self.ask(worker, "PutItem", request), request)
 
     async def _delete(self, worker: int, key: str, *, sees_old: bool) -> None:
         call = self._call(key, Action.DELETE, sees_old=sees_old)
         request = {"TableName": self.table, "Key": key_of(key), "ReturnValues": "ALL_OLD" if sees_old else "NONE"}
-        self._wrote(call, await self.ask(worker, "DeleteItem", request), request)
+        self._record_write(call, await self.ask(worker, "DeleteItem", request), request)
 
-    def _wrote(self, call: Call, answer: Answer, request: dict[str, Any]) -> None:
+    def _record_write(self, call: Call, answer: Answer, request: dict[str, Any]) -> None:
         match answer.outcome:
             case Outcome.OK:
                 call.returned_at = self.clients.now
@@ -158,7 +158,7 @@ class Registers(Workload):
             case Outcome.UNKNOWN:
                 pass
             case Outcome.ERROR:
-                self.denied(answer, request)
+                self.check_not_rejected(answer, request)
                 return
         self.calls.append(call)
 
@@ -171,7 +171,7 @@ class Registers(Workload):
         if answer.outcome is Outcome.REFUSED:
             return
         if answer.outcome is Outcome.ERROR:
-            self.denied(answer, request)
+            self.check_not_rejected(answer, request)
             return
         left = answer.body.get("UnprocessedItems", {}).get(self.table, puts if not answer.is_ok else [])
         unknown = {put["PutRequest"]["Item"]["k"]["S"] for put in left}
@@ -180,7 +180,7 @@ class Registers(Workload):
                 call.returned_at = self.clients.now
             self.calls.append(call)
 
-    def denied(self, answer: Answer, request: dict[str, Any]) -> None:
+    def check_not_rejected(self, answer: Answer, request: dict[str, Any]) -> None:
         """A request was refused for good, though the table was there all the time. Raises Violation."""
         if answer.outcome is Outcome.ERROR:
             raise self.violation(f"{request} was answered {answer.code}")
@@ -192,9 +192,9 @@ class Registers(Workload):
             while not await self._get(number, key, is_strong=True):
                 pass
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """One order for each key, and no eventual read of what nobody had written."""
-        self.judge_keys(self.calls)
+        self.check_linearizable(self.calls)
         written: dict[str, dict[str | None, float]] = {}
         for call in self.calls:
             if call.value is not None and not call.failed:
@@ -205,6 +205,6 @@ class Registers(Workload):
                 raise self.violation(f"an eventual read shows what nobody had written: {read}")
             if read.observed is not None:
                 # Nobody else would notice: a write that was never committed is one whose outcome is unknown.
-                committed_at = self.scene.checks.committed_at.get(read.observed.encode(), math.inf)
+                committed_at = self.context.checks.committed_at.get(read.observed.encode(), math.inf)
                 if committed_at > read.returned_at:
                     raise self.violation(f"an eventual read shows what was not committed by then: {read}")

@@ -14,7 +14,7 @@ from simulation.knobs import Load
 from simulation.report import Report
 from simulation.workloads import make_workload
 from simulation.workloads.backups import Backups
-from simulation.workloads.base import WORKERS, Scene, Workload
+from simulation.workloads.base import WORKERS, Workload, WorkloadContext
 from simulation.workloads.streams import Streams
 from simulation.workloads.throttled import Throttled
 from simulation.workloads.triggers import Triggers, counts_of
@@ -23,7 +23,7 @@ from simulation.world import World
 # Times of a cluster of pace 1, in seconds. For elections, the catalog's first entry and tables.
 SETUP_BOUND_S = 20.0
 FINAL_READS_BOUND_S = 5.0
-_LOOK_S = 0.2
+_POLL_S = 0.2
 
 
 class Workloads:
@@ -33,9 +33,11 @@ class Workloads:
         self._world = world
         self._cluster = cluster
         self._knobs = knobs = cluster.knobs
-        self.scene = Scene(cluster.world, knobs, cluster.clients, cluster.machines, cluster.checks, cluster.objects)
+        self.context = WorkloadContext(
+            cluster.world, knobs, cluster.clients, cluster.machines, cluster.checks, cluster.objects
+        )
         self.pause_s = WORKERS * len(knobs.loads) / knobs.request_rate
-        self._all = [make_workload(load, self.scene, self.pause_s) for load in knobs.loads]
+        self._all = [make_workload(load, self.context, self.pause_s) for load in knobs.loads]
 
     def __iter__(self) -> Iterator[Workload]:
         return iter(self._all)
@@ -60,16 +62,16 @@ class Workloads:
         for workload in self:
             workload.stop()
 
-    def finish(self, unrest_of_cluster: Callable[[], str]) -> None:
+    def finish(self, pending_cluster_work: Callable[[], str]) -> None:
         """After `stop`: wait until the workloads and the cluster are quiescent, and read the results."""
-        self.wait_until_no(lambda: self._unrest(unrest_of_cluster))
+        self.wait_until_no(lambda: self._pending_work(pending_cluster_work))
         bound_s = FINAL_READS_BOUND_S * self._knobs.pace + self._knobs.jobs_bound_s
         self.complete({workload: workload.finish() for workload in self}, bound_s, "read what is there")
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Call this while the cluster is quiescent."""
         for workload in self:
-            workload.judge()
+            workload.check()
 
     def complete(self, work: dict[Workload, Coroutine[Any, Any, None]], bound_s: float, what: str) -> None:
         """Let clients do something that must succeed within a bound."""
@@ -87,21 +89,21 @@ class Workloads:
                 raise workload.violation(f"clients could not {what} within {bound_s:.0f} s")
             task.result()
 
-    def wait_until_no(self, unrest: Callable[[], str]) -> None:
-        """Run the world until `unrest` returns nothing."""
+    def wait_until_no(self, pending_work: Callable[[], str]) -> None:
+        """Run the world until `pending_work` returns nothing."""
         world, bound_s = self._world, self._knobs.convergence_bound_s
         end_s = world.now + bound_s
         while world.now < end_s:
-            world.run_until(world.now + _LOOK_S * self._knobs.pace)
-            if not unrest():
+            world.run_until(world.now + _POLL_S * self._knobs.pace)
+            if not pending_work():
                 return
-        raise self._cluster.world.violation(f"no rest {bound_s:.0f} s after the last fault: {unrest()}")
+        raise self._cluster.world.violation(f"no rest {bound_s:.0f} s after the last fault: {pending_work()}")
 
-    def _unrest(self, unrest_of_cluster: Callable[[], str]) -> str:
+    def _pending_work(self, pending_cluster_work: Callable[[], str]) -> str:
         for workload in self:
-            if workload.waiting:
+            if workload.busy_workers:
                 return f"{workload.name} waits for answers"
-        return unrest_of_cluster() or next(filter(None, (workload.unrest() for workload in self)), "")
+        return pending_cluster_work() or next(filter(None, (workload.pending_work() for workload in self)), "")
 
     def add_to(self, report: Report) -> None:
         """Count what they have checked."""

@@ -18,7 +18,7 @@ from runtime.json_type import Json
 from simulation.client import Answer, Outcome
 from simulation.knobs import ROUTERS, Fault
 from simulation.process import newest_catalog
-from simulation.workloads.base import Scene, Workload, together
+from simulation.workloads.base import Workload, WorkloadContext, concurrently
 from testbed.histories import records
 from testbed.histories.stream_consumer import StreamConsumer
 from testbed.histories.stream_records import VIEWS, item_text
@@ -46,7 +46,7 @@ def reply_of(answer: Answer) -> Reply:
 
 
 @dataclass(slots=True)
-class Followed:
+class FollowedStream:
     """A stream with its consumer, and when DescribeStream proved it to be enabled and disabled."""
 
     consumer: StreamConsumer
@@ -54,7 +54,7 @@ class Followed:
     enabled_until: float = -math.inf
     disabled_from: float = math.inf
 
-    def owed(self, write: Write) -> Write:
+    def as_expected_in_stream(self, write: Write) -> Write:
         """The write with the outcome that it has for this stream: must, may or must not be in it."""
         if write.outcome is records.Outcome.FAILED or write.invoked_at > self.disabled_from:
             return replace(write, outcome=records.Outcome.FAILED)
@@ -67,14 +67,14 @@ class Streams(Workload):
 
     name = "streams"
 
-    def __init__(self, scene: Scene, pause_s: float) -> None:
-        super().__init__(scene, pause_s)
+    def __init__(self, context: WorkloadContext, pause_s: float) -> None:
+        super().__init__(context, pause_s)
         self.writers = {
-            table: StreamWriter(table, KEYS, lambda: self.clients.now, repeats_tokens=self.keeps_tokens)
+            table: StreamWriter(table, KEYS, lambda: self.clients.now, repeats_tokens=self.tokens_stay_valid)
             for table in (STEADY, SWITCHED)
         }
         # By table, then by ARN.
-        self.followed: dict[str, dict[str, Followed]] = {STEADY: {}, SWITCHED: {}}
+        self.followed: dict[str, dict[str, FollowedStream]] = {STEADY: {}, SWITCHED: {}}
         self._items: dict[str, str | None] = {}
         self._late: StreamConsumer | None = None
 
@@ -83,27 +83,31 @@ class Streams(Workload):
         """Those that read while things break."""
         return [one.consumer for streams in self.followed.values() for one in streams.values()]
 
-    async def _ask(self, worker: int, action: str, request: Json) -> Reply:
+    async def _send(self, worker: int, action: str, request: Json) -> Reply:
         return reply_of(await self.ask(worker, action, request))
 
     async def setup(self) -> None:
         """Both tables."""
         wanted = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
-        await together([self.make_table(STEADY, ("k",), StreamSpecification=wanted), self.make_table(SWITCHED, ("k",))])
-        table = (await self.insist("DescribeTable", {"TableName": STEADY}, lambda answer: answer.is_ok)).body["Table"]
+        await concurrently(
+            [self.make_table(STEADY, ("k",), StreamSpecification=wanted), self.make_table(SWITCHED, ("k",))]
+        )
+        table = (await self.send_until("DescribeTable", {"TableName": STEADY}, lambda answer: answer.is_ok)).body[
+            "Table"
+        ]
         arn = table["LatestStreamArn"]
-        self.followed[STEADY][arn] = Followed(self._consumer(arn), -math.inf, math.inf)
+        self.followed[STEADY][arn] = FollowedStream(self._consumer(arn), -math.inf, math.inf)
 
     @property
     def _may_trim(self) -> bool:
-        knobs = self.scene.knobs
+        knobs = self.context.knobs
         is_short = knobs.streams.retention_ms < StreamSettings().retention_ms or knobs.streams.when_full == "trim"
         # Jumps of a clock can add up to a day.
         return is_short or Fault.CLOCK_JUMP in knobs.faults
 
     def _consumer(self, arn: str) -> StreamConsumer:
-        last_trimmed = partial(self.scene.checks.trims.last, arn) if self._may_trim else None
-        return StreamConsumer(arn, partial(self._ask, self.draw.randrange(2)), asyncio.gather, self.draw, last_trimmed)
+        last_trimmed = partial(self.context.checks.trims.last, arn) if self._may_trim else None
+        return StreamConsumer(arn, partial(self._send, self.rng.randrange(2)), asyncio.gather, self.rng, last_trimmed)
 
     def start(self) -> None:
         """Writers, the first consumer, and who switches."""
@@ -111,25 +115,25 @@ class Streams(Workload):
         self._workers += [asyncio.create_task(self._consume(one)) for one in self.followed[STEADY].values()]
         self._workers.append(asyncio.create_task(self._switch()))
 
-    async def step(self, worker: int, draw: random.Random) -> None:
-        await self.writers[draw.choice((STEADY, STEADY, SWITCHED))].step(partial(self._ask, worker), draw)
+    async def step(self, worker: int, rng: random.Random) -> None:
+        await self.writers[rng.choice((STEADY, STEADY, SWITCHED))].step(partial(self._send, worker), rng)
 
     async def _switch(self) -> None:
         while self.is_working:
             table = (await self.ask(0, "DescribeTable", {"TableName": SWITCHED})).body.get("Table", {})
             arn = table.get("LatestStreamArn")
             if arn and arn not in self.followed[SWITCHED]:
-                followed = self.followed[SWITCHED][arn] = Followed(self._consumer(arn))
+                followed = self.followed[SWITCHED][arn] = FollowedStream(self._consumer(arn))
                 self._workers.append(asyncio.create_task(self._consume(followed)))
-            wanted: Json = {"StreamEnabled": True, "StreamViewType": self.draw.choice(VIEWS)}
+            wanted: Json = {"StreamEnabled": True, "StreamViewType": self.rng.choice(VIEWS)}
             await self.pause()
             if "StreamSpecification" in table:
-                await asyncio.sleep(self.draw.uniform(*_SWITCH_S) * self.scene.knobs.pace)
+                await asyncio.sleep(self.rng.uniform(*_SWITCH_S) * self.context.knobs.pace)
                 await self._describe(self.followed[SWITCHED][arn])
                 wanted = {"StreamEnabled": False}
             await self.ask(0, "UpdateTable", {"TableName": SWITCHED, "StreamSpecification": wanted})
 
-    async def _describe(self, followed: Followed) -> list[Json] | None:
+    async def _describe(self, followed: FollowedStream) -> list[Json] | None:
         asked_at = self.clients.now
         shards = await followed.consumer.describe()
         if shards is not None and followed.consumer.status == "ENABLED":
@@ -139,20 +143,20 @@ class Streams(Workload):
             followed.disabled_from = min(followed.disabled_from, self.clients.now)
         return shards
 
-    async def _consume(self, followed: Followed) -> None:
+    async def _consume(self, followed: FollowedStream) -> None:
         consumer = followed.consumer
         while self.is_working and not consumer.is_gone:
             shards = await self._describe(followed)
             is_disabled = consumer.status == "DISABLED"
             await self._open_new_children(consumer, shards or [])
             # Slow with its description, so that it meets what was trimmed or closed meanwhile.
-            await asyncio.sleep(self.draw.choice(_POLL_S) * self.scene.knobs.pace)
-            if shards is not None and await consumer.read(shards, self.draw.choice(_LIMITS)) and is_disabled:
+            await asyncio.sleep(self.rng.choice(_POLL_S) * self.context.knobs.pace)
+            if shards is not None and await consumer.read(shards, self.rng.choice(_LIMITS)) and is_disabled:
                 return
 
     async def _open_new_children(self, consumer: StreamConsumer, shards: list[Json]) -> None:
         """Every router must serve a shard that one has listed, even if it has not heard of the split."""
-        new = self.scene.checks.ranges.children.keys() - consumer.lineages.keys()
+        new = self.context.checks.ranges.children.keys() - consumer.lineages.keys()
         for shard in [one["ShardId"] for one in shards if partition_of(one["ShardId"]) in new]:
             request = {"StreamArn": consumer.arn, "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON"}
             for router_id in ROUTERS:
@@ -160,28 +164,28 @@ class Streams(Workload):
                 if answer.code == "ResourceNotFoundException" and not self._may_trim:
                     consumer.problems.append(f"{router_id} denies {shard}")
 
-    def unrest(self) -> str:
+    def pending_work(self) -> str:
         """Whether a stream still comes or goes."""
-        catalog = newest_catalog(self.scene.machines.values())
+        catalog = newest_catalog(self.context.machines.values())
         unsettled = [one.stream_id for one in catalog.streams if one.state in UNSETTLED] if catalog else []
         return f"streams {unsettled} are being enabled or disabled" if unsettled else ""
 
     async def finish(self) -> None:
         """The rest of every stream, the steady one again from its start, and its table's items."""
         self._late = self._consumer(next(iter(self.followed[STEADY])))
-        await together(map(self._read_rest, [*self.consumers, self._late]))
+        await concurrently(map(self._read_rest, [*self.consumers, self._late]))
         for key in self.writers[STEADY].keys:
             request = {"TableName": STEADY, "Key": key, "ConsistentRead": True}
-            item = (await self.insist("GetItem", request, lambda answer: answer.is_ok)).body.get("Item")
+            item = (await self.send_until("GetItem", request, lambda answer: answer.is_ok)).body.get("Item")
             self._items[item_text(key)] = item and item_text(item)
 
     async def _read_rest(self, consumer: StreamConsumer) -> None:
         while not await consumer.poll() and not consumer.problems:
             await self.pause()
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Every stream against the writes of its table."""
-        knobs, youngest_ms = self.scene.knobs, self.scene.checks.trims.youngest_ms
+        knobs, youngest_ms = self.context.knobs, self.context.checks.trims.youngest_ms
         # A leader's monotonic clock may be a few percent fast.
         if knobs.streams.when_full != "trim" and youngest_ms < 0.9 * knobs.streams.retention_ms:
             raise self.violation(f"a record was trimmed after {youngest_ms} ms of {knobs.streams.retention_ms}")
@@ -192,13 +196,15 @@ class Streams(Workload):
                 self._expect_none(arn, consumer.problems)
                 for run in consumer.runs if consumer.has_gaps else [consumer.changes_as_read]:
                     self._expect_none(arn, check_chains(run, began_empty=table == STEADY and not consumer.has_gaps))
-                self._expect_none(arn, check_writes(consumer.changes, map(followed.owed, writer.writes)))
-        self._judge_ends()
+                self._expect_none(
+                    arn, check_writes(consumer.changes, map(followed.as_expected_in_stream, writer.writes))
+                )
+        self._check_final_records()
 
-    def _judge_ends(self) -> None:
+    def _check_final_records(self) -> None:
         assert self._late is not None, "finish comes first"
         late, live = self._late, self.followed[STEADY][self._late.arn].consumer
-        parents = set(self.scene.checks.ranges.children.values())
+        parents = set(self.context.checks.ranges.children.values())
         for consumer in (live, late):
             if consumer.is_gone:
                 raise self.violation(f"{consumer.arn} is gone though it is enabled")

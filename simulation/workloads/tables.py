@@ -21,7 +21,7 @@ KEYS = tuple(f"k{number}" for number in range(4))
 # What a worker does with a table before it drops it.
 STEPS_MIN, STEPS_MAX = 4, 10
 # Between two looks at a table that comes or goes, in a cluster of pace 1.
-_LOOK_S = 0.1
+_POLL_S = 0.1
 _NOT_FOUND = "ResourceNotFound"
 _INDEX = {
     "IndexName": "by-text",
@@ -30,13 +30,13 @@ _INDEX = {
 }
 
 
-def _shows(answer: Answer, table_id: str) -> bool:
+def _is_active_with_id(answer: Answer, table_id: str) -> bool:
     """Whether DescribeTable shows this very table, ACTIVE."""
     return is_active(answer) and answer.body["Table"]["TableId"] == table_id
 
 
 @dataclass(slots=True)
-class _Owned:
+class _WorkerTable:
     """A worker's table."""
 
     name: str
@@ -53,33 +53,33 @@ class Tables(Workload):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._owned: dict[int, _Owned] = {}
+        self._owned: dict[int, _WorkerTable] = {}
         self._number = 0
         self._calls: list[Call] = []
 
     async def setup(self) -> None:
         """Nothing: making tables is the work."""
 
-    def _new(self, worker: int) -> _Owned:
+    def _new(self, worker: int) -> _WorkerTable:
         """A name that nobody used: what was asked of the last one may still happen to it, at any time."""
         self._number += 1
-        return _Owned(f"table-{worker}-{self._number}")
+        return _WorkerTable(f"table-{worker}-{self._number}")
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """The next thing in the life of the worker's table."""
         owned = self._owned.setdefault(worker, self._new(worker))
         if not owned.is_active:
-            await self._create(worker, owned, draw)
+            await self._create(worker, owned, rng)
         elif owned.steps_left == 0:
             await self._drop(worker, owned)
         else:
             owned.steps_left -= 1
-            await self._use(worker, owned, draw)
+            await self._use(worker, owned, rng)
 
     # ------------------------------------------------------------------ coming and going
-    async def _create(self, worker: int, owned: _Owned, draw: random.Random) -> None:
+    async def _create(self, worker: int, owned: _WorkerTable, rng: random.Random) -> None:
         request = {"TableName": owned.name, **table_shape(("k",))}
-        if draw.random() < 0.3:
+        if rng.random() < 0.3:
             request["AttributeDefinitions"].append({"AttributeName": "text", "AttributeType": "S"})
             request["GlobalSecondaryIndexes"] = [_INDEX]
         answer = await self.ask(worker, "CreateTable", request)
@@ -92,15 +92,15 @@ class Tables(Workload):
             raise self.violation(f"table {owned.name} is not there, and was not made: {answer.code}")
         table_id = answer.body["TableDescription"]["TableId"]
         # A router may not have heard of the drop of the table that had this name before: DescribeTable shows that one.
-        while not _shows(await self.ask(worker, "DescribeTable", {"TableName": owned.name}), table_id):
+        while not _is_active_with_id(await self.ask(worker, "DescribeTable", {"TableName": owned.name}), table_id):
             if not self.is_working:
                 return
-            await asyncio.sleep(_LOOK_S * self.scene.knobs.pace)
+            await asyncio.sleep(_POLL_S * self.context.knobs.pace)
         owned.is_active = True
         owned.generation += 1
-        owned.steps_left = draw.randint(STEPS_MIN, STEPS_MAX)
+        owned.steps_left = rng.randint(STEPS_MIN, STEPS_MAX)
 
-    async def _drop(self, worker: int, owned: _Owned) -> None:
+    async def _drop(self, worker: int, owned: _WorkerTable) -> None:
         answer = await self.ask(worker, "DeleteTable", {"TableName": owned.name})
         if answer.outcome is Outcome.REFUSED:
             return
@@ -118,31 +118,31 @@ class Tables(Workload):
             if not self.is_working:
                 self._owned[worker] = self._new(worker)
                 return
-            await asyncio.sleep(_LOOK_S * self.scene.knobs.pace)
+            await asyncio.sleep(_POLL_S * self.context.knobs.pace)
 
     # ------------------------------------------------------------------ in between
-    async def _use(self, worker: int, owned: _Owned, draw: random.Random) -> None:
-        key, chance = draw.choice(KEYS), draw.random()
+    async def _use(self, worker: int, owned: _WorkerTable, rng: random.Random) -> None:
+        key, chance = rng.choice(KEYS), rng.random()
         if chance < 0.4:
             await self._put(worker, owned, [key])
         elif chance < 0.5:
-            await self._put(worker, owned, draw.sample(KEYS, 3))
+            await self._put(worker, owned, rng.sample(KEYS, 3))
         elif chance < 0.6:
             await self._delete(worker, owned, key)
         elif chance < 0.8:
-            await self._get(worker, owned, key, is_strong=draw.random() < 0.7)
+            await self._get(worker, owned, key, is_strong=rng.random() < 0.7)
         else:
-            await self._scan(worker, owned, is_strong=draw.random() < 0.7)
+            await self._scan(worker, owned, is_strong=rng.random() < 0.7)
 
-    def _check_served(self, owned: _Owned, answer: Answer) -> None:
+    def _check_served(self, owned: _WorkerTable, answer: Answer) -> None:
         if answer.outcome is Outcome.ERROR:
             raise self.violation(f"table {owned.name} is ACTIVE and was answered {answer.code}")
 
-    def _call(self, owned: _Owned, key: str, action: Action, value: str | None = None) -> Call:
+    def _call(self, owned: _WorkerTable, key: str, action: Action, value: str | None = None) -> Call:
         name = f"{owned.name}/{owned.generation}/{key}"
         return Call(key=name, action=action, invoked_at=self.clients.now, value=value)
 
-    async def _put(self, worker: int, owned: _Owned, keys: list[str]) -> None:
+    async def _put(self, worker: int, owned: _WorkerTable, keys: list[str]) -> None:
         self._number += 1
         text = f"{owned.generation}.{self._number}"
         items = {key: {"k": {"S": key}, "text": {"S": text}} for key in keys}
@@ -155,14 +155,14 @@ class Tables(Workload):
         left = answer.body.get("UnprocessedItems", {}).get(owned.name, [])
         unknown = {put["PutRequest"]["Item"]["k"]["S"] for put in left}
         for key in keys:
-            self._wrote(owned, calls[key], answer, is_known=key not in unknown)
+            self._record_write(owned, calls[key], answer, is_known=key not in unknown)
 
-    async def _delete(self, worker: int, owned: _Owned, key: str) -> None:
+    async def _delete(self, worker: int, owned: _WorkerTable, key: str) -> None:
         call = self._call(owned, key, Action.DELETE)
         request = {"TableName": owned.name, "Key": {"k": {"S": key}}}
-        self._wrote(owned, call, await self.ask(worker, "DeleteItem", request), is_known=True)
+        self._record_write(owned, call, await self.ask(worker, "DeleteItem", request), is_known=True)
 
-    def _wrote(self, owned: _Owned, call: Call, answer: Answer, *, is_known: bool) -> None:
+    def _record_write(self, owned: _WorkerTable, call: Call, answer: Answer, *, is_known: bool) -> None:
         self._check_served(owned, answer)
         if answer.outcome is not Outcome.REFUSED:
             if answer.is_ok and is_known:
@@ -171,24 +171,24 @@ class Tables(Workload):
                 owned.has_open_writes = True
             self._calls.append(call)
 
-    async def _get(self, worker: int, owned: _Owned, key: str, *, is_strong: bool) -> None:
+    async def _get(self, worker: int, owned: _WorkerTable, key: str, *, is_strong: bool) -> None:
         call = self._call(owned, key, Action.READ)
         request = {"TableName": owned.name, "Key": {"k": {"S": key}}, "ConsistentRead": is_strong}
         answer = await self.ask(worker, "GetItem", request)
         self._check_served(owned, answer)
         if answer.is_ok:
-            self._read(owned, call, answer.body.get("Item"), is_strong=is_strong)
+            self._record_read(owned, call, answer.body.get("Item"), is_strong=is_strong)
 
-    async def _scan(self, worker: int, owned: _Owned, *, is_strong: bool) -> None:
+    async def _scan(self, worker: int, owned: _WorkerTable, *, is_strong: bool) -> None:
         calls = [(key, self._call(owned, key, Action.READ)) for key in KEYS]
         answer = await self.ask(worker, "Scan", {"TableName": owned.name, "ConsistentRead": is_strong})
         self._check_served(owned, answer)
         if answer.is_ok:
             found = {item["k"]["S"]: item for item in answer.body["Items"]}
             for key, call in calls:
-                self._read(owned, call, found.get(key), is_strong=is_strong)
+                self._record_read(owned, call, found.get(key), is_strong=is_strong)
 
-    def _read(self, owned: _Owned, call: Call, item: dict[str, Any] | None, *, is_strong: bool) -> None:
+    def _record_read(self, owned: _WorkerTable, call: Call, item: dict[str, Any] | None, *, is_strong: bool) -> None:
         call.returned_at = self.clients.now
         call.observed = item["text"]["S"] if item is not None else None
         generation = int(call.observed.partition(".")[0]) if call.observed is not None else owned.generation
@@ -200,11 +200,11 @@ class Tables(Workload):
 
     # ------------------------------------------------------------------ the end
     def _catalog(self) -> catalog_pb2.Catalog:
-        catalog = newest_catalog(self.scene.machines.values())
+        catalog = newest_catalog(self.context.machines.values())
         assert catalog is not None, "a cluster without a catalog would have made no tables"
         return catalog
 
-    def unrest(self) -> str:
+    def pending_work(self) -> str:
         """Whether a table still comes or goes."""
         for table in self._catalog().tables:
             if table.state != catalog_pb2.TABLE_ACTIVE:
@@ -219,21 +219,21 @@ class Tables(Workload):
             for key in KEYS:
                 request = {"TableName": owned.name, "Key": {"k": {"S": key}}, "ConsistentRead": True}
                 call = self._call(owned, key, Action.READ)
-                answer = await self.insist("GetItem", request, lambda answer: answer.outcome is not Outcome.REFUSED)
+                answer = await self.send_until("GetItem", request, lambda answer: answer.outcome is not Outcome.REFUSED)
                 self._check_served(owned, answer)
                 if answer.is_ok:
-                    self._read(owned, call, answer.body.get("Item"), is_strong=True)
+                    self._record_read(owned, call, answer.body.get("Item"), is_strong=True)
             await self._scan(worker, owned, is_strong=False)
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Each table's items have a history of one copy; of tables that are gone nothing is left."""
-        self.judge_keys(self._calls)
+        self.check_linearizable(self._calls)
         catalog = self._catalog()
-        living = {table.table_id for table in catalog.tables}
-        living.update(index.index_id for table in catalog.tables for index in table.indexes)
-        for process in self.scene.processes():
+        existing = {table.table_id for table in catalog.tables}
+        existing.update(index.index_id for table in catalog.tables for index in table.indexes)
+        for process in self.context.processes():
             for state in process.data_states().values():
-                for table_id in sorted(set(range(1, catalog.next_table_id)) - living):
+                for table_id in sorted(set(range(1, catalog.next_table_id)) - existing):
                     left = list(state.rows_after(table_id, b""))
                     if left:
                         raise self.violation(f"{process.node_id} holds rows of table {table_id}, which is gone: {left}")

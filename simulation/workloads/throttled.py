@@ -18,7 +18,7 @@ from simulation.client import Answer, Outcome
 from simulation.knobs import ROUTERS, Fault
 from simulation.loop import run_on
 from simulation.sdk import NAMED_WRITES
-from simulation.workloads.base import READS, WORKERS, together
+from simulation.workloads.base import READS, WORKERS, concurrently
 from simulation.workloads.indexes import BY_VALUE, Indexes
 from simulation.workloads.registers import KEYS, key_of
 from testbed.histories.records import Action, Call
@@ -39,7 +39,7 @@ class Admission(NamedTuple):
     """What one successful request consumed from one bucket."""
 
     asked_at: float
-    answered_at: float
+    returned_at: float
     units: float
     # False if the SDK may have repeated it, because routers do not throttle repeats.
     was_checked: bool
@@ -51,10 +51,10 @@ def worst_excess(admissions: list[Admission], rate: float, since: float) -> tupl
     A request may overdraw a bucket, and so may those that are in flight with it. Each request is therefore compared
     with the units of the requests that had finished before it was sent. `admissions` are in the order of their ends.
     """
-    ends = [one.answered_at for one in admissions]
+    ends = [one.returned_at for one in admissions]
     totals = [0.0, *accumulate(one.units for one in admissions)]
     excesses = (
-        (totals[bisect_left(ends, one.asked_at)] - rate * (one.answered_at - since), one.answered_at)
+        (totals[bisect_left(ends, one.asked_at)] - rate * (one.returned_at - since), one.returned_at)
         for one in admissions
         if one.was_checked
     )
@@ -78,7 +78,7 @@ class Throttled(Indexes):
         self.counts: Counter[str] = Counter()
         # Clients ask for about three times the table's capacity. In half of the seeds, the index runs out first.
         self._rate = max(1, round(WORKERS / self._pause_s))
-        self._rates = {_TABLE: self._rate, BY_VALUE: self._rate * self.draw.choice((1, 10))}
+        self._rates = {_TABLE: self._rate, BY_VALUE: self._rate * self.rng.choice((1, 10))}
         # By resource, and by "reads" or "writes".
         self._admissions: dict[tuple[str, str], list[Admission]] = {}
         self._throttled_values: list[str] = []
@@ -104,7 +104,7 @@ class Throttled(Indexes):
         await self._switch("on")
         # Faults can keep clients from ever reaching the limit, so they reach it once before.
         for _ in range(_FIRST_ROUNDS_MAX):
-            await together(self.step(worker, self.draw) for worker in range(2 * WORKERS))
+            await concurrently(self.step(worker, self.rng) for worker in range(2 * WORKERS))
             if self.counts["throttled"] and self.counts["admitted"]:
                 return
         raise self.violation(f"some requests must be throttled and some admitted: {dict(self.counts)}")
@@ -136,52 +136,52 @@ class Throttled(Indexes):
                 self._throttled_values.append(request["Item"]["v"]["S"])
         elif answer.is_ok and self._is_on:
             self.counts["admitted"] += 1
-            was_checked = not (self.uses_sdk and self.scene.knobs.uses_sdk and action in NAMED_WRITES)
+            was_checked = not (self.uses_sdk and self.context.knobs.uses_sdk and action in NAMED_WRITES)
             kind = "reads" if action in READS else "writes"
             for resource, units in _consumed(answer).items():
                 admission = Admission(asked_at, self.clients.now, units, was_checked)
                 self._admissions.setdefault((resource, kind), []).append(admission)
         return answer
 
-    async def _request(self, worker: int, draw: random.Random) -> None:
-        chance = draw.random()
+    async def _request(self, worker: int, rng: random.Random) -> None:
+        chance = rng.random()
         if chance < 0.1:
-            await self._transact(worker, draw)
+            await self._transact(worker, rng)
         elif chance < 0.2:
-            await self._set(worker, draw.choice(KEYS))
+            await self._set(worker, rng.choice(KEYS))
         elif chance < 0.23:
-            await self._delete_by_statement(worker, draw.choice(KEYS))
+            await self._delete_by_statement(worker, rng.choice(KEYS))
         else:
-            await super()._request(worker, draw)
+            await super()._request(worker, rng)
 
     async def _set(self, worker: int, key: str) -> None:
         call = self._call(key, Action.PUT, value=self.next_value())
         update = {"UpdateExpression": "SET v = :v", "ExpressionAttributeValues": {":v": {"S": call.value}}}
         request = {"TableName": self.table, "Key": key_of(key), **update}
-        self._wrote(call, await self.ask(worker, "UpdateItem", request), request)
+        self._record_write(call, await self.ask(worker, "UpdateItem", request), request)
 
     async def _delete_by_statement(self, worker: int, key: str) -> None:
         call = self._call(key, Action.DELETE)
         statement = f'DELETE FROM "{self.table}" WHERE g = ? AND k = ?'
         request = {"Statement": statement, "Parameters": list(key_of(key).values())}
-        self._wrote(call, await self.ask(worker, "ExecuteStatement", request), request)
+        self._record_write(call, await self.ask(worker, "ExecuteStatement", request), request)
 
-    async def _transact(self, worker: int, draw: random.Random) -> None:
+    async def _transact(self, worker: int, rng: random.Random) -> None:
         """Puts of two or three items. A transaction that has committed is sent again with its token."""
-        keys = draw.sample(KEYS, draw.randint(2, 3))
+        keys = rng.sample(KEYS, rng.randint(2, 3))
         calls: list[Call] = [self._call(key, Action.PUT, value=self.next_value()) for key in keys]
         puts = [{"Put": {"TableName": self.table, "Item": self.item(call.key, str(call.value))}} for call in calls]
-        token = {"ClientRequestToken": f"{self.table}-{calls[0].value}"} if draw.random() < 0.7 else {}
+        token = {"ClientRequestToken": f"{self.table}-{calls[0].value}"} if rng.random() < 0.7 else {}
         request = {"TransactItems": puts, **token}
         answer = await self.ask(worker, "TransactWriteItems", request)
         if answer.outcome is Outcome.FAILED:
             return
         for call in calls:
-            self._wrote(call, answer, request)
-        if answer.is_ok and token and self.keeps_tokens:
+            self._record_write(call, answer, request)
+        if answer.is_ok and token and self.tokens_stay_valid:
             repeated = request | {"ReturnConsumedCapacity": "INDEXES"}
             again = await super().ask(worker + 1, "TransactWriteItems", repeated)
-            self.denied(again, request)
+            self.check_not_rejected(again, request)
             if again.outcome is Outcome.FAILED:
                 raise self.violation(f"{request} had committed, and its retry was cancelled: {again.body}")
 
@@ -191,17 +191,17 @@ class Throttled(Indexes):
         await self._switch("off")
         await super().finish()
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """The histories and the indexes, then the limits."""
-        super().judge()
+        super().check()
         for value in self._throttled_values:
-            if value.encode() in self.scene.checks.committed_at:
+            if value.encode() in self.context.checks.committed_at:
                 raise self.violation(f"the put of {value} was throttled, but it is in a log")
         for (resource, kind), admissions in sorted(self._admissions.items()):
-            self._judge_limit(resource, kind, admissions)
+            self._check_limit(resource, kind, admissions)
 
-    def _judge_limit(self, resource: str, kind: str, admissions: list[Admission]) -> None:
-        if Fault.CLOCK_JUMP in self.scene.knobs.faults:
+    def _check_limit(self, resource: str, kind: str, admissions: list[Admission]) -> None:
+        if Fault.CLOCK_JUMP in self.context.knobs.faults:
             return  # buckets refill by wall clocks
         rate = self._rates[resource]
         excess, at = worst_excess(admissions, rate, self._since)
@@ -223,7 +223,7 @@ class Frozen(Throttled):
 
     @property
     def _budget(self) -> int:
-        return round(self._rate * self.scene.knobs.faults_end_s / 2)
+        return round(self._rate * self.context.knobs.faults_end_s / 2)
 
     async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
         """Without a local index, whose cost is known only after a write."""
@@ -237,7 +237,7 @@ class Frozen(Throttled):
     async def _begin_throttling(self) -> None:
         await self._switch("on", left=self._budget, frozen=True)
 
-    def _judge_limit(self, resource: str, kind: str, admissions: list[Admission]) -> None:
+    def _check_limit(self, resource: str, kind: str, admissions: list[Admission]) -> None:
         units = sum(one.units for one in admissions)
         if resource == _TABLE and units > self._budget:
             raise self.violation(f"{units:g} units of {kind} were admitted from a frozen budget of {self._budget}")

@@ -15,7 +15,7 @@ from simulation.client import Answer, Outcome
 from simulation.index_rows import differences_in
 from simulation.knobs import ROUTERS
 from simulation.process import newest_catalog
-from simulation.workloads.base import Workload, key_schema, together
+from simulation.workloads.base import Workload, concurrently, key_schema
 from testbed.histories.transactions import Transaction, check_transactions
 
 PLAIN, INDEXED = "shelf", "shared"
@@ -24,37 +24,37 @@ TRIES = 3
 _APPEND = "SET l = list_append(if_not_exists(l, :none), :new), v = :v"
 
 
-class Place(NamedTuple):
+class ItemLocation(NamedTuple):
     """Where the item of a list may lie."""
 
     table: str
     key: str
 
     @property
-    def at(self) -> dict[str, Any]:
+    def table_and_key(self) -> dict[str, Any]:
         """The members of a request that say so."""
         key = {"k": {"S": self.key}}
         return {"TableName": self.table, "Key": {"g": {"S": self.key[:2]}, **key} if self.table == INDEXED else key}
 
 
 # Their hashes lie in all partitions; two are in one item collection.
-STAYING = {key: Place(PLAIN, key) for key in ("h0", "h1", "h2")} | {
-    key: Place(INDEXED, key) for key in ("g0r0", "g0r1", "g1r0")
+FIXED_LISTS = {key: ItemLocation(PLAIN, key) for key in ("h0", "h1", "h2")} | {
+    key: ItemLocation(INDEXED, key) for key in ("g0r0", "g0r1", "g1r0")
 }
-WANDERER = "wanderer"
-STATIONS = (Place(PLAIN, "s0"), Place(INDEXED, "g2r0"), Place(PLAIN, "s1"))
-PLACES = (*STAYING.values(), *STATIONS)
-_NAMES = {**{place: name for name, place in STAYING.items()}, **dict.fromkeys(STATIONS, WANDERER)}
+MOVING_LIST = "wanderer"
+MOVING_LOCATIONS = (ItemLocation(PLAIN, "s0"), ItemLocation(INDEXED, "g2r0"), ItemLocation(PLAIN, "s1"))
+ALL_LOCATIONS = (*FIXED_LISTS.values(), *MOVING_LOCATIONS)
+_NAMES = {**{place: name for name, place in FIXED_LISTS.items()}, **dict.fromkeys(MOVING_LOCATIONS, MOVING_LIST)}
 
 
 def _elements(item: dict[str, Any]) -> list[str]:
     return [element["S"] for element in item.get("l", {}).get("L", ())]
 
 
-class _Known(NamedTuple):
+class _KnownList(NamedTuple):
     """The longest state of a list that anybody was shown."""
 
-    place: Place
+    place: ItemLocation
     elements: list[str]
 
     def condition(self) -> tuple[str, dict[str, Any]]:
@@ -72,7 +72,9 @@ class Transactions(Workload):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._calls: list[Transaction] = []
-        self._known = {name: _Known(place, []) for name, place in (*STAYING.items(), (WANDERER, STATIONS[0]))}
+        self._known = {
+            name: _KnownList(place, []) for name, place in (*FIXED_LISTS.items(), (MOVING_LIST, MOVING_LOCATIONS[0]))
+        }
         self._number = 0
         self._final: dict[str, list[str]] = {}
 
@@ -88,58 +90,62 @@ class Transactions(Workload):
             LocalSecondaryIndexes=[{"IndexName": "by-value-local", **by_value}],
             GlobalSecondaryIndexes=[{"IndexName": "by-value", **moving}],
         )
-        first = STATIONS[0]
-        request = {"TableName": first.table, "Item": first.at["Key"], "ConditionExpression": "attribute_not_exists(k)"}
-        await self.insist("PutItem", request, lambda answer: answer.is_ok or answer.outcome is Outcome.FAILED)
+        first = MOVING_LOCATIONS[0]
+        request = {
+            "TableName": first.table,
+            "Item": first.table_and_key["Key"],
+            "ConditionExpression": "attribute_not_exists(k)",
+        }
+        await self.send_until("PutItem", request, lambda answer: answer.is_ok or answer.outcome is Outcome.FAILED)
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """A few requests at once."""
-        await together(self._request(worker, draw) for _ in range(draw.choice(BURSTS)))
+        await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
-    async def _request(self, worker: int, draw: random.Random) -> None:
-        chance = draw.random()
+    async def _request(self, worker: int, rng: random.Random) -> None:
+        chance = rng.random()
         if chance < 0.45:
-            await self._write_together(worker, draw)
+            await self._transact_write(worker, rng)
         elif chance < 0.6:
-            await self._write_alone(worker, draw.choice(sorted(STAYING)))
+            await self._update_item(worker, rng.choice(sorted(FIXED_LISTS)))
         elif chance < 0.75:
-            await self._read_together(worker, draw.sample(PLACES, draw.randint(2, len(PLACES))))
+            await self._transact_get(worker, rng.sample(ALL_LOCATIONS, rng.randint(2, len(ALL_LOCATIONS))))
         elif chance < 0.9:
-            await self._read_alone(worker, draw.choice(PLACES), is_strong=draw.random() < 0.7)
+            await self._get_item(worker, rng.choice(ALL_LOCATIONS), is_strong=rng.random() < 0.7)
         elif chance < 0.96:
-            await self._query(worker, is_strong=draw.random() < 0.7)
+            await self._query(worker, is_strong=rng.random() < 0.7)
         else:
-            await self._query_index(worker, draw)
+            await self._query_index(worker, rng)
 
     def _call(self, kind: str, **more: Any) -> Transaction:
         self._number += 1
         return Transaction(name=f"{kind} {self._number}", invoked_at=self.clients.now, **more)
 
     # ------------------------------------------------------------------ writes
-    async def _write_together(self, worker: int, draw: random.Random) -> None:
+    async def _transact_write(self, worker: int, rng: random.Random) -> None:
         call = self._call("transaction")
-        names = draw.sample(sorted(self._known), draw.randint(1, 4))
-        checked = names[-1] if len(names) > 1 and names[-1] != WANDERER and draw.random() < 0.4 else ""
+        names = rng.sample(sorted(self._known), rng.randint(1, 4))
+        checked = names[-1] if len(names) > 1 and names[-1] != MOVING_LIST and rng.random() < 0.4 else ""
         actions = []
         for name in names:
-            if name == WANDERER:
-                actions += self._move(call, draw)
+            if name == MOVING_LIST:
+                actions += self._move(call, rng)
             elif name == checked:
-                actions.append(self._check(call, name))
+                actions.append(self._condition_check(call, name))
             else:
-                actions.append(self._append(call, name, is_conditional=draw.random() < 0.2))
-        draw.shuffle(actions)
-        request: dict[str, Any] = {"TransactItems": actions, "ReturnConsumedCapacity": draw.choice(("NONE", "INDEXES"))}
-        if self.keeps_tokens and draw.random() < 0.6:
+                actions.append(self._append(call, name, is_conditional=rng.random() < 0.2))
+        rng.shuffle(actions)
+        request: dict[str, Any] = {"TransactItems": actions, "ReturnConsumedCapacity": rng.choice(("NONE", "INDEXES"))}
+        if self.tokens_stay_valid and rng.random() < 0.6:
             request["ClientRequestToken"] = call.name
-            await self._send_with_token(worker, draw, call, request)
+            await self._send_with_token(worker, rng, call, request)
         else:
             answer = await self.ask(worker, "TransactWriteItems", request)
-            self._told(call, [(call.invoked_at, answer)], request)
+            self._record_attempts(call, [(call.invoked_at, answer)], request)
 
     def _append(self, call: Transaction, name: str, *, is_conditional: bool) -> dict[str, Any]:
         element = call.appends[name] = f"t{self._number}"
-        update = {**STAYING[name].at, "UpdateExpression": _APPEND}
+        update = {**FIXED_LISTS[name].table_and_key, "UpdateExpression": _APPEND}
         values = {":none": {"L": []}, ":new": {"L": [{"S": element}]}, ":v": {"S": element}}
         if is_conditional:
             update["ConditionExpression"], more = self._known[name].condition()
@@ -148,28 +154,32 @@ class Transactions(Workload):
             update["ReturnValuesOnConditionCheckFailure"] = "ALL_OLD"
         return {"Update": {**update, "ExpressionAttributeValues": values}}
 
-    def _check(self, call: Transaction, name: str) -> dict[str, Any]:
+    def _condition_check(self, call: Transaction, name: str) -> dict[str, Any]:
         condition, values = self._known[name].condition()
         call.reads[name] = self._known[name].elements
-        check = {**STAYING[name].at, "ConditionExpression": condition, **_given(values)}
+        check = {**FIXED_LISTS[name].table_and_key, "ConditionExpression": condition, **_values_parameter(values)}
         return {"ConditionCheck": {**check, "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}}
 
-    def _move(self, call: Transaction, draw: random.Random) -> list[dict[str, Any]]:
+    def _move(self, call: Transaction, rng: random.Random) -> list[dict[str, Any]]:
         """Delete the item of the list that wanders, and put it elsewhere with one element more."""
-        known = self._known[WANDERER]
+        known = self._known[MOVING_LIST]
         condition, values = known.condition()
-        target = draw.choice([place for place in STATIONS if place != known.place])
-        call.reads[WANDERER] = known.elements
-        element = call.appends[WANDERER] = f"t{self._number}"
+        target = rng.choice([place for place in MOVING_LOCATIONS if place != known.place])
+        call.reads[MOVING_LIST] = known.elements
+        element = call.appends[MOVING_LIST] = f"t{self._number}"
         elements = [{"S": one} for one in (*known.elements, element)]
         # An item that is not there has no value either.
-        delete = {**known.place.at, "ConditionExpression": f"attribute_exists(k) AND {condition}", **_given(values)}
-        item = {**target.at["Key"], "l": {"L": elements}, "v": {"S": element}}
+        delete = {
+            **known.place.table_and_key,
+            "ConditionExpression": f"attribute_exists(k) AND {condition}",
+            **_values_parameter(values),
+        }
+        item = {**target.table_and_key["Key"], "l": {"L": elements}, "v": {"S": element}}
         put = {"TableName": target.table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
         return [{"Delete": delete}, {"Put": put}]
 
     async def _send_with_token(
-        self, worker: int, draw: random.Random, call: Transaction, request: dict[str, Any]
+        self, worker: int, rng: random.Random, call: Transaction, request: dict[str, Any]
     ) -> None:
         """Through one router or both at once, again while nobody knows, and now and then once more for no reason."""
         tries: list[tuple[float, Answer]] = []
@@ -178,11 +188,11 @@ class Transactions(Workload):
             began = self.clients.now
             tries.append((began, await self.ask(worker + number, "TransactWriteItems", request)))
 
-        await together(send(number) for number in range(draw.choice((1, 1, 2))))
+        await concurrently(send(number) for number in range(rng.choice((1, 1, 2))))
         while len(tries) < TRIES and all(answer.outcome is Outcome.UNKNOWN for _, answer in tries):
             await send(len(tries))
-        self._told(call, tries, request)
-        if not any(answer.is_ok for _, answer in tries) or draw.random() < 0.6:
+        self._record_attempts(call, tries, request)
+        if not any(answer.is_ok for _, answer in tries) or rng.random() < 0.6:
             return
         again = await self.ask(worker + 1, "TransactWriteItems", request)
         if again.outcome in (Outcome.FAILED, Outcome.ERROR):
@@ -192,7 +202,9 @@ class Transactions(Workload):
         if mismatch.is_ok or ("ParameterMismatch" not in mismatch.code and mismatch.outcome is Outcome.ERROR):
             raise self.violation(f"{call.describe()}: other parameters with its token were answered {mismatch}")
 
-    def _told(self, call: Transaction, tries: Iterable[tuple[float, Answer]], request: dict[str, Any]) -> None:
+    def _record_attempts(
+        self, call: Transaction, tries: Iterable[tuple[float, Answer]], request: dict[str, Any]
+    ) -> None:
         """Note what one transaction came to, by all that its client was answered."""
         outcomes = set()
         for began, answer in tries:
@@ -200,16 +212,16 @@ class Transactions(Workload):
             if answer.outcome is Outcome.ERROR:
                 raise self.violation(f"{request} was answered {answer.code}")
             if answer.outcome is Outcome.FAILED:
-                self._take_reasons(began, answer, request)
+                self._record_failed_conditions(began, answer, request)
         if Outcome.OK in outcomes:
             call.returned_at = self.clients.now
             for name, element in call.appends.items():
-                if name in call.reads and name != WANDERER:
-                    self._learn(STAYING[name], [*call.reads[name], element])
+                if name in call.reads and name != MOVING_LIST:
+                    self._update_known(FIXED_LISTS[name], [*call.reads[name], element])
         if outcomes & {Outcome.OK, Outcome.UNKNOWN}:
             self._calls.append(call)
 
-    def _take_reasons(self, began: float, answer: Answer, request: dict[str, Any]) -> None:
+    def _record_failed_conditions(self, began: float, answer: Answer, request: dict[str, Any]) -> None:
         """Items that did not meet a condition were read, each by itself."""
         for reason, action in zip(answer.body["CancellationReasons"], request["TransactItems"], strict=True):
             ((_, given),) = action.items()
@@ -218,9 +230,9 @@ class Transactions(Workload):
             if reason["Code"] == "ConditionalCheckFailed" and "ReturnValuesOnConditionCheckFailure" in given:
                 read = self._call("failed condition", is_single_read=True)
                 read.invoked_at = began
-                self._saw(read, Place(given["TableName"], given["Key"]["k"]["S"]), reason.get("Item"))
+                self._record_read(read, ItemLocation(given["TableName"], given["Key"]["k"]["S"]), reason.get("Item"))
 
-    async def _write_alone(self, worker: int, name: str) -> None:
+    async def _update_item(self, worker: int, name: str) -> None:
         call = self._call("update")
         update = self._append(call, name, is_conditional=False)["Update"]
         answer = await self.ask(worker, "UpdateItem", {**update, "ReturnValues": "ALL_NEW"})
@@ -229,35 +241,35 @@ class Transactions(Workload):
         if answer.is_ok:
             elements = _elements(answer.body["Attributes"])
             call.returned_at, call.reads = self.clients.now, {name: elements[:-1]}
-            self._learn(STAYING[name], elements)
+            self._update_known(FIXED_LISTS[name], elements)
         if answer.outcome is not Outcome.REFUSED:
             self._calls.append(call)
 
     # ------------------------------------------------------------------ reads
-    def _learn(self, place: Place, elements: list[str]) -> None:
+    def _update_known(self, place: ItemLocation, elements: list[str]) -> None:
         if len(elements) >= len(self._known[_NAMES[place]].elements):
-            self._known[_NAMES[place]] = _Known(place, elements)
+            self._known[_NAMES[place]] = _KnownList(place, elements)
 
-    def _saw(self, call: Transaction, place: Place, item: dict[str, Any] | None) -> None:
+    def _record_read(self, call: Transaction, place: ItemLocation, item: dict[str, Any] | None) -> None:
         """Note the read of one item; a station without an item says nothing about the list that wanders."""
-        if item is None and place in STATIONS:
+        if item is None and place in MOVING_LOCATIONS:
             return
         elements = _elements(item or {})
         call.returned_at, call.reads = self.clients.now, {_NAMES[place]: elements}
         call.item = f"{place.table}/{place.key}"
-        self._learn(place, elements)
+        self._update_known(place, elements)
         self._calls.append(call)
 
-    async def _read_alone(self, worker: int, place: Place, *, is_strong: bool) -> None:
+    async def _get_item(self, worker: int, place: ItemLocation, *, is_strong: bool) -> None:
         call = self._call("get", is_single_read=True, is_eventual=not is_strong)
-        answer = await self.ask(worker, "GetItem", {**place.at, "ConsistentRead": is_strong})
+        answer = await self.ask(worker, "GetItem", {**place.table_and_key, "ConsistentRead": is_strong})
         if answer.is_ok:
-            self._saw(call, place, answer.body.get("Item"))
+            self._record_read(call, place, answer.body.get("Item"))
 
     async def _query(self, worker: int, *, is_strong: bool) -> None:
         """A collection in one page: each item is read by itself."""
-        places = [place for place in STAYING.values() if place.key[:2] == "g0"]
-        calls = [self._call("query", is_single_read=True, is_eventual=not is_strong) for _ in places]
+        locations = [place for place in FIXED_LISTS.values() if place.key[:2] == "g0"]
+        calls = [self._call("query", is_single_read=True, is_eventual=not is_strong) for _ in locations]
         request = {
             "TableName": INDEXED,
             "KeyConditionExpression": "g = :g",
@@ -267,11 +279,11 @@ class Transactions(Workload):
         answer = await self.ask(worker, "Query", request)
         if answer.is_ok:
             found = {item["k"]["S"]: item for item in answer.body["Items"]}
-            for call, place in zip(calls, places, strict=True):
-                self._saw(call, place, found.get(place.key))
+            for call, place in zip(calls, locations, strict=True):
+                self._record_read(call, place, found.get(place.key))
 
-    async def _query_index(self, worker: int, draw: random.Random) -> None:
-        known = self._known[draw.choice([name for name, place in STAYING.items() if place.table == INDEXED])]
+    async def _query_index(self, worker: int, rng: random.Random) -> None:
+        known = self._known[rng.choice([name for name, place in FIXED_LISTS.items() if place.table == INDEXED])]
         if not known.elements:
             return
         call = self._call("index", is_single_read=True, is_eventual=True)
@@ -285,33 +297,33 @@ class Transactions(Workload):
         for item in answer.body.get("Items", ()):
             # One transaction writes the same value to several items.
             call = self._call("index", is_single_read=True, is_eventual=True)
-            self._saw(call, Place(INDEXED, item["k"]["S"]), item)
+            self._record_read(call, ItemLocation(INDEXED, item["k"]["S"]), item)
 
-    async def _read_together(self, worker: int, places: list[Place]) -> bool:
+    async def _transact_get(self, worker: int, locations: list[ItemLocation]) -> bool:
         """One moment of several items; the wanderer is at one station, if all were asked for."""
         call = self._call("get together")
-        request = {"TransactItems": [{"Get": place.at} for place in places]}
+        request = {"TransactItems": [{"Get": place.table_and_key} for place in locations]}
         answer = await self.ask(worker, "TransactGetItems", request)
         if answer.outcome is Outcome.ERROR:
             raise self.violation(f"{request} was answered {answer.code}")
         if not answer.is_ok:
             return False
-        found = dict(zip(places, (one.get("Item") for one in answer.body["Responses"]), strict=True))
-        stations = [place for place in STATIONS if found.get(place) is not None]
-        if len(stations) > 1 or (not stations and set(STATIONS) <= found.keys()):
-            raise self.violation(f"{call.describe()}: the list that wanders is at {stations}")
+        found = dict(zip(locations, (one.get("Item") for one in answer.body["Responses"]), strict=True))
+        found_at = [place for place in MOVING_LOCATIONS if found.get(place) is not None]
+        if len(found_at) > 1 or (not found_at and set(MOVING_LOCATIONS) <= found.keys()):
+            raise self.violation(f"{call.describe()}: the list that wanders is at {found_at}")
         call.returned_at = self.clients.now
         for place, item in found.items():
-            if item is not None or place not in STATIONS:
+            if item is not None or place not in MOVING_LOCATIONS:
                 elements = call.reads[_NAMES[place]] = _elements(item or {})
-                self._learn(place, elements)
+                self._update_known(place, elements)
         self._calls.append(call)
         return True
 
     # ------------------------------------------------------------------ the end
-    def unrest(self) -> str:
+    def pending_work(self) -> str:
         """Whether changes of indexes are still under way, or a replica has not come to them yet."""
-        replicas = [pair for process in self.scene.processes() for pair in process.host.replicas.items()]
+        replicas = [pair for process in self.context.processes() for pair in process.host.replicas.items()]
         for group_id, replica in replicas:
             if replica.index_backlog:
                 self._fed_at = None
@@ -328,28 +340,30 @@ class Transactions(Workload):
         """Nothing is locked any more: a transaction over all lists succeeds through every router."""
         for router_id in ROUTERS:
             closing = {"UpdateExpression": "SET closer = :by", "ExpressionAttributeValues": {":by": {"S": router_id}}}
-            request = {"TransactItems": [{"Update": {**place.at, **closing}} for place in STAYING.values()]}
-            await self.insist_at(router_id, "TransactWriteItems", request)
-        while not await self._read_together(0, list(PLACES)):
+            request = {
+                "TransactItems": [{"Update": {**place.table_and_key, **closing}} for place in FIXED_LISTS.values()]
+            }
+            await self.send_until_ok(router_id, "TransactWriteItems", request)
+        while not await self._transact_get(0, list(ALL_LOCATIONS)):
             pass
         self._final = {name: list(elements) for name, elements in self._calls[-1].reads.items()}
-        while self.unrest():
+        while self.pending_work():
             await self.pause()
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """One order of everything, and indexes that are what the items say."""
         wrong = check_transactions(self._calls, self._final)
         if wrong:
             raise self.violation(wrong)
-        catalog = newest_catalog(self.scene.machines.values())
+        catalog = newest_catalog(self.context.machines.values())
         assert catalog is not None, "at rest there is one"
         table = next(table for table in catalog.tables if table.name == INDEXED)
-        states = {group_id: state for one in self.scene.processes() for group_id, state in one.data_states().items()}
+        states = {group_id: state for one in self.context.processes() for group_id, state in one.data_states().items()}
         differences = differences_in(table, states)
         if differences:
             raise self.violation("; ".join(differences))
 
 
-def _given(values: dict[str, Any]) -> dict[str, Any]:
+def _values_parameter(values: dict[str, Any]) -> dict[str, Any]:
     """The member for values: an empty one is refused."""
     return {"ExpressionAttributeValues": values} if values else {}

@@ -11,7 +11,7 @@ from typing import Any
 
 from simulation.client import Answer, Outcome
 from simulation.knobs import ROUTERS
-from simulation.workloads.base import Workload, together
+from simulation.workloads.base import Workload, concurrently
 
 TABLES = ("current", "savings")
 # In each table; their hashes lie in all partitions.
@@ -27,7 +27,7 @@ TRIES = 3
 Account = tuple[str, str]
 
 
-def worth(item: dict[str, Any]) -> int:
+def balance_of(item: dict[str, Any]) -> int:
     """All the money of an account."""
     return int(item["cash"]["N"]) + int(item["held"]["N"])
 
@@ -43,7 +43,7 @@ class Transfers(Workload):
         self._unknown = dict.fromkeys(ACCOUNTS, 0)
         self._number = 0
 
-    def place_of(self, account: Account) -> dict[str, Any]:
+    def table_and_key(self, account: Account) -> dict[str, Any]:
         table, owner = account
         return {"TableName": table, "Key": {"k": {"S": owner}}}
 
@@ -55,33 +55,33 @@ class Transfers(Workload):
         """The tables, and every account opened once."""
         await self.make_tables()
         money = {"cash": {"N": str(OPENING_BALANCE)}, "held": {"N": "0"}, "paid": {"N": "0"}}
-        for place in map(self.place_of, ACCOUNTS):
-            table, item = place["TableName"], {**place["Key"], **money}
+        for address in map(self.table_and_key, ACCOUNTS):
+            table, item = address["TableName"], {**address["Key"], **money}
             # Only once: a first try that seemed lost may happen when money has moved already.
             request = {"TableName": table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
-            await self.insist("PutItem", request, lambda answer: answer.is_ok or answer.outcome is Outcome.FAILED)
+            await self.send_until("PutItem", request, lambda answer: answer.is_ok or answer.outcome is Outcome.FAILED)
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """A few requests at once."""
-        await together(self._request(worker, draw) for _ in range(draw.choice(BURSTS)))
+        await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
-    async def _request(self, worker: int, draw: random.Random) -> None:
-        chance = draw.random()
+    async def _request(self, worker: int, rng: random.Random) -> None:
+        chance = rng.random()
         if chance < 0.25:
-            await self._look_at_all(worker, draw.sample(ACCOUNTS, len(ACCOUNTS)))
+            await self._read_all(worker, rng.sample(ACCOUNTS, len(ACCOUNTS)))
         elif chance < 0.35:
-            await self._look_at(worker, draw.choice(ACCOUNTS), is_strong=draw.random() < 0.7)
+            await self._read_one(worker, rng.choice(ACCOUNTS), is_strong=rng.random() < 0.7)
         elif chance < 0.5:
-            await self._hold(worker, draw.choice(ACCOUNTS), draw.randint(1, TRANSFER_MAX))
+            await self._hold(worker, rng.choice(ACCOUNTS), rng.randint(1, TRANSFER_MAX))
         else:
-            await self._transfer(worker, draw)
+            await self._transfer(worker, rng)
 
     # ------------------------------------------------------------------ writes
     async def _hold(self, worker: int, account: Account, amount: int) -> None:
         """Move money within one item, by a single write: the total allows it."""
         source, target = ("cash", "held") if amount % 2 else ("held", "cash")
         request = {
-            **self.place_of(account),
+            **self.table_and_key(account),
             "UpdateExpression": f"SET {source} = {source} - :n, {target} = {target} + :n",
             "ConditionExpression": f"{source} >= :n",
             "ExpressionAttributeValues": {":n": {"N": str(amount)}},
@@ -93,14 +93,14 @@ class Transfers(Workload):
         elif answer.outcome is Outcome.ERROR:
             raise self.violation(f"{request} was answered {answer.code}")
 
-    async def _transfer(self, worker: int, draw: random.Random) -> None:
+    async def _transfer(self, worker: int, rng: random.Random) -> None:
         """From one account to one or two others, perhaps only if a further one is there."""
-        payer, *others = draw.sample(ACCOUNTS, 4)
-        amounts = [draw.randint(1, TRANSFER_MAX) for _ in range(draw.choice((1, 1, 2)))]
+        payer, *others = rng.sample(ACCOUNTS, 4)
+        amounts = [rng.randint(1, TRANSFER_MAX) for _ in range(rng.choice((1, 1, 2)))]
         actions: list[dict[str, Any]] = [
             {
                 "Update": {
-                    **self.place_of(payer),
+                    **self.table_and_key(payer),
                     "UpdateExpression": "SET cash = cash - :n ADD paid :one",
                     "ConditionExpression": "cash >= :n",
                     "ExpressionAttributeValues": {":n": {"N": str(sum(amounts))}, ":one": {"N": "1"}},
@@ -111,17 +111,17 @@ class Transfers(Workload):
         for payee, amount in zip(others, amounts, strict=False):
             values = {":n": {"N": str(amount)}}
             update = {"UpdateExpression": "SET cash = cash + :n", "ExpressionAttributeValues": values}
-            actions.append({"Update": {**self.place_of(payee), **update}})
-        if draw.random() < 0.2:
+            actions.append({"Update": {**self.table_and_key(payee), **update}})
+        if rng.random() < 0.2:
             actions.append(
-                {"ConditionCheck": {**self.place_of(others[-1]), "ConditionExpression": "attribute_exists(k)"}}
+                {"ConditionCheck": {**self.table_and_key(others[-1]), "ConditionExpression": "attribute_exists(k)"}}
             )
-        draw.shuffle(actions)
+        rng.shuffle(actions)
         request: dict[str, Any] = {"TransactItems": actions}
-        if self.keeps_tokens and draw.random() < 0.6:
+        if self.tokens_stay_valid and rng.random() < 0.6:
             self._number += 1
             request["ClientRequestToken"] = f"transfer-{self._number}"
-        answer = await self._ask_until_known(worker, request)
+        answer = await self._send_with_retries(worker, request)
         if answer.is_ok:
             self._done[payer] += 1
         elif answer.outcome is Outcome.UNKNOWN:
@@ -129,7 +129,7 @@ class Transfers(Workload):
         else:
             self._check_refusal(answer, request, sum(amounts))
 
-    async def _ask_until_known(self, worker: int, request: dict[str, Any]) -> Answer:
+    async def _send_with_retries(self, worker: int, request: dict[str, Any]) -> Answer:
         """With a token it may be sent again, whatever became of it: mostly through the other router."""
         answer = await self.ask(worker, "TransactWriteItems", request)
         is_unknown = answer.outcome is Outcome.UNKNOWN
@@ -154,10 +154,10 @@ class Transfers(Workload):
                 raise self.violation(f"{request} was cancelled: {answer.body}")
 
     # ------------------------------------------------------------------ reads
-    async def _look_at_all(self, worker: int, accounts: list[Account]) -> bool:
+    async def _read_all(self, worker: int, accounts: list[Account]) -> bool:
         """One moment of all accounts."""
         paid = dict(self._done)
-        request = {"TransactItems": [{"Get": self.place_of(account)} for account in accounts]}
+        request = {"TransactItems": [{"Get": self.table_and_key(account)} for account in accounts]}
         answer = await self.ask(worker, "TransactGetItems", request)
         if answer.outcome is Outcome.ERROR:
             raise self.violation(f"{request} was answered {answer.code}")
@@ -166,7 +166,7 @@ class Transfers(Workload):
         items = [response.get("Item") for response in answer.body["Responses"]]
         if None in items:
             raise self.violation(f"an account is gone: {items}")
-        total = sum(map(worth, items))
+        total = sum(map(balance_of, items))
         if total != TOTAL:
             raise self.violation(f"the total is {total} and not {TOTAL}: {dict(zip(accounts, items, strict=True))}")
         for account, item in zip(accounts, items, strict=True):
@@ -174,9 +174,9 @@ class Transfers(Workload):
             self._check_paid(account, item, paid[account])
         return True
 
-    async def _look_at(self, worker: int, account: Account, *, is_strong: bool) -> None:
+    async def _read_one(self, worker: int, account: Account, *, is_strong: bool) -> None:
         paid = self._done[account]
-        answer = await self.ask(worker, "GetItem", {**self.place_of(account), "ConsistentRead": is_strong})
+        answer = await self.ask(worker, "GetItem", {**self.table_and_key(account), "ConsistentRead": is_strong})
         item = answer.body.get("Item") if answer.is_ok else None
         if item is not None:
             self._check_no_debt(item)
@@ -197,18 +197,20 @@ class Transfers(Workload):
         """Nothing is locked any more: a transaction over all accounts succeeds through every router."""
         for router_id in ROUTERS:
             closing = {"UpdateExpression": "SET closer = :by", "ExpressionAttributeValues": {":by": {"S": router_id}}}
-            request = {"TransactItems": [{"Update": {**self.place_of(account), **closing}} for account in ACCOUNTS]}
-            await self.insist_at(router_id, "TransactWriteItems", request)
-        while not await self._look_at_all(0, list(ACCOUNTS)):
+            request = {
+                "TransactItems": [{"Update": {**self.table_and_key(account), **closing}} for account in ACCOUNTS]
+            }
+            await self.send_until_ok(router_id, "TransactWriteItems", request)
+        while not await self._read_all(0, list(ACCOUNTS)):
             pass
         for account in ACCOUNTS:
-            answer = await self.insist(
-                "GetItem", {**self.place_of(account), "ConsistentRead": True}, lambda one: one.is_ok
+            answer = await self.send_until(
+                "GetItem", {**self.table_and_key(account), "ConsistentRead": True}, lambda one: one.is_ok
             )
             paid, least = int(answer.body["Item"]["paid"]["N"]), self._done[account]
             most = least + self._unknown[account]
             if not least <= paid <= most:
                 raise self.violation(f"{account} has paid {paid} times, not {least} to {most}")
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """All was judged when it was read."""

@@ -13,7 +13,7 @@ from dynamo.streams.names import PLACES
 from runtime.json_type import Json
 from simulation.knobs import ROUTERS
 from simulation.table import key_item
-from simulation.workloads.base import Scene, Workload
+from simulation.workloads.base import Workload, WorkloadContext
 from simulation.workloads.function import RecordingFunction
 from simulation.workloads.streams import reply_of
 from testbed.histories.features import AllFeatures
@@ -24,14 +24,14 @@ from testbed.histories.features.stream import Stream
 from testbed.histories.features.table import SharedTable
 from testbed.histories.stream_writer import Reply, SendRequest
 
-_PATIENCE_S = 90.0
+_FEATURE_TIMEOUT_S = 90.0
 _PROBLEMS_SHOWN = 3
 
 
 def shared_table(
-    scene: Scene, name: str, regions: Mapping[str, SendRequest], function: RecordingFunction
+    context: WorkloadContext, name: str, regions: Mapping[str, SendRequest], function: RecordingFunction
 ) -> SharedTable:
-    """A table for testbed.histories.features. `scene` is that of the first region."""
+    """A table for testbed.histories.features. `context` is that of the first region."""
     return SharedTable(
         name=name,
         regions=regions,
@@ -39,12 +39,12 @@ def shared_table(
         balance="cash",
         function=function,
         logged_ms=lambda sequence: sequence // PLACES >> 16,
-        now_s=lambda: scene.world.now,
-        wall_s=lambda: scene.clients.routers[ROUTERS[0]].clock.wall_ms() / 1000,
+        now_s=lambda: context.world.now,
+        wall_s=lambda: context.clients.routers[ROUTERS[0]].clock.wall_ms() / 1000,
         sleep=asyncio.sleep,
         gather=asyncio.gather,
-        rng=random.Random(f"{scene.world.seed}/features"),
-        patience_s=_PATIENCE_S,
+        rng=random.Random(f"{context.world.seed}/features"),
+        patience_s=_FEATURE_TIMEOUT_S,
     )
 
 
@@ -63,30 +63,30 @@ def counts_of(findings: list[FeatureFinding]) -> dict[str, int]:
 class Triggers(Workload):
     name = "triggers"
 
-    def __init__(self, scene: Scene, pause_s: float) -> None:
-        super().__init__(scene, pause_s)
-        self.function = RecordingFunction(scene)
+    def __init__(self, context: WorkloadContext, pause_s: float) -> None:
+        super().__init__(context, pause_s)
+        self.function = RecordingFunction(context)
         self.findings: list[FeatureFinding] = []
-        table = shared_table(scene, self.name, {"the region": self._ask}, self.function)
+        table = shared_table(context, self.name, {"the region": self._send}, self.function)
         self._features = AllFeatures(table, (Stream, Function, Expiry))
 
-    async def _ask(self, action: str, request: Json) -> Reply:
-        return reply_of(await self.ask(self.draw.randrange(len(ROUTERS)), action, request))
+    async def _send(self, action: str, request: Json) -> Reply:
+        return reply_of(await self.ask(self.rng.randrange(len(ROUTERS)), action, request))
 
     async def setup(self) -> None:
         stream = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
         await self.make_table(self.name, ("g", "k"), StreamSpecification=stream)
         await self._features.enable()
 
-    async def step(self, worker: int, draw: random.Random) -> None:
+    async def step(self, worker: int, rng: random.Random) -> None:
         """Each client of the features belongs to one worker, because a consumer must not poll twice at once."""
-        del draw
+        del rng
         for step in self._features.steps()[worker : worker + 1]:
             await step()
 
     async def finish(self) -> None:
         self.findings = await self._features.check()
 
-    def judge(self) -> None:
+    def check(self) -> None:
         if problems := problems_of(self.findings):
             raise self.violation(problems)

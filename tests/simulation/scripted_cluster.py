@@ -12,7 +12,7 @@ from simulation.cluster import Cluster
 from simulation.jobs import Workers
 from simulation.quiet import quiet_knobs
 from simulation.transactions import leaders_of
-from simulation.workloads.base import Scene
+from simulation.workloads.base import WorkloadContext
 from simulation.world import World
 
 Result = TypeVar("Result")
@@ -29,7 +29,7 @@ class ScriptedCluster(Cluster):
     def __init__(self, **knobs: Any) -> None:
         super().__init__(World(1), replace(quiet_knobs(ReplicationSettings()), **knobs))
         self.workers = Workers(self)
-        self.scene = Scene(self.world, self.knobs, self.clients, self.machines, self.checks, self.objects)
+        self.context = WorkloadContext(self.world, self.knobs, self.clients, self.machines, self.checks, self.objects)
 
     def start_workers(self) -> None:
         self.workers.begin()
@@ -56,7 +56,7 @@ class ScriptedCluster(Cluster):
 
     def settle(self) -> None:
         """Wait until the cluster is quiescent, and has no leadership left to transfer."""
-        self.poll_until(lambda: not self.unrest() and self.leaders() == self._preferred_leaders())
+        self.poll_until(lambda: not self.pending_work() and self.leaders() == self._preferred_leaders())
 
     def leaders(self) -> dict[int, str]:
         """The leader of each partition that has one, including the catalog's."""

@@ -63,4 +63,4 @@ def test_restored_tables_match_the_logs_and_a_table_of_another_moment_is_noticed
     *_, last = workload.restored
     workload.restored[last] = min(workload.restored.values())
     with pytest.raises(Violation, match=f"{last} has .* the logs at"):
-        workload.judge()
+        workload.check()

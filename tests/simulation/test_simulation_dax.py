@@ -22,7 +22,7 @@ from dax.cache.replica import Replica
 from dax.cache.state import NodeState
 from dax.operations.item_cache import ItemCache
 from simulation.dax import run
-from simulation.dax.plan import Fault, draw_plan
+from simulation.dax.plan import DaxFault, draw_plan
 from simulation.run import run_seed
 
 pytestmark = pytest.mark.simulation
@@ -177,7 +177,7 @@ def leader_without_a_database_stays(patch: Patch) -> None:
 
 class Case(NamedTuple):
     defect: Callable[[Patch], None]
-    faults: tuple[Fault, ...]
+    faults: tuple[DaxFault, ...]
     found_as: str = STALE
     more: dict[str, Any] = {}  # noqa: RUF012 - never changed
 
@@ -185,24 +185,28 @@ class Case(NamedTuple):
 LONG_DOUBTS = {"write_share": 0.3, "pause_s": 0.06, "doubt_s": 12.0}
 COLD_KEYS = {"keys": 30, "write_share": 0.3, "pause_s": 0.06}
 CASES = [
-    Case(miss_ignores_an_overlapping_write, (Fault.FLUSH,)),
-    Case(overlapping_writes_cache_their_values, (Fault.CONGESTION,)),
-    Case(miss_is_filled_by_a_weak_read, (Fault.FLUSH,), STALE + "|has not cached"),
-    Case(write_does_not_wait_for_replicas, (Fault.SLOW_LINK,)),
-    Case(member_is_dropped_before_its_lease_ends, (Fault.CUT, Fault.PAUSE)),
-    Case(member_is_dropped_without_the_record, (Fault.ISOLATE, Fault.RECORD_READ_ONLY), more=COLD_KEYS | {"nodes": 2}),
-    Case(new_leader_does_not_wait, (Fault.CUT, Fault.DATABASE_CUT, Fault.RESET), STALE + "|both lead"),
-    Case(new_leader_forgets_the_members, (Fault.STOP, Fault.ISOLATE), STALE + "|after a failover"),
-    Case(support_of_one_node_renews_the_lease, (Fault.CUT, Fault.DATABASE_CUT), STALE + "|both lead"),
-    Case(no_doubt_after_an_unknown_outcome, (Fault.DATABASE_FLAKY,)),
-    Case(member_takes_over_without_its_doubts, (Fault.LATE_WRITES,), more=LONG_DOUBTS),
-    Case(outsider_takes_over_without_doubts, (Fault.LATE_WRITES,), more=LONG_DOUBTS | {"nodes": 1}),
-    Case(no_repair_after_an_unconfirmed_end, (Fault.PAUSE, Fault.RESET), more={"doubt_s": 0.5}),
-    Case(rejoining_node_keeps_its_cache, (Fault.PAUSE,), more=COLD_KEYS),
-    Case(resuming_member_misses_invalidations, (Fault.RESET, Fault.SLOW_LINK)),
-    Case(replica_stores_a_value_that_is_being_written, (Fault.CONGESTION,)),
-    Case(lost_session_keeps_its_tickets, (Fault.KILL, Fault.RESET), r"still has \['tickets'\]"),
-    Case(leader_without_a_database_stays, (Fault.FLUSH,), "in a healthy cluster", {"ends_with_cut_leader": True}),
+    Case(miss_ignores_an_overlapping_write, (DaxFault.FLUSH,)),
+    Case(overlapping_writes_cache_their_values, (DaxFault.CONGESTION,)),
+    Case(miss_is_filled_by_a_weak_read, (DaxFault.FLUSH,), STALE + "|has not cached"),
+    Case(write_does_not_wait_for_replicas, (DaxFault.SLOW_LINK,)),
+    Case(member_is_dropped_before_its_lease_ends, (DaxFault.CUT, DaxFault.PAUSE)),
+    Case(
+        member_is_dropped_without_the_record,
+        (DaxFault.ISOLATE, DaxFault.RECORD_READ_ONLY),
+        more=COLD_KEYS | {"nodes": 2},
+    ),
+    Case(new_leader_does_not_wait, (DaxFault.CUT, DaxFault.DATABASE_CUT, DaxFault.RESET), STALE + "|both lead"),
+    Case(new_leader_forgets_the_members, (DaxFault.STOP, DaxFault.ISOLATE), STALE + "|after a failover"),
+    Case(support_of_one_node_renews_the_lease, (DaxFault.CUT, DaxFault.DATABASE_CUT), STALE + "|both lead"),
+    Case(no_doubt_after_an_unknown_outcome, (DaxFault.DATABASE_FLAKY,)),
+    Case(member_takes_over_without_its_doubts, (DaxFault.LATE_WRITES,), more=LONG_DOUBTS),
+    Case(outsider_takes_over_without_doubts, (DaxFault.LATE_WRITES,), more=LONG_DOUBTS | {"nodes": 1}),
+    Case(no_repair_after_an_unconfirmed_end, (DaxFault.PAUSE, DaxFault.RESET), more={"doubt_s": 0.5}),
+    Case(rejoining_node_keeps_its_cache, (DaxFault.PAUSE,), more=COLD_KEYS),
+    Case(resuming_member_misses_invalidations, (DaxFault.RESET, DaxFault.SLOW_LINK)),
+    Case(replica_stores_a_value_that_is_being_written, (DaxFault.CONGESTION,)),
+    Case(lost_session_keeps_its_tickets, (DaxFault.KILL, DaxFault.RESET), r"still has \['tickets'\]"),
+    Case(leader_without_a_database_stays, (DaxFault.FLUSH,), "in a healthy cluster", {"ends_with_cut_leader": True}),
 ]
 
 

@@ -94,10 +94,10 @@ def add_expired_items(patch: Patch) -> None:
         await original(self)
         await self.make_table("expiring", ("k",))
         specification = {"TableName": "expiring", "TimeToLiveSpecification": {"Enabled": True, "AttributeName": "t"}}
-        await self.insist_at(ROUTERS[0], "UpdateTimeToLive", specification)
+        await self.send_until_ok(ROUTERS[0], "UpdateTimeToLive", specification)
         until = {"N": str(self.clients.routers[ROUTERS[0]].clock.wall_ms() // 1000 - 60)}
         puts = [{"PutRequest": {"Item": {"k": {"S": str(number)}, "t": until}}} for number in range(25)]
-        await self.insist_at(ROUTERS[0], "BatchWriteItem", {"RequestItems": {"expiring": puts}})
+        await self.send_until_ok(ROUTERS[0], "BatchWriteItem", {"RequestItems": {"expiring": puts}})
 
     patch.setattr(Registers, "setup", setup)
 

@@ -134,7 +134,7 @@ class Script:
         """And again while the rows of the backup's restore are on their way."""
         user = self._user
         await self._write_notes(len(NOTES))
-        answer = await user._known("CreateBackup", TableName=user.table, BackupName="slow")
+        answer = await user._send_until_definite("CreateBackup", TableName=user.table, BackupName="slow")
         arn = answer.body["BackupDetails"]["BackupArn"]
         await until(lambda: self._cluster.objects.stored)
         await self._write_notes()
@@ -156,7 +156,7 @@ class Script:
         await self._write_notes()
         if any(recording.newest for recording in child.history.streams.values()):
             raise user.violation("the child records writes while the backup's recording is paused")
-        while (moment_ms := await user._moment_of(arn)) is None:
+        while (moment_ms := await user._backup_time_ms(arn)) is None:
             await user.pause()
         if moment_ms > child.lineage.record.birth_time >> 16:
             raise user.violation("the backup has started over after the split")
@@ -176,7 +176,7 @@ class Script:
         """By default so few that they are not shipped for their size."""
         user, notes = self._user, NOTES[:count]
         puts = [{"PutRequest": {"Item": key_item(note) | {"v": {"S": user._new_name("note")}}}} for note in notes]
-        await user._known("BatchWriteItem", RequestItems={user.table: puts})
+        await user._send_until_definite("BatchWriteItem", RequestItems={user.table: puts})
 
     async def _restore_latest(self) -> None:
         user = self._user
@@ -185,7 +185,7 @@ class Script:
         await user._restore("RestoreTableToPointInTime", time_ms, **source)
 
     async def _split(self, parent: int) -> None:
-        reply = await self._operator._ask(
+        reply = await self._operator._request_split(
             data_pb2.SplitRequest(partition=parent, first_hash=parent.to_bytes(HASH_BYTES))
         )
         assert reply.accepted, reply.reason

@@ -49,7 +49,7 @@ class Script(run.Run):
         view = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
         await user.make_table(TABLE, ("k",), StreamSpecification=view)
         for router_id in ROUTERS:
-            await user.insist_at(router_id, "GetItem", address(KEYS[0]))
+            await user.send_until_ok(router_id, "GetItem", address(KEYS[0]))
         await self.play()
 
     async def play(self) -> None:

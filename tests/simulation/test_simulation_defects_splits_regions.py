@@ -27,7 +27,7 @@ from services.global_tables.strong import methods
 from services.jobs.cluster import Cluster, PartitionMoved
 from simulation import run as runs
 from simulation.regions import run
-from simulation.regions.plan import REGIONS, Plan, draw_plan
+from simulation.regions.plan import REGIONS, RegionsPlan, draw_plan
 from simulation.regions.writers import Writers
 from topology.settings.cluster import DAY_MS, StreamSettings
 from wire import data_pb2
@@ -48,13 +48,13 @@ class Script(run.RegionsRun):
     retention_ms = DAY_MS
 
     @classmethod
-    def draw_plan(cls, draw: random.Random) -> Plan:
+    def draw_plan(cls, draw: random.Random) -> RegionsPlan:
         plan = draw_plan(draw)
         changes = {"partitions": 1, "machines": 3, "splits": 2, "split_report_delay_s": 1e6, "object_bytes": 500}
         changes |= {"faults": (), "latency_s": 0.0005, "sync_s": 0.001, "slow_sync_probability": 0.0}
         changes["streams"] = StreamSettings().model_copy(update={"retention_ms": cls.retention_ms})
         patient = {"horizon_interval_ms": DAY_MS, "leave_wait_ms": DAY_MS}
-        return Plan(
+        return RegionsPlan(
             knobs={
                 name: replace(knobs, regions=knobs.regions.model_copy(update=patient), **changes)
                 for name, knobs in plan.knobs.items()
@@ -63,8 +63,8 @@ class Script(run.RegionsRun):
             latency_s=0.005,
             is_strong=cls.is_strong,
             has_witness=False,
-            gives_up=False,
-            forgets=False,
+            has_short_leave_wait=False,
+            has_short_horizon=False,
         )
 
     def execute(self) -> None:
@@ -75,7 +75,7 @@ class Script(run.RegionsRun):
         self.do(EAST, self.owner.found())
         self.play()
         self._converge(self.differences)
-        self._judge()
+        self._check_histories()
 
     def play(self) -> None:
         raise NotImplementedError
@@ -122,7 +122,7 @@ class Script(run.RegionsRun):
         cluster = self.regions[region].cluster
         before = len(cluster.checks.ranges.children)
         request = data_pb2.SplitRequest(partition=parent, first_hash=first_hash)
-        self.do(region, self.regions[region].faults._splitter._ask(request))
+        self.do(region, self.regions[region].faults._splitter._request_split(request))
         self._converge(lambda: ["no split"] if len(cluster.checks.ranges.children) == before else [])
 
 

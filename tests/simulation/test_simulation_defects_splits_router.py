@@ -51,7 +51,7 @@ class Steady(Workload):
         self._values = dict.fromkeys(KEYS, "0")
         await self._write(0, KEYS, "0")
         for router_id in ROUTERS:
-            await self.insist_at(router_id, "GetItem", {"TableName": TABLE, "Key": {"k": {"S": KEYS[0]}}})
+            await self.send_until_ok(router_id, "GetItem", {"TableName": TABLE, "Key": {"k": {"S": KEYS[0]}}})
 
     async def step(self, worker: int, draw: random.Random) -> None:
         match self.only or draw.choice(("batch", "scan", "count", "query")):
@@ -101,7 +101,7 @@ class Steady(Workload):
     async def finish(self) -> None:
         self._expect("the last scan", await self._scan(0, 1, 100), self._values)
 
-    def judge(self) -> None:
+    def check(self) -> None:
         """Every response has been checked on arrival."""
 
 
@@ -158,10 +158,10 @@ def test_a_defect_in_requests_over_many_keys_is_found(monkeypatch: Patch, case: 
 
 # ---------------------------------------------------------------------------------------------- transactions
 def parent_votes_on_moved_items(patch: Patch) -> None:
-    def judge(original: Any, request: Any, partition: int, end: bytes) -> bool:
+    def check(original: Any, request: Any, partition: int, end: bytes) -> bool:
         return len(request.partitions) == 1 and original(request, partition, end)
 
-    wrap(patch, transaction_handlers, "has_moved_part", judge)
+    wrap(patch, transaction_handlers, "has_moved_part", check)
 
 
 def split_does_not_wait_for_open_transactions(patch: Patch) -> None:

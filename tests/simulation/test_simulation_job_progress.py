@@ -84,13 +84,13 @@ SERIES: dict[str, tuple[list[Sample | None], str]] = {
 @pytest.mark.parametrize(("samples", "expected"), SERIES.values(), ids=SERIES)
 def test_a_series_of_samples_is_judged(samples: list[Sample | None], expected: str) -> None:
     stalls = Stalls("move", bound_s=3.0)
-    *earlier, last = [stalls.take([one] if one else [], now=second) for second, one in enumerate(samples)]
+    *earlier, last = [stalls.check([one] if one else [], now=second) for second, one in enumerate(samples)]
     assert not any(earlier)
     assert expected in last if expected else not last
 
 
 def test_one_moving_job_does_not_hide_another() -> None:
     stalls = Stalls("move", bound_s=3.0)
-    problems = [stalls.take([healthy(now), Sample("partition 2", 0, is_healthy=True)], now) for now in range(5)]
+    problems = [stalls.check([healthy(now), Sample("partition 2", 0, is_healthy=True)], now) for now in range(5)]
     assert problems[-1].startswith("the move of partition 2 has made no progress")
-    assert not stalls.have_moved(since_s=1.0)
+    assert not stalls.have_progressed(since_s=1.0)

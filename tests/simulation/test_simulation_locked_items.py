@@ -39,9 +39,9 @@ class Bench:
         self.cluster = Cluster(self.world, quiet_knobs(ReplicationSettings()))
         self._tasks: list[asyncio.Task[None]] = []
         self.cluster.start()
-        self.run_until(lambda: not self.cluster.unrest())
+        self.run_until(lambda: not self.cluster.pending_work())
         assert self.ask("CreateTable", TableName="Bills", **table_shape(("k",))).is_ok
-        self.run_until(lambda: not self.cluster.unrest())
+        self.run_until(lambda: not self.cluster.pending_work())
 
     def run_until(self, is_over: Callable[[], bool]) -> None:
         self.world.run_until(self.world.now + BOUND_S, is_over)

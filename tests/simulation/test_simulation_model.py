@@ -14,7 +14,7 @@ from simulation.model.__main__ import main
 from simulation.model.properties import violation_in
 from simulation.model.rules import Rules
 from simulation.model.search import PAIRS, search
-from simulation.model.state import CHILD, PARENT, WHOLE, Bounds, first_state
+from simulation.model.state import CHILD, INTACT, PARENT, Bounds, first_state
 
 # The model passes stubs to the product's code, which compiled code would refuse.
 pytestmark = [pytest.mark.simulation, pytest.mark.interpreted]
@@ -33,12 +33,12 @@ def test_all_properties_hold(pair):
 
 
 def votes_although_marked(node, replica, log, request):
-    return rules.votes_for(node, replica._replace(mark=WHOLE), log, request)
+    return rules.votes_for(node, replica._replace(mark=INTACT), log, request)
 
 
-def recovers_only_once(node, replica, known, knows_of_cut):
-    candidacy = rules.candidacy(node, replica, known, knows_of_cut)
-    return candidacy._replace(census=()) if replica.term > TERMS_SKIPPED else candidacy
+def recovers_only_once(node, replica, known, knows_of_lost_tail):
+    candidacy = rules.candidacy(node, replica, known, knows_of_lost_tail)
+    return candidacy._replace(surveyed=()) if replica.term > TERMS_SKIPPED else candidacy
 
 
 @pytest.mark.fast
@@ -46,13 +46,13 @@ def recovers_only_once(node, replica, known, knows_of_cut):
     ("bounds", "broken", "violation"),
     [
         pytest.param(
-            Bounds(losses=1, upsets=1),
+            Bounds(losses=1, leader_changes=1),
             Rules(votes_for=votes_although_marked),
             "the parent has had two leaders in term 2",
             id="a lost disk votes",
         ),
         pytest.param(
-            Bounds(upsets=2),
+            Bounds(leader_changes=2),
             Rules(votes_for=lambda *_: True),
             "the parent has lost a committed entry",
             id="voters do not compare logs",
@@ -71,14 +71,14 @@ def test_a_broken_rule_is_found(bounds, broken, violation):
 
 
 def test_a_recovery_that_is_never_repeated_is_found():
-    failure = search(Bounds(cuts=1, upsets=1), Rules(candidacy=recovers_only_once)).failure
+    failure = search(Bounds(cuts=1, leader_changes=1), Rules(candidacy=recovers_only_once)).failure
     assert failure.startswith(STUCK)
     assert "by all voters" in failure
 
 
 @pytest.mark.fast
 def test_a_lease_that_never_ends_is_reported_with_the_shortest_trace():
-    failure = search(Bounds(leases=1, upsets=1), Rules(has_lease=lambda *_: True)).failure
+    failure = search(Bounds(leases=1, leader_changes=1), Rules(has_lease=lambda *_: True)).failure
     assert [line.strip() for line in failure.splitlines()[:5]] == [
         "a holds a lease but lacks a commit",
         "0. a leads the parent in term 1, and b and c follow",

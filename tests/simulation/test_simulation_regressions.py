@@ -97,7 +97,7 @@ def test_a_restore_to_the_earliest_time_finishes_after_the_clocks_were_set_back(
     cluster.request("UpdateContinuousBackups", TableName=TABLE, PointInTimeRecoverySpecification=recovery)
     backups = cluster.request("DescribeContinuousBackups", TableName=TABLE)["ContinuousBackupsDescription"]
     earliest_s = backups["PointInTimeRecoveryDescription"]["EarliestRestorableDateTime"]
-    states = [state for process in cluster.scene.processes() for state in process.data_states().values()]
+    states = [state for process in cluster.context.processes() for state in process.data_states().values()]
     assert now_ms + HOUR_MS / 2 < max(state.applied_time >> 16 for state in states) < earliest_s * 1000
 
     cluster.start_workers()
@@ -235,7 +235,7 @@ def kinds_of_stored_jobs(cluster: ScriptedCluster) -> Iterator[str]:
 
 def stored_jobs(cluster: ScriptedCluster) -> Iterator[Json]:
     (table,) = (table for table in cluster.newest_catalog().tables if table.name == JOBS_TABLE)
-    states = [state for process in cluster.scene.processes() for state in process.data_states().values()]
+    states = [state for process in cluster.context.processes() for state in process.data_states().values()]
     return (orjson.loads(record_json(row)) for state in states for _, row in state.rows_after(table.table_id, b""))
 
 
@@ -270,7 +270,7 @@ def test_a_purge_may_wait_for_a_replica_that_is_copied_slowly(start_cluster: Sta
     create_table(cluster)
     for number in range(20):
         cluster.request("PutItem", TableName=TABLE, Item={"k": {"S": str(number)}, "v": {"S": "x" * 64}})
-    for process in cluster.scene.processes():
+    for process in cluster.context.processes():
         for group in process.host.replicas.groups.values():
             group.drop_entries(group.applied_index)
     Faults(cluster).operator.move(1)
@@ -299,7 +299,7 @@ class BackupsWithGlobalIndex(Backups):
 def test_a_restored_table_is_not_expected_to_have_the_hidden_indexes_of_its_source(start_cluster: StartCluster) -> None:
     """The workload notes the source's indexes while encryption is replacing one of them with a hidden copy."""
     cluster = start_cluster(loads=(Load.BACKUPS,), encryption=Encryption.KEY_LATER)
-    workload = BackupsWithGlobalIndex(cluster.scene, PAUSE_S)
+    workload = BackupsWithGlobalIndex(cluster.context, PAUSE_S)
     cluster.complete(workload.setup())
 
     def source() -> pb.Table:
@@ -314,31 +314,31 @@ def test_a_restored_table_is_not_expected_to_have_the_hidden_indexes_of_its_sour
 
     cluster.complete(workload.finish())
     assert workload.restored
-    workload.judge()
+    workload.check()
 
 
 # ------------------------------------------------------------------ transactions
 def test_indexes_are_checked_only_when_every_replica_has_the_last_transaction(start_cluster: StartCluster) -> None:
     """A follower that is behind has no index changes to send, but its items are older than the index."""
     cluster = start_cluster()
-    workload = Transactions(cluster.scene, PAUSE_S)
+    workload = Transactions(cluster.context, PAUSE_S)
     cluster.complete(workload.setup())
     cluster.settle()
     data_leaders = {cluster.leaders()[partition] for partition in cluster.knobs.groups}
-    follower = next(process for process in cluster.scene.processes() if process.node_id not in data_leaders)
+    follower = next(process for process in cluster.context.processes() if process.node_id not in data_leaders)
     follower.pause(TIMEOUT_S)
 
     finish = cluster.spawn(workload.finish())
     cluster.run_for(5.0)
-    replicas = [replica for process in cluster.scene.processes() for replica in process.host.replicas.values()]
+    replicas = [replica for process in cluster.context.processes() for replica in process.host.replicas.values()]
     assert not any(replica.index_backlog for replica in replicas)
     assert not finish.done()
-    assert "has not applied the last changes" in workload.unrest()
+    assert "has not applied the last changes" in workload.pending_work()
 
     follower.end_pause()
     cluster.run_until(finish.done)
     finish.result()
-    workload.judge()
+    workload.check()
 
 
 def item_in(cluster: ScriptedCluster, partition: int) -> Json:
@@ -466,7 +466,7 @@ def test_a_cluster_is_not_at_rest_while_a_follower_has_a_partial_snapshot(start_
     group.follower.snapshot.stage(
         group.leader_id, Message(Kind.SNAPSHOT_CHUNK, group.term, index=group.commit_index + 1)
     )
-    assert "has a partial snapshot" in cluster.unrest()
+    assert "has a partial snapshot" in cluster.pending_work()
 
 
 def test_replicas_are_checked_after_a_turn_but_not_after_a_range_read(start_cluster: StartCluster) -> None:

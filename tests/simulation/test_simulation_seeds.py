@@ -76,15 +76,15 @@ def test_a_cluster_is_not_at_rest_while_a_router_still_holds_an_operation() -> N
     try:
         with limited(run.knobs), captured_logs():
             run.execute()
-            assert not run.cluster.unrest()
+            assert not run.cluster.pending_work()
             for node_id in run.cluster.machines:
                 run.cluster.pipes.cut(node_id, "r1", 0.2)
             clients.begin(ask)
             world.run_until(world.now + 0.1)
             assert asked[0].done(), "the client has lost patience"
-            assert "r1 still repeats" in run.cluster.unrest()
+            assert "r1 still repeats" in run.cluster.pending_work()
             world.run_until(world.now + 2.0)
-            assert not run.cluster.unrest()
+            assert not run.cluster.pending_work()
     finally:
         run.cluster.end()
 
