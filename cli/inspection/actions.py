@@ -38,7 +38,7 @@ def time_text(hybrid_time: int) -> str:
 def write_action(table_id: int, key: bytes, item: bytes, names: Names, *, deletes: bool, index_rows: int = 0) -> Action:
     """A put or a delete."""
     word = "delete" if deletes else "put"
-    text = f"{word} {names.place(table_id, key)}"
+    text = f"{word} {names.row_text(table_id, key)}"
     if not deletes:
         text += f" ({len(item)} bytes)"
     fields = {

@@ -63,4 +63,4 @@ def _row_text(one: Difference, names: Names) -> str:
         return f"state machine record {key!r}"
     if len(key) < PARTITION_HASH_BYTES:
         return f"internal record {one.key.hex()}"
-    return names.place(int.from_bytes(table, "big"), key)
+    return names.row_text(int.from_bytes(table, "big"), key)

@@ -79,7 +79,7 @@ class Names:
         except ValueError:
             return None
 
-    def place(self, table_id: int, item_key: bytes) -> str:
+    def row_text(self, table_id: int, item_key: bytes) -> str:
         """A row for people: `Music artist="Nina Simone" year=1965`."""
         key = self.key(table_id, item_key)
         return f"{self.of(table_id)} {key_text(key) if key else item_key.hex()}"

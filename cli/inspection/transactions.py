@@ -52,7 +52,7 @@ def _vote(vote: log_pb2.TransactionVote, names: Names) -> Iterator[Action]:
         # Of a yes nothing is written before its end.
         yield one if word == "applied" else Action(f"lock to {one.text}", {**one.fields, "do": f"lock to {one.do}"})
     for check in vote.checks:
-        place = names.place(check.table_id, check.key)
+        place = names.row_text(check.table_id, check.key)
         key = names.key(check.table_id, check.key) or check.key.hex()
         yield Action(f"lock {place}", {"do": "lock", "table": names.of(check.table_id), "key": key})
 
@@ -102,7 +102,7 @@ def transaction_line(row: log_pb2.TransactionRow, names: Names) -> str:
     line = f"{known['transaction']}  {known['time'] or '':<24}  {known['state']:<9}"
     if vote.partitions:
         line += f"  partitions {_list(vote.partitions)}"
-    locked = [names.place(table_id, key) for table_id, key in _locked(vote)]
+    locked = [names.row_text(table_id, key) for table_id, key in _locked(vote)]
     return line.rstrip() + (f"  locks {'; '.join(locked)}" if locked else "")
 
 

@@ -21,7 +21,7 @@ routers: [{id: r1, az: a, http_port: 8000, grpc_port: 8001, metrics_port: 8002}]
 
 
 @pytest.mark.parametrize(
-    ("has_faults", "is_terminal", "knows_users", "fragment"),
+    ("has_faults", "is_terminal", "identifies_users", "fragment"),
     [
         (True, True, False, "fault-token=se%26cret"),
         (True, False, False, ""),
