@@ -61,7 +61,9 @@ class Module:
         self._results: dict[str, Any] = {}
 
     def once(self, name: str, place: Part, compute: Callable[[], Any]) -> Any:
-        """The remembered result. Its errors are not those of the expression that uses it, so `try` cannot hide them."""
+        """Return the cached result of `compute`. Its errors belong to the definition, so a caller's `try` cannot hide
+        them.
+        """
         if name not in self._results:
             self._results[name] = _IN_PROGRESS
             try:
@@ -211,7 +213,7 @@ class Instance:
 
     @cached_property
     def address(self) -> str:
-        """Its address, as Terraform prints it."""
+        """The instance's address, as Terraform prints it."""
         index = "" if self.key is None else f'["{self.key}"]' if isinstance(self.key, str) else f"[{self.key}]"
         return f"{self.module.prefix}{_address(self.block.words)}{index}"
 
@@ -227,7 +229,7 @@ class Instance:
         return self.module.evaluator.value(part, self.scope) if part else None
 
     def attribute(self, name: str, place: Part) -> Any:
-        """The value that another block sees. A parameter can give it."""
+        """Return an attribute as other blocks see it. A seed parameter can supply the value."""
         return self.module.once(f"{self.address}.{name}", place, partial(self._attribute, name, place))
 
     def _attribute(self, name: str, place: Part) -> Any:

@@ -43,17 +43,17 @@ class Part:
 
     @cached_property
     def text(self) -> str:
-        """Its source."""
+        """The node's source text."""
         return self.source[self.node.start_byte : self.node.end_byte].decode().strip()
 
     @cached_property
     def parts(self) -> list[Part]:
-        """Its children, without comments."""
+        """The node's children, without comments."""
         return [Part(child, self.file, self.source) for child in self.node.children if child.type != "comment"]
 
     @cached_property
     def line(self) -> int:
-        """Its first line, from 1."""
+        """The line on which the node starts, counted from 1."""
         return self.source.rstrip().count(b"\n", 0, self.node.start_byte) + 1
 
     def each(self, *kinds: str) -> list[Part]:

@@ -31,7 +31,7 @@ class Lazy:
 
 
 def known(value: Any) -> Any:
-    """The element of a collection. Raises it if it is Unknown."""
+    """Return a collection's element, or raise it if it is Unknown."""
     if isinstance(value, Unknown):
         raise value.with_traceback(None)
     return value
@@ -45,7 +45,7 @@ def _mismatch(value: Any, wanted: str) -> Exception:
 
 
 def text(value: Any) -> str:
-    """As `tostring`."""
+    """Convert a value as Terraform's `tostring` does."""
     if isinstance(value, Decimal):
         return format(NUMBERS.normalize(value), "f") if value else "0"
     if not isinstance(value, str | bool):
@@ -54,7 +54,7 @@ def text(value: Any) -> str:
 
 
 def number(value: Any) -> Decimal:
-    """As `tonumber`."""
+    """Convert a value as Terraform's `tonumber` does."""
     if not isinstance(value, Decimal) and not (isinstance(value, str) and _NUMBER.fullmatch(value)):
         raise _mismatch(value, "a number")
     return NUMBERS.create_decimal(value)
@@ -68,7 +68,7 @@ def whole(value: Any) -> int:
 
 
 def flag(value: Any) -> bool:
-    """As `tobool`."""
+    """Convert a value as Terraform's `tobool` does."""
     if not isinstance(value, bool) and value not in ("true", "false"):
         raise _mismatch(value, "true or false")
     return value in (True, "true")
@@ -89,7 +89,7 @@ def mapping(value: Any) -> dict[str, Any]:
 
 
 def to_set(values: Iterable[Any]) -> Set:
-    """As `toset`."""
+    """Convert values as Terraform's `toset` does."""
     distinct = {encoded(one): one for one in values}
     is_ordered = {type(one) for one in distinct.values()} in ({str}, {Decimal})
     return Set(sorted(distinct.values()) if is_ordered else distinct.values())
@@ -123,5 +123,5 @@ def encoded(value: Any) -> str:
 
 
 def decoded(source: str) -> Any:
-    """As `jsondecode`."""
+    """Parse JSON as Terraform's `jsondecode` does."""
     return json.loads(source, parse_int=number, parse_float=number, parse_constant=number)
