@@ -81,7 +81,7 @@ def _prepare(blocks: Sequence[Block]) -> _Order:
 def _admit_blocks(order: _Order, admitted: int, waiting: list[int], *, has_value: bool) -> _State:
     """Add to `waiting` all further blocks that may be ready, and return the new state.
 
-    A block is admitted if it began by the earliest deadline of the unplaced blocks, not counting its own.
+    A block is admitted if its `ready_from` does not exceed the earliest deadline of the other unplaced blocks.
     """
     while True:
         one, two = _two_earliest(order, admitted, waiting)

@@ -24,7 +24,7 @@ class Slice:
     latencies: Latencies = field(default_factory=Latencies)
     # Failed operations, by DynamoDB error code or, if there was no response, by connection error.
     errors: Counter[str] = field(default_factory=Counter)
-    # The same operations again, in two groups: throttled ones by reason, and the others by code.
+    # The operations in `errors`, split into throttled ones by reason and all others by code.
     throttled: Counter[str] = field(default_factory=Counter)
     other_errors: Counter[str] = field(default_factory=Counter)
     # Throttled attempts that the SDK retried, by reason. They are not operations.

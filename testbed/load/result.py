@@ -41,7 +41,7 @@ class KindTotal:
     max_ms: float
     # All unsuccessful operations, by DynamoDB error code or connection error.
     errors: dict[str, int]
-    # The same operations in two groups: throttled ones by reason, and the others by code. Older results lack both.
+    # The operations in `errors`, split into throttled ones by reason and all others by code. Older results lack both.
     throttled: dict[str, int] = field(default_factory=dict)
     other_errors: dict[str, int] | None = None
     # Throttled attempts that the SDK retried, by reason.
@@ -133,8 +133,8 @@ class Contention:
     hot_items: float
     seconds: int
     done: int
-    cancelled: int  # because of a conflict with another transaction
-    failed: int  # for any other reason
+    cancelled: int  # cancelled by a conflict with another transaction
+    failed: int  # failed for any other reason
     p50_ms: float
     p99_ms: float
     throttled: int = 0  # included in `failed`
