@@ -16,8 +16,8 @@ import orjson
 from dynamo.errors import DynamoError
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.throttling import THROTTLING_CODES
+from simulation.incarnation import Life
 from simulation.knobs import Encryption, Knobs
-from simulation.life import Life
 from simulation.router import Reply, RouterMachine
 from simulation.sdk import NAMED_WRITES, SdkWriter
 from simulation.table import ring_over

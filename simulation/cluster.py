@@ -12,13 +12,13 @@ from functools import partial
 from runtime.secret_files import MemorySecretFile
 from simulation.checks import Checks
 from simulation.client import Clients
+from simulation.incarnation import Life
 from simulation.knobs import ROUTERS, ZONES, Encryption, Knobs
-from simulation.life import Life
 from simulation.liveness.watcher import ProgressWatcher
 from simulation.network import Network
 from simulation.objects import Objects
 from simulation.pipes import Pipes
-from simulation.placed import CatalogChecks, left_behind, unrest_of_nodes, unrest_of_replicas, unstored_nodes
+from simulation.placement_checks import CatalogChecks, left_behind, unrest_of_nodes, unrest_of_replicas, unstored_nodes
 from simulation.process import CLUSTER_ID, Machine, Process, newest_catalog
 from simulation.router import RouterMachine
 from simulation.services import NodeServices

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from runtime.logs import get_logger
-from simulation.life import Life
+from simulation.incarnation import Life
 
 _LEVELS = ("info", "warning", "error")
 

@@ -1,7 +1,8 @@
 """asyncio on virtual time: the coroutines of one simulated process, in an order that a seed decides.
 
-Made by simulation.life for every process. Invariant: callbacks run in the order in which they became ready, right after
-what made them ready and without time between; timers are events of the world; nothing here asks the operating system.
+Made by simulation.incarnation for every process. Invariant: callbacks run in the order in which they became ready,
+right after what made them ready and without time between; timers are events of the world; nothing here asks the
+operating system.
 """
 
 from __future__ import annotations
@@ -87,7 +88,7 @@ class VirtualLoop:
     def run(self, action: Callable[[], None]) -> None:
         """Do `action`, and then on this loop everything that is ready because of it.
 
-        What begins coroutines by asyncio's own means must itself be a callback (simulation.life.Life.begin).
+        What begins coroutines by asyncio's own means must itself be a callback (simulation.incarnation.Life.begin).
         """
         if self._is_running:
             action()

@@ -1,6 +1,6 @@
 """The fault MOVE: an operator who wants the replicas of a partition on other machines.
 
-Driven by simulation.faults; what must become of it says simulation.placed. Invariant: an operator asks as
+Driven by simulation.faults; what must become of it says simulation.placement_checks. Invariant: an operator asks as
 `trizone partition move` does, goes where the leader of the catalog is said to be, and asks for nothing that the
 placement forbids: one replica in each zone.
 """

@@ -1,8 +1,8 @@
 """Adds, drains and removes nodes, and loses machines for good, while the other faults go on.
 
-Created by simulation.faults; simulation.placed checks the result. Invariants: nodes join and leave through the same
-calls as in a real cluster. A machine is lost only if every group can survive that, and a founding zone that has no
-node left gets a new one, so the cluster can always return to three replicas of everything.
+Created by simulation.faults; simulation.placement_checks checks the result. Invariants: nodes join and leave through
+the same calls as in a real cluster. A machine is lost only if every group can survive that, and a founding zone that
+has no node left gets a new one, so the cluster can always return to three replicas of everything.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from node.membership.joining import join
 from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS, ZONES, NodeChange
 from simulation.moves import Operator
-from simulation.placed import unrest_of_nodes
+from simulation.placement_checks import unrest_of_nodes
 from simulation.process import CLUSTER_ID
 from simulation.world import World
 from topology.placement import nodes

@@ -17,7 +17,7 @@ from typing import Any, cast
 import grpc
 import grpc.aio
 
-from simulation.life import Life
+from simulation.incarnation import Life
 from simulation.network import NOTICED_AT_ONCE_S, NOTICED_LATE_S, Network
 from simulation.world import World
 from wire import services

@@ -38,8 +38,8 @@ from simulation.checks import Checks
 from simulation.clock import DriftingClock
 from simulation.disks.store import SimulatedStore
 from simulation.encryption.plaintext import WatchedStore
+from simulation.incarnation import Life
 from simulation.knobs import ZONES, Encryption, Knobs
-from simulation.life import Life
 from simulation.network import Network
 from simulation.safety.majorities import log_ends
 from simulation.situations import EMPTIED_FOUNDER_STOPPED

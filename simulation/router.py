@@ -26,8 +26,8 @@ from services.backups.start_recording import OPENING_MS_MAX
 from services.encryption.start_up import apply_settings
 from services.jobs.hidden_tables import ACTIVATION_S_MAX
 from simulation.clock import DriftingClock
+from simulation.incarnation import Life
 from simulation.knobs import Encryption, Knobs
-from simulation.life import Life
 from simulation.loop import VirtualLoop
 from simulation.objects import Objects
 from simulation.pipes import Pipes

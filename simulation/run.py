@@ -29,11 +29,11 @@ from simulation.knobs import (
     with_throttling,
     with_transactions,
 )
-from simulation.limited import limited
 from simulation.liveness.majority import progress_bound_s
 from simulation.log_events import captured_logs
 from simulation.regions.run import RegionsRun
 from simulation.report import Report, new_report
+from simulation.scaled_limits import limited
 from simulation.trace import Trace
 from simulation.workloads.probe import Probe
 from simulation.workloads.running import Workloads

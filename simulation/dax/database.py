@@ -10,7 +10,7 @@ from dax.cache.record import RecordStore
 from dax.operations.tables import Tables
 from dynamo.values import Item
 from simulation.clock import DriftingClock
-from simulation.life import Life
+from simulation.incarnation import Life
 from topology.catalog.tables import TableInfo
 from topology.settings.cluster import ClusterSettings
 

@@ -10,7 +10,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from simulation.life import Life
+from simulation.incarnation import Life
 from simulation.world import World
 from wire.dax_pb2 import DaxMessage
 

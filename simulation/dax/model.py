@@ -24,7 +24,7 @@ from simulation.clock import DriftingClock
 from simulation.dax.database import TABLE, Host
 from simulation.dax.history import ABSENT
 from simulation.dax.plan import DaxPlan
-from simulation.life import Life
+from simulation.incarnation import Life
 from simulation.router import REGION
 from simulation.world import World
 from topology.catalog.tables import TableInfo

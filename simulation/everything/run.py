@@ -86,7 +86,7 @@ class EverythingRun:
         self._rng = rng = world.random_stream("everything")
         self.regions = {name: Region(world, draw_region(rng, name), 0, splits) for name in (HOME, REPLICA)}
         self.home = home = self.regions[HOME]
-        # Constants of modules (simulation.limited) cannot differ between regions.
+        # Constants of modules (simulation.scaled_limits) cannot differ between regions.
         self.knobs = home.cluster.knobs
         self.function = RecordingFunction(home.context)
         kinds = {**possible_job_kinds(self.knobs, has_backups=True), MAPPING: Kind(self.function.run_job)}

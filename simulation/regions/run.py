@@ -35,7 +35,7 @@ class RegionsRun:
         self.world = world = World(seed, trace)
         self._rng = world.random_stream("regions")
         self.plan = plan = with_loads_at_home(draw_plan(self._rng), seed)
-        # Constants of modules (simulation.limited) cannot differ between regions.
+        # Constants of modules (simulation.scaled_limits) cannot differ between regions.
         self.knobs = plan.knobs[REGIONS[0]]
         self.regions = {name: Region(world, plan.knobs[name], plan.clock_offsets_ms[name], splits) for name in REGIONS}
         self.workloads = self.regions[REGIONS[0]].add_workloads(world)

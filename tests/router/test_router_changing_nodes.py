@@ -18,7 +18,7 @@ from router.routing.dispatcher import Dispatcher
 from router.routing.pending import Failure, Pending
 from runtime.tasks import TaskOwner
 from simulation.clock import DriftingClock
-from simulation.life import Life
+from simulation.incarnation import Life
 from simulation.world import World
 from topology.settings.cluster import load_settings
 from wire import data_pb2 as pb

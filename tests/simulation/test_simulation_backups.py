@@ -9,10 +9,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from simulation.limited import limited
 from simulation.log_events import captured_logs
 from simulation.replay import LogReplay
 from simulation.run import Run, run_seed
+from simulation.scaled_limits import limited
 from simulation.workloads.backups import Backups
 from simulation.world import Violation
 from wire import data_pb2, log_pb2

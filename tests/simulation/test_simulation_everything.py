@@ -13,8 +13,8 @@ import pytest
 from dynamo import expiry
 from services.triggers.batches import Lane
 from simulation.everything.run import HOME, REPLICA, EverythingRun
-from simulation.limited import limited
 from simulation.log_events import captured_logs
+from simulation.scaled_limits import limited
 from simulation.table import key_item
 from simulation.workloads.transfers import ACCOUNTS
 from simulation.world import Violation

@@ -13,8 +13,8 @@ from node.membership import planner
 from node.membership.duties import MembershipDuties
 from simulation import run
 from simulation.knobs import Fault, NodeChange, draw_knobs, with_node_changes
-from simulation.limited import limited
 from simulation.log_events import captured_logs
+from simulation.scaled_limits import limited
 from simulation.world import World
 from topology.placement import nodes
 from topology.settings.cluster import MembershipSettings

@@ -12,10 +12,10 @@ import pytest
 
 from simulation.__main__ import explain
 from simulation.knobs import Load, draw_knobs
-from simulation.limited import limited
 from simulation.log_events import captured_logs
 from simulation.report import Report
 from simulation.run import Run, run_seed
+from simulation.scaled_limits import limited
 from simulation.trace import Trace
 from simulation.workloads.registers import Registers
 from simulation.world import World
