@@ -119,7 +119,7 @@ class Cluster:
         self._catalog_checks.check(catalog)
         if not self.checks.may_have_lost:
             self.checks.ranges.check_catalog(catalog)
-        if self.knobs.encryption is not Encryption.NONE and self.checks.plaintext.learn(catalog):
+        if self.knobs.encryption is not Encryption.NONE and self.checks.plaintext.update_catalog(catalog):
             self.check_for_plaintext(node.id for node in catalog.nodes)
 
     def check_for_plaintext(self, node_ids: Iterable[str]) -> None:

@@ -100,7 +100,7 @@ class EverythingRun:
         self._findings: list[FeatureFinding] = []
 
     async def _send(self, workload: Workload, action: str, request: Json) -> Reply:
-        sending = workload.ask(self._rng.randrange(len(ROUTERS)), action, request)
+        sending = workload.send(self._rng.randrange(len(ROUTERS)), action, request)
         return reply_of(await run_on(workload.clients.loop, sending))
 
     def execute(self) -> None:
@@ -125,8 +125,8 @@ class EverythingRun:
     async def _set_up(self) -> None:
         await self.ledger.setup()
         replica, described = self.writers[1], {"TableName": TABLE}
-        while not (await replica.ask(0, "DescribeTable", described)).is_ok:
-            await self.ledger.ask(
+        while not (await replica.send(0, "DescribeTable", described)).is_ok:
+            await self.ledger.send(
                 0, "UpdateTable", described | {"ReplicaUpdates": [{"Create": {"RegionName": REPLICA}}]}
             )
             await self.ledger.pause()

@@ -57,7 +57,7 @@ class GroupSteps:
         if not has_leader:
             yield from self._elections()
         elif self.state.left.leader_changes:
-            yield from (Step(text, state.spend("upsets"), True) for text, state, _ in self._elections())
+            yield from (Step(text, state.spend("leader_changes"), True) for text, state, _ in self._elections())
 
     def catch_up(self) -> list[Step]:
         """The steps of the first follower that lags behind the only leader, unless a split is still to reach it."""
@@ -164,13 +164,13 @@ class GroupSteps:
         if is_deposed or len(responsive.intersection(membership.voters)) < membership.majority:
             yield Step(f"{self.name}: {node} steps down", state.with_replica(self.group, node, resigned))
         elif state.left.leader_changes:
-            after = state.spend("upsets").with_replica(self.group, node, resigned)
+            after = state.spend("leader_changes").with_replica(self.group, node, resigned)
             yield Step(f"{self.name}: {node} restarts", after, True)
         if self.group == CHILD or leader.commit is None:
             return
         if state.left.leader_changes and state.left.leases:
             handovers = self._hand_over(node, log, membership.voters)
-            yield from (Step(text, after.spend("upsets"), True) for text, after, _ in handovers)
+            yield from (Step(text, after.spend("leader_changes"), True) for text, after, _ in handovers)
         if membership.index > leader.commit.index:
             return
         is_steady = membership.members == membership.voters == state.catalog.replicas

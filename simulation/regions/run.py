@@ -53,7 +53,7 @@ class RegionsRun:
             region.cluster.start()
             region.workers.begin()
         self.workloads.set_up()
-        self._finish("make the table", [self._begin(home, owner.found())])
+        self._finish("make the table", [self._begin(home, owner.create_table())])
         self.workloads.start()
         end_s = self.world.now + FAULTS_S
         changes = [] if self.plan.is_strong else [self._begin(home, owner.change_replicas(end_s))]

@@ -89,7 +89,7 @@ class Writers(Registers):
 
     async def _set(self, worker: int, kind: str, key: str, value: str) -> bool:
         call, request = self._call(key, Action.PUT, value=value), self._change(kind, key, value)
-        self._record_write(call, answer := await self.ask(worker, f"{kind}Item", request), request)
+        self._record_write(call, answer := await self.send(worker, f"{kind}Item", request), request)
         return answer.is_ok
 
     async def _transact(self, worker: int, put: str, updated: str, deleted: str) -> None:
@@ -100,7 +100,7 @@ class Writers(Registers):
         )
         calls = [self._call(key, Action.PUT if value else Action.DELETE, value=value) for _, key, value in changes]
         request = {"TransactItems": [{change[0]: self._change(*change)} for change in changes]}
-        answer = await self.ask(worker, "TransactWriteItems", request)
+        answer = await self.send(worker, "TransactWriteItems", request)
         if answer.outcome is not Outcome.FAILED:
             for call in calls:
                 self._record_write(call, answer, request)

@@ -95,11 +95,11 @@ class Backups(Transfers):
         if chance < 0.55:
             await super().step(worker, rng)
         elif chance < 0.65:
-            await self.ask(worker, "DeleteItem", {"TableName": self.table, "Key": key})
+            await self.send(worker, "DeleteItem", {"TableName": self.table, "Key": key})
         elif chance < 0.75:
             writes = [{"PutRequest": {"Item": item}}, {"DeleteRequest": {"Key": other}}]
-            await self.ask(worker, "BatchWriteItem", {"RequestItems": {self.table: writes}})
-        elif (await self.ask(worker, "PutItem", {"TableName": self.table, "Item": item})).is_ok:
+            await self.send(worker, "BatchWriteItem", {"RequestItems": {self.table: writes}})
+        elif (await self.send(worker, "PutItem", {"TableName": self.table, "Item": item})).is_ok:
             self._acknowledged.add(value)
 
     # ------------------------------------------------------------------ people who back up and restore
@@ -120,7 +120,7 @@ class Backups(Transfers):
 
     async def _send_until_definite(self, action: str, *refusals: str, **request: Any) -> Answer:
         """Ask until it succeeds, or is refused with one of these codes."""
-        while not _is_definite(answer := await self.ask(self.rng.randrange(2), action, request)):
+        while not _is_definite(answer := await self.send(self.rng.randrange(2), action, request)):
             await self.pause()
         if not answer.is_ok and not answer.code.startswith(refusals):
             raise self.violation(f"{action} {request} was answered {answer.code}")

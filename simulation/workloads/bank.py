@@ -62,7 +62,7 @@ class Bank(Workload):
             "ReturnValues": "ALL_NEW",
             "ReturnValuesOnConditionCheckFailure": "ALL_OLD",
         }
-        answer = await self.ask(worker, "UpdateItem", request)
+        answer = await self.send(worker, "UpdateItem", request)
         match answer.outcome:
             case Outcome.OK:
                 self._done[bank] += 1
@@ -81,7 +81,7 @@ class Bank(Workload):
         """The number of transfers that the item counts; None when there is no answer."""
         done_before = self._done[bank]
         request = {"TableName": self.table, "Key": {"k": {"S": bank}}, "ConsistentRead": is_strong}
-        answer = await self.ask(worker, "GetItem", request)
+        answer = await self.send(worker, "GetItem", request)
         if not answer.is_ok:
             return None
         item = answer.body.get("Item")

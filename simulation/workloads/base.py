@@ -117,7 +117,7 @@ class Workload:
         return Fault.CLOCK_JUMP not in self.context.knobs.faults
 
     # ------------------------------------------------------------------ requests
-    async def ask(self, worker: int, action: str, request: dict[str, Any]) -> Answer:
+    async def send(self, worker: int, action: str, request: dict[str, Any]) -> Answer:
         """One request of a worker, mostly to the router in its zone."""
         router_id = self.clients.choose_router(self.rng, ROUTERS[worker % len(ROUTERS)])
         timeout_s = self.context.knobs.client_timeout_s * (4 if action in _SLOW_ACTIONS else 1)

@@ -57,7 +57,7 @@ class Counters(Workload):
     async def _read(self, worker: int, key: str, *, is_strong: bool) -> bool:
         call = self._call(key, Action.READ, is_strong=is_strong)
         request = {"TableName": self.table, "Key": {"k": {"S": key}}, "ConsistentRead": is_strong}
-        answer = await self.ask(worker, "GetItem", request)
+        answer = await self.send(worker, "GetItem", request)
         if answer.is_ok:
             self._record_observed(call, _number_in(answer.body.get("Item")))
             (self._calls if is_strong else self._eventual).append(call)
@@ -77,7 +77,7 @@ class Counters(Workload):
             "ExpressionAttributeValues": {":one": {"N": "1"}},
             "ReturnValues": "UPDATED_NEW",
         }
-        self._record_write(call, await self.ask(worker, "UpdateItem", request))
+        self._record_write(call, await self.send(worker, "UpdateItem", request))
 
     async def _compare_and_increment(self, worker: int, key: str) -> None:
         """To the next number, if it is what was seen: an item that is not there counts as zero."""
@@ -95,7 +95,7 @@ class Counters(Workload):
             "ExpressionAttributeValues": values,
             "ReturnValuesOnConditionCheckFailure": "ALL_OLD",
         }
-        self._record_write(call, await self.ask(worker, "UpdateItem", request))
+        self._record_write(call, await self.send(worker, "UpdateItem", request))
 
     def _record_write(self, call: Call, answer: Answer) -> None:
         if answer.outcome is Outcome.ERROR:

@@ -133,7 +133,7 @@ class Indexes(Registers):
             "ExpressionAttributeValues": {":v": {"S": value}},
         }
         began = self.clients.now
-        answer = await self.ask(worker, "Query", request)
+        answer = await self.send(worker, "Query", request)
         self.check_not_rejected(answer, request)
         for item in answer.body.get("Items", ()):
             call = Call(key=item["k"]["S"], action=Action.READ, invoked_at=began, is_strong=False)

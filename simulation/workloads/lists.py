@@ -71,7 +71,7 @@ class Lists(Workload):
             "ExpressionAttributeValues": {":none": {"L": []}, ":new": {"L": [{"S": append.element}]}},
             "ReturnValues": "ALL_NEW",
         }
-        answer = await self.ask(worker, "UpdateItem", request)
+        answer = await self.send(worker, "UpdateItem", request)
         if answer.outcome is Outcome.ERROR:
             raise self.violation(f"{append} was answered {answer.code}")
         if answer.outcome is Outcome.REFUSED:
@@ -85,7 +85,7 @@ class Lists(Workload):
     async def _read(self, worker: int, key: str, *, is_strong: bool) -> list[str] | None:
         began = self.clients.now
         request = {"TableName": self.table, "Key": {"k": {"S": key}}, "ConsistentRead": is_strong}
-        answer = await self.ask(worker, "GetItem", request)
+        answer = await self.send(worker, "GetItem", request)
         if not answer.is_ok:
             return None
         elements = _elements_in(answer.body.get("Item", {}))

@@ -79,7 +79,7 @@ class Registers(Workload):
     async def _get(self, worker: int, key: str, *, is_strong: bool) -> bool:
         call = self._call(key, Action.READ)
         request = {"TableName": self.table, "Key": key_of(key), "ConsistentRead": is_strong}
-        answer = await self.ask(worker, "GetItem", request)
+        answer = await self.send(worker, "GetItem", request)
         if answer.is_ok:
             self._record_read(call, value_in(answer.body.get("Item")), is_strong=is_strong)
         else:
@@ -95,7 +95,7 @@ class Registers(Workload):
             "ExpressionAttributeValues": {":g": {"S": group}},
             "ConsistentRead": is_strong,
         }
-        answer = await self.ask(worker, "Query", request)
+        answer = await self.send(worker, "Query", request)
         if not answer.is_ok:
             self.check_not_rejected(answer, request)
             return
@@ -136,12 +136,12 @@ class Registers(Workload):
             call = self._call(key, Action.PUT, value=value, sees_old=rng.random() < 0.3)
             if call.sees_old:
                 request["ReturnValues"] = "ALL_OLD"
-        self._record_write(call, await self.ask(worker, "PutItem", request), request)
+        self._record_write(call, await self.send(worker, "PutItem", request), request)
 
     async def _delete(self, worker: int, key: str, *, sees_old: bool) -> None:
         call = self._call(key, Action.DELETE, sees_old=sees_old)
         request = {"TableName": self.table, "Key": key_of(key), "ReturnValues": "ALL_OLD" if sees_old else "NONE"}
-        self._record_write(call, await self.ask(worker, "DeleteItem", request), request)
+        self._record_write(call, await self.send(worker, "DeleteItem", request), request)
 
     def _record_write(self, call: Call, answer: Answer, request: dict[str, Any]) -> None:
         match answer.outcome:
@@ -167,7 +167,7 @@ class Registers(Workload):
         calls = {key: self._call(key, Action.PUT, value=self.next_value()) for key in keys}
         puts = [{"PutRequest": {"Item": self.item(key, str(call.value))}} for key, call in calls.items()]
         request = {"RequestItems": {self.table: puts}}
-        answer = await self.ask(worker, "BatchWriteItem", request)
+        answer = await self.send(worker, "BatchWriteItem", request)
         if answer.outcome is Outcome.REFUSED:
             return
         if answer.outcome is Outcome.ERROR:

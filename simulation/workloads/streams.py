@@ -84,7 +84,7 @@ class Streams(Workload):
         return [one.consumer for streams in self.followed.values() for one in streams.values()]
 
     async def _send(self, worker: int, action: str, request: Json) -> Reply:
-        return reply_of(await self.ask(worker, action, request))
+        return reply_of(await self.send(worker, action, request))
 
     async def setup(self) -> None:
         """Both tables."""
@@ -120,7 +120,7 @@ class Streams(Workload):
 
     async def _switch(self) -> None:
         while self.is_working:
-            table = (await self.ask(0, "DescribeTable", {"TableName": SWITCHED})).body.get("Table", {})
+            table = (await self.send(0, "DescribeTable", {"TableName": SWITCHED})).body.get("Table", {})
             arn = table.get("LatestStreamArn")
             if arn and arn not in self.followed[SWITCHED]:
                 followed = self.followed[SWITCHED][arn] = FollowedStream(self._consumer(arn))
@@ -131,7 +131,7 @@ class Streams(Workload):
                 await asyncio.sleep(self.rng.uniform(*_SWITCH_S) * self.context.knobs.pace)
                 await self._describe(self.followed[SWITCHED][arn])
                 wanted = {"StreamEnabled": False}
-            await self.ask(0, "UpdateTable", {"TableName": SWITCHED, "StreamSpecification": wanted})
+            await self.send(0, "UpdateTable", {"TableName": SWITCHED, "StreamSpecification": wanted})
 
     async def _describe(self, followed: FollowedStream) -> list[Json] | None:
         asked_at = self.clients.now

@@ -82,7 +82,7 @@ class Tables(Workload):
         if rng.random() < 0.3:
             request["AttributeDefinitions"].append({"AttributeName": "text", "AttributeType": "S"})
             request["GlobalSecondaryIndexes"] = [_INDEX]
-        answer = await self.ask(worker, "CreateTable", request)
+        answer = await self.send(worker, "CreateTable", request)
         if answer.outcome is Outcome.REFUSED:
             return
         if answer.outcome is Outcome.UNKNOWN:
@@ -92,7 +92,7 @@ class Tables(Workload):
             raise self.violation(f"table {owned.name} is not there, and was not made: {answer.code}")
         table_id = answer.body["TableDescription"]["TableId"]
         # A router may not have heard of the drop of the table that had this name before: DescribeTable shows that one.
-        while not _is_active_with_id(await self.ask(worker, "DescribeTable", {"TableName": owned.name}), table_id):
+        while not _is_active_with_id(await self.send(worker, "DescribeTable", {"TableName": owned.name}), table_id):
             if not self.is_working:
                 return
             await asyncio.sleep(_POLL_S * self.context.knobs.pace)
@@ -101,7 +101,7 @@ class Tables(Workload):
         owned.steps_left = rng.randint(STEPS_MIN, STEPS_MAX)
 
     async def _drop(self, worker: int, owned: _WorkerTable) -> None:
-        answer = await self.ask(worker, "DeleteTable", {"TableName": owned.name})
+        answer = await self.send(worker, "DeleteTable", {"TableName": owned.name})
         if answer.outcome is Outcome.REFUSED:
             return
         if answer.outcome is Outcome.UNKNOWN:
@@ -110,7 +110,7 @@ class Tables(Workload):
         self._check_served(owned, answer)
         owned.is_active = False
         while True:
-            answer = await self.ask(worker, "DescribeTable", {"TableName": owned.name})
+            answer = await self.send(worker, "DescribeTable", {"TableName": owned.name})
             if _NOT_FOUND in answer.code:
                 if owned.has_open_writes:
                     self._owned[worker] = self._new(worker)
@@ -148,10 +148,10 @@ class Tables(Workload):
         items = {key: {"k": {"S": key}, "text": {"S": text}} for key in keys}
         calls = {key: self._call(owned, key, Action.PUT, text) for key in keys}
         if len(keys) == 1:
-            answer = await self.ask(worker, "PutItem", {"TableName": owned.name, "Item": items[keys[0]]})
+            answer = await self.send(worker, "PutItem", {"TableName": owned.name, "Item": items[keys[0]]})
         else:
             puts = [{"PutRequest": {"Item": item}} for item in items.values()]
-            answer = await self.ask(worker, "BatchWriteItem", {"RequestItems": {owned.name: puts}})
+            answer = await self.send(worker, "BatchWriteItem", {"RequestItems": {owned.name: puts}})
         left = answer.body.get("UnprocessedItems", {}).get(owned.name, [])
         unknown = {put["PutRequest"]["Item"]["k"]["S"] for put in left}
         for key in keys:
@@ -160,7 +160,7 @@ class Tables(Workload):
     async def _delete(self, worker: int, owned: _WorkerTable, key: str) -> None:
         call = self._call(owned, key, Action.DELETE)
         request = {"TableName": owned.name, "Key": {"k": {"S": key}}}
-        self._record_write(owned, call, await self.ask(worker, "DeleteItem", request), is_known=True)
+        self._record_write(owned, call, await self.send(worker, "DeleteItem", request), is_known=True)
 
     def _record_write(self, owned: _WorkerTable, call: Call, answer: Answer, *, is_known: bool) -> None:
         self._check_served(owned, answer)
@@ -174,14 +174,14 @@ class Tables(Workload):
     async def _get(self, worker: int, owned: _WorkerTable, key: str, *, is_strong: bool) -> None:
         call = self._call(owned, key, Action.READ)
         request = {"TableName": owned.name, "Key": {"k": {"S": key}}, "ConsistentRead": is_strong}
-        answer = await self.ask(worker, "GetItem", request)
+        answer = await self.send(worker, "GetItem", request)
         self._check_served(owned, answer)
         if answer.is_ok:
             self._record_read(owned, call, answer.body.get("Item"), is_strong=is_strong)
 
     async def _scan(self, worker: int, owned: _WorkerTable, *, is_strong: bool) -> None:
         calls = [(key, self._call(owned, key, Action.READ)) for key in KEYS]
-        answer = await self.ask(worker, "Scan", {"TableName": owned.name, "ConsistentRead": is_strong})
+        answer = await self.send(worker, "Scan", {"TableName": owned.name, "ConsistentRead": is_strong})
         self._check_served(owned, answer)
         if answer.is_ok:
             found = {item["k"]["S"]: item for item in answer.body["Items"]}

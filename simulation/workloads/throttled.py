@@ -126,10 +126,10 @@ class Throttled(Indexes):
         self._is_on = state == "on"
 
     # ------------------------------------------------------------------ requests
-    async def ask(self, worker: int, action: str, request: dict[str, Any]) -> Answer:
+    async def send(self, worker: int, action: str, request: dict[str, Any]) -> Answer:
         """One request, which is counted if it is throttled or consumes capacity."""
         asked_at = self.clients.now
-        answer = await super().ask(worker, action, request | {"ReturnConsumedCapacity": "INDEXES"})
+        answer = await super().send(worker, action, request | {"ReturnConsumedCapacity": "INDEXES"})
         if is_throttled(answer):
             self.counts["throttled"] += 1
             if action == "PutItem":
@@ -158,13 +158,13 @@ class Throttled(Indexes):
         call = self._call(key, Action.PUT, value=self.next_value())
         update = {"UpdateExpression": "SET v = :v", "ExpressionAttributeValues": {":v": {"S": call.value}}}
         request = {"TableName": self.table, "Key": key_of(key), **update}
-        self._record_write(call, await self.ask(worker, "UpdateItem", request), request)
+        self._record_write(call, await self.send(worker, "UpdateItem", request), request)
 
     async def _delete_by_statement(self, worker: int, key: str) -> None:
         call = self._call(key, Action.DELETE)
         statement = f'DELETE FROM "{self.table}" WHERE g = ? AND k = ?'
         request = {"Statement": statement, "Parameters": list(key_of(key).values())}
-        self._record_write(call, await self.ask(worker, "ExecuteStatement", request), request)
+        self._record_write(call, await self.send(worker, "ExecuteStatement", request), request)
 
     async def _transact(self, worker: int, rng: random.Random) -> None:
         """Puts of two or three items. A transaction that has committed is sent again with its token."""
@@ -173,14 +173,14 @@ class Throttled(Indexes):
         puts = [{"Put": {"TableName": self.table, "Item": self.item(call.key, str(call.value))}} for call in calls]
         token = {"ClientRequestToken": f"{self.table}-{calls[0].value}"} if rng.random() < 0.7 else {}
         request = {"TransactItems": puts, **token}
-        answer = await self.ask(worker, "TransactWriteItems", request)
+        answer = await self.send(worker, "TransactWriteItems", request)
         if answer.outcome is Outcome.FAILED:
             return
         for call in calls:
             self._record_write(call, answer, request)
         if answer.is_ok and token and self.tokens_stay_valid:
             repeated = request | {"ReturnConsumedCapacity": "INDEXES"}
-            again = await super().ask(worker + 1, "TransactWriteItems", repeated)
+            again = await super().send(worker + 1, "TransactWriteItems", repeated)
             self.check_not_rejected(again, request)
             if again.outcome is Outcome.FAILED:
                 raise self.violation(f"{request} had committed, and its retry was cancelled: {again.body}")

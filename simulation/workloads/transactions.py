@@ -140,7 +140,7 @@ class Transactions(Workload):
             request["ClientRequestToken"] = call.name
             await self._send_with_token(worker, rng, call, request)
         else:
-            answer = await self.ask(worker, "TransactWriteItems", request)
+            answer = await self.send(worker, "TransactWriteItems", request)
             self._record_attempts(call, [(call.invoked_at, answer)], request)
 
     def _append(self, call: Transaction, name: str, *, is_conditional: bool) -> dict[str, Any]:
@@ -186,7 +186,7 @@ class Transactions(Workload):
 
         async def send(number: int) -> None:
             began = self.clients.now
-            tries.append((began, await self.ask(worker + number, "TransactWriteItems", request)))
+            tries.append((began, await self.send(worker + number, "TransactWriteItems", request)))
 
         await concurrently(send(number) for number in range(rng.choice((1, 1, 2))))
         while len(tries) < TRIES and all(answer.outcome is Outcome.UNKNOWN for _, answer in tries):
@@ -194,11 +194,11 @@ class Transactions(Workload):
         self._record_attempts(call, tries, request)
         if not any(answer.is_ok for _, answer in tries) or rng.random() < 0.6:
             return
-        again = await self.ask(worker + 1, "TransactWriteItems", request)
+        again = await self.send(worker + 1, "TransactWriteItems", request)
         if again.outcome in (Outcome.FAILED, Outcome.ERROR):
             raise self.violation(f"{call.describe()} was answered, and the same again with its token {again.code}")
         other = {**request, "ReturnItemCollectionMetrics": "SIZE"}
-        mismatch = await self.ask(worker, "TransactWriteItems", other)
+        mismatch = await self.send(worker, "TransactWriteItems", other)
         if mismatch.is_ok or ("ParameterMismatch" not in mismatch.code and mismatch.outcome is Outcome.ERROR):
             raise self.violation(f"{call.describe()}: other parameters with its token were answered {mismatch}")
 
@@ -235,7 +235,7 @@ class Transactions(Workload):
     async def _update_item(self, worker: int, name: str) -> None:
         call = self._call("update")
         update = self._append(call, name, is_conditional=False)["Update"]
-        answer = await self.ask(worker, "UpdateItem", {**update, "ReturnValues": "ALL_NEW"})
+        answer = await self.send(worker, "UpdateItem", {**update, "ReturnValues": "ALL_NEW"})
         if answer.outcome is Outcome.ERROR:
             raise self.violation(f"{update} was answered {answer.code}")
         if answer.is_ok:
@@ -262,7 +262,7 @@ class Transactions(Workload):
 
     async def _get_item(self, worker: int, place: ItemLocation, *, is_strong: bool) -> None:
         call = self._call("get", is_single_read=True, is_eventual=not is_strong)
-        answer = await self.ask(worker, "GetItem", {**place.table_and_key, "ConsistentRead": is_strong})
+        answer = await self.send(worker, "GetItem", {**place.table_and_key, "ConsistentRead": is_strong})
         if answer.is_ok:
             self._record_read(call, place, answer.body.get("Item"))
 
@@ -276,7 +276,7 @@ class Transactions(Workload):
             "ExpressionAttributeValues": {":g": {"S": "g0"}},
             "ConsistentRead": is_strong,
         }
-        answer = await self.ask(worker, "Query", request)
+        answer = await self.send(worker, "Query", request)
         if answer.is_ok:
             found = {item["k"]["S"]: item for item in answer.body["Items"]}
             for call, place in zip(calls, locations, strict=True):
@@ -293,7 +293,7 @@ class Transactions(Workload):
             "KeyConditionExpression": "v = :v",
             "ExpressionAttributeValues": {":v": {"S": known.elements[-1]}},
         }
-        answer = await self.ask(worker, "Query", request)
+        answer = await self.send(worker, "Query", request)
         for item in answer.body.get("Items", ()):
             # One transaction writes the same value to several items.
             call = self._call("index", is_single_read=True, is_eventual=True)
@@ -303,7 +303,7 @@ class Transactions(Workload):
         """One moment of several items; the wanderer is at one station, if all were asked for."""
         call = self._call("get together")
         request = {"TransactItems": [{"Get": place.table_and_key} for place in locations]}
-        answer = await self.ask(worker, "TransactGetItems", request)
+        answer = await self.send(worker, "TransactGetItems", request)
         if answer.outcome is Outcome.ERROR:
             raise self.violation(f"{request} was answered {answer.code}")
         if not answer.is_ok:

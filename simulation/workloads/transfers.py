@@ -87,7 +87,7 @@ class Transfers(Workload):
             "ExpressionAttributeValues": {":n": {"N": str(amount)}},
             "ReturnValues": "ALL_NEW",
         }
-        answer = await self.ask(worker, "UpdateItem", request)
+        answer = await self.send(worker, "UpdateItem", request)
         if answer.is_ok:
             self._check_no_debt(answer.body["Attributes"])
         elif answer.outcome is Outcome.ERROR:
@@ -131,12 +131,12 @@ class Transfers(Workload):
 
     async def _send_with_retries(self, worker: int, request: dict[str, Any]) -> Answer:
         """With a token it may be sent again, whatever became of it: mostly through the other router."""
-        answer = await self.ask(worker, "TransactWriteItems", request)
+        answer = await self.send(worker, "TransactWriteItems", request)
         is_unknown = answer.outcome is Outcome.UNKNOWN
         for number in range(1, TRIES if "ClientRequestToken" in request else 1):
             if not is_unknown or answer.is_ok:
                 break
-            answer = await self.ask(worker + number, "TransactWriteItems", request)
+            answer = await self.send(worker + number, "TransactWriteItems", request)
         # Refused later, it may still be that an earlier sending happens.
         return answer if answer.is_ok or not is_unknown else answer._replace(outcome=Outcome.UNKNOWN)
 
@@ -158,12 +158,12 @@ class Transfers(Workload):
         """One moment of all accounts."""
         paid = dict(self._done)
         request = {"TransactItems": [{"Get": self.table_and_key(account)} for account in accounts]}
-        answer = await self.ask(worker, "TransactGetItems", request)
+        answer = await self.send(worker, "TransactGetItems", request)
         if answer.outcome is Outcome.ERROR:
             raise self.violation(f"{request} was answered {answer.code}")
         if not answer.is_ok:
             return False
-        items = [response.get("Item") for response in answer.body["Responses"]]
+        items = [one.get("Item") for one in answer.body["Responses"]]
         if None in items:
             raise self.violation(f"an account is gone: {items}")
         total = sum(map(balance_of, items))
@@ -176,7 +176,7 @@ class Transfers(Workload):
 
     async def _read_one(self, worker: int, account: Account, *, is_strong: bool) -> None:
         paid = self._done[account]
-        answer = await self.ask(worker, "GetItem", {**self.table_and_key(account), "ConsistentRead": is_strong})
+        answer = await self.send(worker, "GetItem", {**self.table_and_key(account), "ConsistentRead": is_strong})
         item = answer.body.get("Item") if answer.is_ok else None
         if item is not None:
             self._check_no_debt(item)

@@ -71,7 +71,7 @@ class Triggers(Workload):
         self._features = AllFeatures(table, (Stream, Function, Expiry))
 
     async def _send(self, action: str, request: Json) -> Reply:
-        return reply_of(await self.ask(self.rng.randrange(len(ROUTERS)), action, request))
+        return reply_of(await self.send(self.rng.randrange(len(ROUTERS)), action, request))
 
     async def setup(self) -> None:
         stream = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}

@@ -72,7 +72,7 @@ class Script(run.RegionsRun):
             region.cluster.start()
             region.workers.begin()
             region.workers.heal()
-        self.do(EAST, self.owner.found())
+        self.do(EAST, self.owner.create_table())
         self.play()
         self._converge(self.differences)
         self._check_histories()

@@ -69,7 +69,7 @@ class Steady(Workload):
                 self._expect("a query", page["Count"], 1)
 
     async def _must(self, worker: int, action: str, **request: Any) -> dict[str, Any]:
-        answer = await self.ask(
+        answer = await self.send(
             worker, action, request if "RequestItems" in request else {"TableName": TABLE} | request
         )
         if not answer.is_ok or answer.body.get("UnprocessedItems"):

@@ -83,7 +83,7 @@ def test_a_defect_is_found(monkeypatch: Patch, defect: Callable[[Patch], None], 
 def checks_of(*states: pb.EncryptionState) -> PlaintextChecks:
     checks = PlaintextChecks(World(1))
     tables = [pb.Table(table_id=number, encryption=state) for number, state in enumerate(states, start=1)]
-    checks.learn(pb.Catalog(version=1, tables=tables))
+    checks.update_catalog(pb.Catalog(version=1, tables=tables))
     return checks
 
 
@@ -115,7 +115,7 @@ def test_a_log_entry_from_before_the_root_key_may_stay_until_a_purge() -> None:
 
     def learn(version: int, *states: pb.EncryptionState) -> None:
         tables = [pb.Table(table_id=1, encryption=state) for state in states]
-        checks.learn(pb.Catalog(version=version, encryption=started, tables=tables))
+        checks.update_catalog(pb.Catalog(version=version, encryption=started, tables=tables))
 
     checks.check_pair("n1 writes", Family.LOG, b"1", early)
     learn(1)

@@ -63,7 +63,7 @@ def recovers_only_once(node, replica, known, knows_of_lost_tail):
             "the child's rows are only on",
             id="a split starts no child",
         ),
-        pytest.param(Bounds(cuts=1), Rules(successor=lambda *_: None), STUCK, id="a census never has a winner"),
+        pytest.param(Bounds(cuts=1), Rules(successor=lambda *_: None), STUCK, id="a log survey never has a winner"),
     ],
 )
 def test_a_broken_rule_is_found(bounds, broken, violation):
