@@ -1,4 +1,4 @@
 """The `trizone` command and all of its subcommands. See OVERVIEW.md."""
 
-# First, so that Ctrl-C during the slow imports that follow exits quietly.
+# Import this first, so that Ctrl-C during the slow imports that follow exits quietly.
 from cli import interrupts as interrupts

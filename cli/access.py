@@ -1,4 +1,4 @@
-"""`trizone env` and `trizone console`, and what `trizone up` tells the clients of a secure cluster.
+"""`trizone env`, `trizone console`, and the connection details that `trizone up` prints for a secure cluster.
 
 Invariant: `up` prints a secret only to a terminal, because redirected output often ends up in a log.
 """
@@ -33,7 +33,7 @@ UserOption = Annotated[str, typer.Option("--user", metavar="NAME", help="User in
 
 
 def shell_lines(variables: Mapping[str, str]) -> list[str]:
-    """Commands that set these variables, and unset those that another cluster may have left behind."""
+    """Return shell commands that set these variables and unset any that another cluster may have left behind."""
     lines = [f"export {name}={shlex.quote(value)}" for name, value in variables.items()]
     stale = [name for name in _OPTIONAL if name not in variables]
     return [*lines, f"unset {' '.join(stale)}"] if stale else lines
@@ -102,7 +102,7 @@ def console(
 
 
 def link_lines(settings: ClusterSettings) -> list[str]:
-    """One line for each private link."""
+    """Return one line of text for each private link."""
     return [
         f"private link {link['name']} (router {link['router']}): {link['endpoint']}"
         + (f", SDK {link['grpc_address']}" if link["grpc_address"] else "")
@@ -111,7 +111,7 @@ def link_lines(settings: ClusterSettings) -> list[str]:
 
 
 def show_access(folder: ClusterFolder, settings: ClusterSettings) -> None:
-    """Tell the user of `up` how to reach a secure cluster."""
+    """Print how to connect to a secure cluster."""
     if settings.security.access_file:
         say(f"users     {settings.security.access_file} (reloaded when it changes)")
     say(f'connect   eval "$({TRIZONE} env{folder.option})" sets these variables:')

@@ -1,6 +1,6 @@
-"""Asks a router about background work, for the warnings of `trizone status`.
+"""Queries a router about background work, for the warnings of `trizone status`.
 
-A report that does not arrive in time is a warning too: silence is never shown as good health.
+A report that does not arrive in time also causes a warning, so that a timeout is never shown as good health.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ REPORT_TIMEOUT_S = 3.5
 def background_warnings(
     settings: ClusterSettings, router: RouterSettings, cluster_id: str, option: str
 ) -> dict[str, list[str]]:
-    """Warnings by report: `triggers`, `backups` and `regions`. `option` is the `--data` option for hints."""
+    """Return the warnings about `triggers`, `backups` and `regions`. `option` is the `--data` option for hints."""
     try:
         api = ConsoleApi(settings, router, cluster_id, REPORT_TIMEOUT_S)
     except (NoResponse, Refused):
-        # An older router, or an admin port that is closed to this machine.
+        # The router is an older version, or its admin port is not reachable from this machine.
         return {}
     now_ms = SystemClock().wall_ms()
     readers: dict[str, Callable[[Json], list[str]]] = {
@@ -50,7 +50,7 @@ def background_warnings(
 
 
 def access_warnings(settings: ClusterSettings, routers: Sequence[RouterSettings], cluster_id: str) -> list[str]:
-    """The routers that have refused a change to the access file or an endpoint policy, and their policy warnings."""
+    """Return the routers' policy warnings, and any changes to the access file or a link's policy that they refused."""
     if not (settings.security.access_file and routers):
         return []
 

@@ -1,6 +1,6 @@
-"""What is wrong with backups, in lines for `trizone status` and `trizone backup list`. Pure.
+"""Formats backup problems for `trizone status` and `trizone backup list`. Pure.
 
-Invariant: a cluster without backups, recovery and schedules gets no line.
+Invariant: a cluster without backups, recovery or schedules produces no lines.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from topology.status.problems import table_of as table_of
 
 
 def local_time(time_ms: int | None) -> str:
-    """The second on this machine's clock, as `--at` takes it."""
+    """Format a time in the local time zone, in the form that `--at` accepts."""
     return f"{datetime.fromtimestamp(time_ms // 1000):%Y-%m-%d %H:%M:%S}" if time_ms else "-"
 
 
 def problem_lines(report: Json) -> list[list[str]]:
-    """Damage, missing times and what waits: a group of lines for each of them that there is."""
+    """Describe damaged backups, recovery gaps and stalled work, with one list of lines for each kind of problem."""
     return [[printable(one.text) for one in group] for group in by_kind(backup_problems(report, local_time))]
 
 
 def warning_lines(problems: Iterable[Problem], list_command: str) -> list[str]:
-    """One line for each kind of problem. `list_command` shows all of them."""
+    """Return one line for each kind of problem, with a hint that `list_command` shows them all."""
     return [
         printable(first.text) + (f" (and {len(more)} more: `{list_command}`)" if more else "")
         for first, *more in by_kind(problems)
@@ -37,7 +37,7 @@ def warning_lines(problems: Iterable[Problem], list_command: str) -> list[str]:
 
 
 def folder_lines(report: Json, settings: ClusterSettings) -> list[str]:
-    """A line where each router's worker may see another archive."""
+    """Return a warning if the routers run on several machines but the archive is a local directory."""
     hosts = [reachable_host(router.http_host) for router in settings.routers]
     machines = {"localhost" if is_loopback(host) else host for host in hosts}
     is_used = any(report[key] for key in ("backups", "recoveries", "schedules"))
@@ -50,6 +50,6 @@ def folder_lines(report: Json, settings: ClusterSettings) -> list[str]:
 
 
 def backup_warnings(report: Json, settings: ClusterSettings, list_command: str, now_ms: int = 0) -> list[str]:
-    """One line for each kind of trouble."""
+    """Return one line for each kind of backup problem, including failed jobs."""
     problems = [*backup_problems(report, local_time), *failed_jobs(report, now_ms, local_time)]
     return warning_lines(problems, list_command) + folder_lines(report, settings)

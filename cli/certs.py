@@ -63,7 +63,7 @@ NewKeyOption = Annotated[bool, typer.Option("--new-key", help="Also replace the 
 
 
 def _find(data: Path | None, config: Path | None, directory: Path | None) -> tuple[ClusterSettings | None, Path]:
-    """The settings, unless only a directory is given, and the certificates directory."""
+    """Return the settings and the certificates directory. The settings are None if only a directory is given."""
     if data is not None and config is not None:
         raise CommandError("--data and --config cannot be combined", hint="pass one of them", exit_code=EXIT_USAGE)
     if directory is not None and data is None and config is None:

@@ -1,8 +1,7 @@
-"""What a shell may complete in place of a value: names of this cluster's processes, AZs, partitions.
+"""Shell completion of process names, AZs and partitions.
 
-Named by the options and arguments of commands, called by the shell's completion (`trizone --install-completion`).
-Invariants: answers come from the files of the data folder that the line names, never from a process: a Tab must not
-wait; and never an error, which would be written into the line being typed.
+Invariants: completions come from the files in the data directory and never from a process, so Tab does not block.
+Errors are suppressed, because they would be printed into the line that the user is typing.
 """
 
 from __future__ import annotations
@@ -21,15 +20,15 @@ Completer = Callable[[typer.Context, str], list[str]]
 
 
 def data_folder(context: typer.Context) -> Path:
-    """The folder that `--data` names on the line so far."""
+    """Return the directory that `--data` names on the incomplete command line, or the default."""
     value = context.params.get("data")
     return default_folder() if value is None else Path(value)
 
 
 def completer_for(values: Callable[[typer.Context], Iterable[Any]]) -> Completer:
-    """Complete with those of `values` that begin with what was typed; with nothing when they cannot be known."""
+    """Return a completer that offers the `values` that start with the typed text, or nothing after an error."""
 
-    # typer tells by the parameters' types what to pass.
+    # typer decides what to pass from the types of the parameters.
     def complete(context: typer.Context, incomplete: str) -> list[str]:
         try:
             return [text for text in map(str, values(context)) if text.startswith(incomplete)]
@@ -68,7 +67,7 @@ complete_partition = completer_for(_partitions)
 
 
 def _node_list(context: typer.Context, incomplete: str) -> list[str]:
-    """`n1,n2,n` goes on with every node that is not in the list yet."""
+    """Complete the last name of a list such as `n1,n2,n` with the nodes that are not in the list yet."""
     *chosen, begun = incomplete.split(",")
     try:
         ids = [one for one in _node_ids(context) if one not in chosen and one.startswith(begun)]

@@ -1,7 +1,6 @@
-"""The terminal of the `trizone` command: lines and tables for people.
+"""Terminal output for the `trizone` command.
 
-Used by cli.main and the modules of its subcommands. Invariant: printing never fails: a terminal that is gone must not
-keep a cluster from being stopped.
+Invariant: printing never fails, because a closed terminal must not prevent a cluster from being stopped.
 """
 
 from __future__ import annotations
@@ -15,15 +14,15 @@ from rich.markup import escape
 
 from local.base.text_tables import UNLIMITED_WIDTH
 
-# A pipe has no width, and any limit would cut what a program reads.
+# A pipe has no width, and any limit would truncate the output that a program reads.
 PIPE_COLUMNS = UNLIMITED_WIDTH
 
 
 class QuietConsole(Console):
-    """A console whose reader may go away."""
+    """A console that does not exit the process when its reader closes the pipe."""
 
     def on_broken_pipe(self) -> None:
-        """Raise on: by itself rich would end the process here, in the middle of whatever it does."""
+        """Re-raise the error. By default, rich would exit the process in the middle of the command."""
         raise
 
 
@@ -32,7 +31,7 @@ err = QuietConsole(highlight=False, stderr=True, soft_wrap=True)
 
 
 def show(console: Console, thing: RenderableType = "", *, soft_wrap: bool | None = None) -> None:
-    """Print a line or a table; when nobody can read it any more (EPIPE, EIO), fall silent for good."""
+    """Print a line or a table. After a write error (EPIPE, EIO), discard all further output to this console."""
     try:
         console.print(thing, soft_wrap=soft_wrap)
     except (OSError, ValueError):
@@ -40,9 +39,9 @@ def show(console: Console, thing: RenderableType = "", *, soft_wrap: bool | None
 
 
 def discard_output(console: Console) -> None:
-    """Write nothing more to this console, and let what is buffered go nowhere."""
+    """Discard the console's buffered output and everything that is written to it later."""
     console.quiet = True
-    # What is still in a buffer goes nowhere: the interpreter would try it again at its end and exit with 120.
+    # Otherwise the interpreter would try to flush the buffer at exit, fail, and exit with status 120.
     with contextlib.suppress(OSError, ValueError):
         nowhere = os.open(os.devnull, os.O_WRONLY | os.O_CLOEXEC)
         os.dup2(nowhere, console.file.fileno())
@@ -50,10 +49,10 @@ def discard_output(console: Console) -> None:
 
 
 def say(text: str) -> None:
-    """A line for people. Never raises."""
+    """Print a line of plain text to standard output. Never raises."""
     show(out, escape(text), soft_wrap=True)
 
 
 def note(text: str) -> None:
-    """A line for people beside output that is for programs. Never raises."""
+    """Print a line of plain text to standard error, so that it stays out of machine-readable output. Never raises."""
     show(err, escape(text), soft_wrap=True)

@@ -20,7 +20,9 @@ _IDENTIFIES_USERS = bool(SOCKET_TABLES)
 
 
 def console_link(folder: ClusterFolder, *, is_terminal: bool, identifies_users: bool = _IDENTIFIES_USERS) -> str:
-    """The address of the first router's console. For a terminal, it includes the fault token if the page needs that."""
+    """Return the URL of the first router's console. For a terminal, it includes the fault token if the page needs
+    it.
+    """
     settings = folder.settings()
     link = settings.console_of(settings.routers[0])
     if is_terminal and not is_secured(settings):
@@ -31,7 +33,7 @@ def console_link(folder: ClusterFolder, *, is_terminal: bool, identifies_users: 
 def token_part(
     folder: ClusterFolder, settings: ClusterSettings, separator: str, *, identifies_users: bool = _IDENTIFIES_USERS
 ) -> str:
-    """The part of a URL's fragment that carries the token, if one is needed. Browsers never send a fragment."""
+    """Return the part of a URL fragment that carries the fault token, if needed. Browsers never send fragments."""
     if settings.fault_injection.enabled and not identifies_users:
         with suppress(CommandError):
             return f"{separator}fault-token={quote(folder.fault_token())}"

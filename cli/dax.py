@@ -75,7 +75,7 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
 
 
 def tables(report: Json) -> list[FittedTable]:
-    """The nodes, the item cache and the query cache."""
+    """Build the tables of the cache nodes, the item cache and the query cache."""
     headings = ("node", "AZ", "role", "state", "connections", "endpoint")
     nodes = FittedTable(*headings, title="cache nodes", numbers=("connections",), drops=("AZ", "connections"))
     for node in report["nodes"]:
@@ -114,7 +114,7 @@ def _size_text(size_bytes: int) -> str:
 
 
 def _ttl_text(cache: str, ttl_ms: int) -> str:
-    """Exact, in the largest unit that allows it."""
+    """Format a TTL in the largest unit that represents it exactly."""
     if not ttl_ms:
         return _ZERO_TTL[cache]
     return next(f"{ttl_ms // unit} {name}" for unit, name in _TIME_UNITS if ttl_ms % unit == 0)

@@ -32,7 +32,7 @@ app = typer.Typer(no_args_is_help=True, help="Show which tables are encrypted, a
 
 
 def _fetch_status(folder: ClusterFolder) -> EncryptionStatus:
-    """Raises Unanswered."""
+    """Query the routers and nodes for the state of encryption. Raises Unanswered."""
     settings, cluster_id = folder.settings(), folder.cluster_id()
     return query_encryption(settings, cluster_id, *query_cluster(settings, cluster_id))
 
@@ -120,7 +120,7 @@ def rotate(
 
 @dataclass(frozen=True, slots=True)
 class Rotation:
-    """How far the nodes are with a rotation."""
+    """The nodes' progress in rotating the root key."""
 
     # The running nodes that have not finished.
     remaining: Sequence[str]
@@ -133,8 +133,8 @@ class Rotation:
 
 
 def rotation_of(found: EncryptionStatus) -> Rotation:
-    """The state of the rotation to the version that the cluster uses now."""
-    # A node that has switched to this version finishes by itself, whatever other problem it has.
+    """Return the progress of the rotation to the cluster's current root key version."""
+    # A node that has switched to this version finishes automatically, even if it has another problem.
     behind = [node for node in found.nodes if node.root_key_id not in ("", found.root_key_id)]
     stuck = {node.id: node.problem for node in behind if node.problem}
     stuck |= {node.id: "it is not responding" for node in found.nodes if not node.up}

@@ -36,7 +36,7 @@ from runtime.clock import SystemClock
 from runtime.logs import LossyFile
 from runtime.texts import printable
 
-# A rerun may take so many times as long as the first run, plus so many seconds.
+# The time limit of a rerun is the first run's duration times this factor, plus this margin.
 TIME_LIMIT_FACTOR: Final = 5
 TIME_LIMIT_MARGIN_S: Final = 60.0
 OUTPUT_LINES_SHOWN: Final = 30
@@ -114,7 +114,7 @@ def explore(
 
 
 class _Runs:
-    """Methods raise CommandError."""
+    """Runs the test command, first without faults and then with them. Its methods can raise CommandError."""
 
     def __init__(self, session: Session, command: list[str], directory: Path, budget_s: float | None) -> None:
         self._session = session
@@ -127,7 +127,7 @@ class _Runs:
 
     @property
     def seconds(self) -> float:
-        """Since the end of the first run."""
+        """The time since the end of the first run, or since its start while it is running."""
         return SystemClock.monotonic() - self._started_s
 
     def first(self) -> Run:

@@ -1,7 +1,7 @@
-"""`trizone fault ...`: break links, disks, clocks and single requests of a running cluster, and heal them.
+"""`trizone fault`: inject and clear link, disk, clock and request faults in a running cluster.
 
-A subcommand of cli.main. Invariants: every fault ends by itself (`--for`); a link is cut at both of its ends, so that
-a node that is started again stays cut off; what could not be done on one node is said, and the rest is done.
+Invariants: every fault except a kill expires automatically (`--for`). A link is cut at both ends, so a restarted node
+stays cut off. If a request to one node fails, the error is printed and the other nodes still get theirs.
 """
 
 from __future__ import annotations
@@ -46,12 +46,12 @@ NodeArgument = Annotated[
 ]
 OneWayOption = Annotated[bool, typer.Option("--one-way", help="Affect only traffic from FIRST to SECOND.")]
 
-# Node id -> its rules.
+# Fault rules, keyed by node id.
 Rules = dict[str, list[pb.FaultRule]]
 
 
 class _Cluster:
-    """The nodes of one data folder and what is to be told to each."""
+    """Builds fault rules and sends them to the nodes of one data directory."""
 
     def __init__(self, data: Path) -> None:
         folder = ClusterFolder(data)
@@ -63,15 +63,16 @@ class _Cluster:
         self._certificates = operator_certificates(folder.settings())
 
     def require_node(self, name: str) -> str:
-        """`name` if it is a node. Raises CommandError."""
+        """Return `name`, or raise CommandError if it is not a node."""
         if name not in self.nodes:
             raise unknown_name("node", name, self.nodes)
         return name
 
     def link_rules(self, first: str, second: str, *, one_way: bool, for_s: float, **effects: Any) -> Rules:
-        """A fault of what one process sends to the other and, unless `one_way`, of what comes back.
+        """Build the rules for traffic from `first` to `second` and, unless `one_way` is set, for the reverse direction.
 
-        Silence is kept at both ends; what adds up (delay, loss) only where it is sent, or at the node beside a router.
+        A cut is installed at both ends. Effects that would add up (delay, loss) are installed only at the sender, or at
+        the receiving node if the sender is a router.
         """
         for name in (first, second):
             if name not in self.settings.zones:
@@ -92,7 +93,7 @@ class _Cluster:
         return rules
 
     def apply(self, rules: Rules) -> None:
-        """Add the rules to those in force. Raises CommandError when no node took them."""
+        """Add the rules to each node's active rules. Raises CommandError if no node accepted them."""
 
         def add(name: str, client: FaultClient) -> None:
             new = {rule.id for rule in rules[name]}
@@ -104,13 +105,13 @@ class _Cluster:
         say(f"clear it with: {TRIZONE} fault clear{self._option}")
 
     def kill(self, node: str) -> None:
-        """Let a node kill itself: the one fault that nothing heals. Raises CommandError."""
+        """Make a node kill itself. This is the only fault that does not expire. Raises CommandError."""
         rule = machine_rule(for_s=1.0, kill=True)
         self.each([self.require_node(node)], lambda _, client: client.add(rule))
         say(f"{node} is killing itself; restart it with: {TRIZONE} start {node}{self._option}")
 
     def each(self, names: Iterable[str], act: Callable[[str, FaultClient], None]) -> None:
-        """Call `act` for each node. Raises the last error when none of them could be told."""
+        """Call `act` for each node. Raises the last error if the call failed for every node."""
         failed: list[FaultError] = []
         wanted = list(names)
         for name in wanted:
@@ -208,7 +209,7 @@ def az(
 
 
 def az_rules(settings: ClusterSettings, name: str, *, for_s: float) -> Rules:
-    """What every node must be told so that AZ `name` is cut off. Raises CommandError for an AZ that is none."""
+    """Build the rules that cut off the AZ `name`. Raises CommandError if there is no such AZ."""
     nodes = {node.id: node.az for node in settings.nodes}
     try:
         return fault_rules.az_rules(name, nodes=nodes, routers=settings.routing_zones, for_s=for_s)
@@ -361,7 +362,7 @@ def request(
 
 
 def _on_routers(data: Path, act: Callable[[RequestFaults], object]) -> None:
-    """The faults of nodes are listed and cleared even if the routers refuse."""
+    """Call `act` on the routers' request rules. Errors are only printed, so that node faults are still handled."""
     try:
         with closing(RequestFaults(ClusterFolder(data))) as faults:
             act(faults)

@@ -1,7 +1,7 @@
-"""`trizone history ...`: judge a saved history again, or the records that a stream's consumer saved.
+"""`trizone history`: check a saved history, or the records that a stream consumer saved.
 
-A subcommand of cli.main. Invariant: exit code 0 when every checker holds, 1 when one is violated, 2 when the file
-cannot be read or a checker could not decide: what was not judged is not good.
+The exit code is 0 if all checks pass and 1 if there is a violation. It is 2 if the file cannot be read or a check is
+undecided, because an undecided history must not count as correct.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""`trizone init`: what a cluster is started from, written down.
+"""`trizone init`: write a first cluster.yaml for a user, or prepare the data directory that containers share.
 
-A command of cli.main. For a person it is the first cluster.yaml; for containers, which have theirs, the folder that
-their processes read. Invariant: it starts nothing, and a settings file that is there is never written over.
+Invariants: the command starts no process, and never overwrites the user's settings file.
 """
 
 from __future__ import annotations
@@ -64,7 +63,7 @@ def init(
 
 def _write_config(path: Path) -> None:
     text = SHIPPED_CONFIG.read_text(encoding="utf-8")
-    # Only a new file: another command may have made it since we looked.
+    # Create the file exclusively, because another command may have created it since the check.
     with path.open("x", encoding="utf-8") as file:
         file.write(text)
     say(f"wrote {path} with a description of every setting")
@@ -87,7 +86,7 @@ def _prepare(config: Path, data: Path, secure: bool | None, dax: bool | None) ->
             previous=folder.previous(),
             http_port=None,
             running=frozenset(),
-            # The processes run elsewhere: what is free on this machine says nothing about their ports.
+            # The processes run elsewhere, so the ports that are in use on this machine are irrelevant.
             is_free=lambda _host, _port: True,
             spare_ports=spare_ports(folder.path),
             cores=usable_cores(),

@@ -1,7 +1,7 @@
-"""Ctrl-C while a command begins or has ended: it ends at once, and says nothing.
+"""Makes Ctrl-C exit immediately and silently before a command starts and after it ends.
 
-Imported by the package itself, before anything that takes long. Invariant: only the process of a
-command is touched, and only where Ctrl-C would raise KeyboardInterrupt: what is ignored (nohup) or handled stays so.
+The package imports this module before anything slow. Invariant: it changes the signal handler only in the `trizone`
+process, and only if Ctrl-C would raise KeyboardInterrupt. An ignored (nohup) or handled signal is left alone.
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ from types import FrameType
 from cli.safe_interrupt import interrupt, raise_again
 from local.base.errors import EXIT_INTERRUPTED
 
-# Whoever else imports this package (a test, another program) has its own ways.
+# Tests and other programs that import this package keep their own signal handling.
 _IS_THE_COMMAND = os.path.basename(sys.argv[0] if hasattr(sys, "argv") and sys.argv else "") == "trizone"
 
 
 def _exit_now(number: int, frame: FrameType | None) -> None:
-    """Not by an exception: an import would wrap it into another one, and the interpreter print a traceback."""
+    """Exit without an exception, which an import would wrap in another one, causing a traceback."""
     del number, frame
     os._exit(EXIT_INTERRUPTED)
 
 
 def exit_on_interrupt() -> None:
-    """Nothing is under way that would have to be cleaned up."""
+    """Make Ctrl-C exit the process immediately. Call this only while there is nothing to clean up."""
     handler = signal.getsignal(signal.SIGINT)
     if _IS_THE_COMMAND and handler in (interrupt, signal.default_int_handler):
         signal.signal(signal.SIGINT, _exit_now)
@@ -36,7 +36,7 @@ def exit_on_interrupt() -> None:
 
 
 def raise_on_interrupt() -> None:
-    """From now on Ctrl-C is KeyboardInterrupt: a command may have to clean up."""
+    """Make Ctrl-C raise KeyboardInterrupt, so that a command can clean up."""
     if signal.getsignal(signal.SIGINT) in (_exit_now, signal.default_int_handler):
         if sys.unraisablehook is sys.__unraisablehook__:
             sys.unraisablehook = raise_again
@@ -45,7 +45,7 @@ def raise_on_interrupt() -> None:
 
 @contextmanager
 def exiting_on_interrupt() -> Iterator[None]:
-    """Let Ctrl-C end the process immediately during the block, which imports a command and has nothing to clean up."""
+    """Make Ctrl-C exit immediately during a block that has nothing to clean up, such as an import."""
     if not _IS_THE_COMMAND:
         yield
         return
@@ -56,5 +56,5 @@ def exiting_on_interrupt() -> Iterator[None]:
         raise_on_interrupt()
 
 
-# Here, not by who imports this: not a moment is left without it.
+# Install the handler during this import rather than after it, so that there is no gap.
 exit_on_interrupt()

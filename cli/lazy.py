@@ -18,16 +18,16 @@ from cli import interrupts
 
 
 class Command(NamedTuple):
-    """What is known about a command before its module is imported."""
+    """The description of a command that is available without importing its module."""
 
     name: str
     # `module:attribute` of a function, or of a typer application if the command has subcommands.
     target: str
     # The first paragraph of the command's own help. tests/cli/test_cli_help.py checks that they are equal.
     summary: str
-    # Options end at the first argument, because the rest of the line belongs to another program.
+    # Whether options end at the first argument, because the rest of the line belongs to another program.
     wraps_program: bool = False
-    # The command finds a running fork server in `context.obj`.
+    # Whether the command needs a running fork server in `context.obj`.
     starts_cluster: bool = False
 
     def load(self) -> Any:

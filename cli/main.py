@@ -1,8 +1,8 @@
 """The `trizone` command: the table of its subcommands, and the translation of failures into messages.
 
-Called by the entry point of the distribution (trizone_server.__main__). Invariants: the exit code is 0 for success, 1
-for failure and 2 for wrong usage. An expected failure is one message with a next step, never a traceback. Every command
-pays for the imports of this module, so it imports no command and nothing slow.
+Invariants: the exit code is 0 for success, 1 for failure and 2 for invalid usage. An expected failure is one message
+with a next step, never a traceback. Every command pays for this module's imports, so it imports no command and nothing
+slow.
 """
 
 from __future__ import annotations
@@ -176,7 +176,7 @@ def _root() -> None:
 
 
 def main() -> None:
-    """Run the command; translate every expected failure into a text and an exit code."""
+    """Run the `trizone` command with the process's arguments."""
     if sys.argv[1:] == ["version"]:
         from cli.version import version
 
@@ -187,19 +187,19 @@ def main() -> None:
 
 
 def run(command: Callable[[], object]) -> None:
-    """Run a command line of this distribution: expected failures become texts, and the exit code tells them apart."""
+    """Run a command, and translate its expected failures into messages and exit codes."""
     interrupts.raise_on_interrupt()
     try:
         command()
     except CommandError as error:
         sys.exit(_report(error))
     except (InterruptedByUser, KeyboardInterrupt):
-        # Stopped as asked, but what the command was to do is not done.
+        # The user stopped the command before it finished, so this is not a success.
         sys.exit(EXIT_INTERRUPTED)
     except BrokenPipeError:
         from cli.console import discard_output, out
 
-        # `trizone logs n1 | head`: the reader has seen enough.
+        # The reader closed the pipe, as in `trizone logs n1 | head`.
         discard_output(out)
         sys.exit(EXIT_FAILED)
     except OSError as error:
@@ -209,7 +209,7 @@ def run(command: Callable[[], object]) -> None:
 
 
 def _report(error: CommandError) -> int:
-    """Print what went wrong and what to do next; the exit code."""
+    """Print an error and its hint, and return its exit code."""
     from rich.markup import escape
 
     from cli.console import err, show

@@ -1,7 +1,7 @@
-"""Finds out why a table or a region was not found, so that the error can name the cause and the nearest name.
+"""Determines why a table or region was not found, so that the error can give the cause and the nearest name.
 
-Asks a router's admin port, and only after a command has found nothing. If the router does not respond, nothing is
-raised, and the caller reports what it knows.
+It queries a router's admin port, and only after a command has found nothing. If the router does not respond, nothing is
+raised and the caller reports its original error.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ NAMES_SHOWN_MAX = 10
 
 
 def require_region(folder: ClusterFolder, region: str) -> None:
-    """Raises CommandError if the region is not the default one, is not configured and has no table."""
+    """Raise CommandError if the region is not the default one, is not configured and has no tables."""
     if region not in (DEFAULT_REGION, folder.settings().regions.own):
         with suppress(NoResponse, Refused):
             _check_region(folder, region, _local_regions(_connect(folder)))
 
 
 def require_table(folder: ClusterFolder, region: str, table: str, exit_code: int = EXIT_FAILED) -> None:
-    """Raises CommandError if the region has no such table."""
+    """Raise CommandError if the region has no such table."""
     with suppress(NoResponse, Refused):
         api = _connect(folder)
         names = _table_names(api, region)
@@ -71,6 +71,6 @@ def _table_names(api: ConsoleApi, region: str) -> list[str]:
 
 
 def table_names(list_tables: Callable[[Json], Json]) -> Iterator[str]:
-    """The names on all pages. `list_tables` sends one ListTables request."""
+    """Yield the table names from all pages. `list_tables` sends one ListTables request."""
     for page in Pages(lambda **start: list_tables(start), "LastEvaluatedTableName"):
         yield from page["TableNames"]

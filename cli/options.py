@@ -1,7 +1,4 @@
-"""Options and arguments that several modules of commands share.
-
-Invariant: the same thing has the same name, help and completion everywhere.
-"""
+"""Options and arguments that several commands share, so that their names, help and completion are consistent."""
 
 from __future__ import annotations
 
@@ -20,7 +17,9 @@ DEFAULT_DATA_HELP = f"${DATA_VARIABLE} or data"
 
 
 def _prefer_data_of_group(context: typer.Context, value: Path) -> Path:
-    """In `trizone backup --data DIR list`, DIR arrives as a default, which the environment would override."""
+    """Prefer the DIR of `trizone backup --data DIR list`. It arrives as a default, which the environment would
+    override.
+    """
     source = context.get_parameter_source("data")
     if source is not None and source.name == "ENVIRONMENT" and context.default_map:
         return Path(context.default_map.get("data", value))
@@ -68,7 +67,9 @@ def run_by_default(context: typer.Context, command: Callable[..., None], **optio
 
 
 def value_or_setting(given_ms: int | None, *, is_setting: bool, example: str = "0 to disable it") -> int | None:
-    """The number of `MS|--setting`, None for the setting. Raises CommandError unless exactly one was given."""
+    """Resolve `MS|--setting` to the number, or to None for --setting. Raises CommandError unless exactly one is
+    given.
+    """
     if (given_ms is None) != is_setting:
         raise CommandError(
             "expected either a number of milliseconds or --setting",

@@ -1,7 +1,4 @@
-"""`trizone partition`: splits a partition, or moves its replicas.
-
-Added to the command by cli.main. Invariant: as there: expected failures are CommandErrors that say what to do next.
-"""
+"""`trizone partition`: split a partition, or move its replicas."""
 
 from __future__ import annotations
 
@@ -116,7 +113,7 @@ def split(
 def request_split(
     surveyor: Surveyor, layout: Catalog, number: int | None, first_hash: bytes, stops: StopRequests
 ) -> Split:
-    """Like `start_split`, but Ctrl-C ends its retries, because a split cannot be undone."""
+    """Call `start_split`, and let Ctrl-C stop its retries, because a split cannot be undone."""
     try:
         with stops.interrupting():
             return start_split(surveyor, layout, number, first_hash)
@@ -126,7 +123,7 @@ def request_split(
 
 
 def await_split(surveyor: Surveyor, started: Split, stops: StopRequests) -> None:
-    """Raises CommandError or InterruptedByUser, neither of which cancels the split."""
+    """Wait for a split to finish. Raises CommandError or InterruptedByUser, neither of which cancels the split."""
     status, has_noted = surveyor.folder.commands.status, False
     hint = f"a planned split happens once that is resolved; see `{status}`"
     for state in until_complete(lambda: split_progress(surveyor.poll(), started), SystemClock.monotonic, hint):

@@ -54,7 +54,9 @@ def start(name: NameArgument, data: DataOption = DEFAULT_FOLDER, rebuild: Rebuil
 
 
 def _settings_with(folder: ClusterFolder, name: str) -> ClusterSettings:
-    """The folder's settings. If `name` is not among them, it may be a node that has joined from elsewhere since."""
+    """Return the directory's settings. If `name` is not in them, refresh them, because it may be a newly joined
+    node.
+    """
     settings = folder.settings()
     return settings if name in settings.zones else current_settings(folder)
 

@@ -29,7 +29,7 @@ RegionOption = Annotated[
 
 
 def region_in(folder: ClusterFolder, given: str) -> str:
-    """The region to ask. Raises CommandError if another cluster serves it."""
+    """Return the region to send requests for. Raises CommandError if another cluster serves it."""
     regions = folder.settings().regions
     if any(other.name == given for other in regions.others):
         root = folder.regions_root

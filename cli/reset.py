@@ -70,13 +70,13 @@ def reset(
 
 
 def _own_seed(folder: ClusterFolder) -> Source:
-    """With several regions, the seed belongs to the first one."""
+    """Return the cluster's saved seed. With several regions, the seed belongs to the first one."""
     root = folder.regions_root
     return remembered_source(root if root is not None and root.first_cluster().path == folder.path else folder)
 
 
 def _confirm(folder: ClusterFolder) -> None:
-    """Raises CommandError unless a person at a terminal agrees."""
+    """Ask for confirmation. Raises CommandError unless a user at a terminal agrees."""
     if not sys.stdin.isatty():
         raise CommandError(
             f"the cluster in {folder.path} is not temporary, and a reset would delete all of its tables",

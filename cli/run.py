@@ -81,7 +81,7 @@ def run(
     )
     run_it: Callable[..., int] = run_command
     if replay is not None:
-        # Other runs do not pay for this import.
+        # This import is deferred, so that runs without --replay do not pay for it.
         from local.explore.running import replaying
 
         run_it = replaying(replay, _note)
@@ -98,8 +98,8 @@ def run(
 def cluster_for_command(
     options: StartOptions, context: typer.Context, control_port: int
 ) -> Iterator[tuple[Running, dict[str, str]]]:
-    """A temporary cluster with its control API, and the environment that points a command at it."""
-    # Taken first, because libraries may add variables of their own.
+    """Start a temporary cluster with its control API, and yield it with the environment for a command."""
+    # Copy the environment first, because libraries may add variables of their own.
     inherited = dict(os.environ)
     with (
         temporary_cluster(options, _only_warnings, context.info_name or "run", context.obj) as cluster,
@@ -113,14 +113,14 @@ def cluster_for_command(
 
 
 def _report_crashes(cluster: Running) -> None:
-    """The logs are about to be deleted, and a crash may be why the command failed."""
+    """Report crashes before the logs are deleted, because a crash may be why the command failed."""
     for supervisor in cluster.clusters.values():
         for line in supervisor.crash_report():
             _note(line)
 
 
 def _report_policies(cluster: Running) -> None:
-    """The command may have added policies, and `trizone status` cannot warn about them any more."""
+    """Report warnings about policies that the command added, because `trizone status` will not be able to."""
     for folder in cluster.folder.regions().values() or [cluster.folder]:
         settings = folder.settings()
         for line in access_warnings(settings, settings.routers, folder.cluster_id()):
@@ -133,5 +133,5 @@ def _only_warnings(line: str) -> None:
 
 
 def _note(line: str) -> None:
-    """Standard output belongs to the command."""
+    """Print to standard error, because standard output belongs to the command."""
     LossyFile(sys.stderr).write(f"trizone: {line}\n")

@@ -1,8 +1,8 @@
-"""KeyboardInterrupt only where the main thread can take it.
+"""Raises KeyboardInterrupt only at points where the main thread can handle it safely.
 
-Python raises it between any two instructions. Within grpcio that leaves a call whose end nobody takes, so that closing
-its channel waits for ever; within threading a lock stays taken; an import wraps it; a destructor swallows it.
-Invariant: in such code it is held back until that code has returned, or stands still in a wait.
+Python can raise it between any two instructions. Inside grpcio, that abandons a call, so closing its channel blocks
+forever. Inside threading, it leaves a lock held. An import wraps it, and a destructor swallows it. Invariant: in such
+code, the interrupt is deferred until the code returns or blocks in a wait.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from types import CodeType, FrameType
 
 _FRAGILE_PACKAGES = frozenset({"grpc", "threading", "concurrent", "queue", "importlib"})
 _POLL_INTERVAL_S = 0.05
-# Found at one instruction so many times in a row, it waits. On a busy machine a slow call may be met twice.
+# A thread that is at the same instruction for this many polls is blocked. On a busy machine, a slow call can span two.
 _POLLS_UNTIL_BLOCKED = 4
 
 
@@ -25,7 +25,7 @@ def interrupt(_number: int, frame: FrameType | None) -> None:
 
 
 def raise_again(unraisable: sys.UnraisableHookArgs) -> None:
-    """For sys.unraisablehook: a KeyboardInterrupt that a finalizer has swallowed is raised behind it."""
+    """A sys.unraisablehook that re-raises a KeyboardInterrupt after the finalizer that swallowed it has returned."""
     if issubclass(unraisable.exc_type, KeyboardInterrupt):
         _defer()
     else:
@@ -57,14 +57,14 @@ def _defer() -> None:
             _raise()
         signal.setitimer(signal.ITIMER_REAL, _POLL_INTERVAL_S)
 
-    # A profile function hears of every call and return, and only a signal reaches into a wait.
+    # The profile function sees every call and return, but only a signal can interrupt a blocking wait.
     sys.setprofile(_raise_when_safe)
     signal.signal(signal.SIGALRM, poll)
     signal.setitimer(signal.ITIMER_REAL, _POLL_INTERVAL_S)
 
 
 def _raise_when_safe(frame: FrameType, event: str, _argument: object) -> None:
-    # What __enter__ has taken is given back only when it has returned.
+    # Do not raise as __enter__ returns: what it acquired is released only if the return completes.
     is_leaving = event == "return" and frame.f_code.co_name != "__enter__" and frame.f_globals is not globals()
     if not _is_fragile(frame.f_back if is_leaving else frame):
         _raise()

@@ -1,7 +1,4 @@
-"""`trizone replica` and `trizone index`: how late readers see writes, for programs that are tested against it.
-
-Added to the command by cli.main. Invariant: as there: expected failures are CommandErrors that say what to do next.
-"""
+"""`trizone replica` and `trizone index`: control how soon reads see writes, for testing applications."""
 
 from __future__ import annotations
 
@@ -18,7 +15,7 @@ from local.status.member_discovery import operator_for
 from topology.settings.cluster import INDEX_WAIT_MS_MAX, REPLICA_DELAY_MS_MAX
 from wire import catalog_pb2 as pb
 
-# A delay is for looking at staleness; an hour of changes would fill the outboxes of a busy cluster.
+# The delay is meant for observing staleness. An hour of changes would fill the outboxes of a busy cluster.
 INDEX_DELAY_MS_MAX = 3_600_000
 
 replica = typer.Typer(no_args_is_help=True, help="Control the staleness of eventually consistent reads.")

@@ -1,4 +1,4 @@
-"""The options that the commands that start a cluster share."""
+"""Options that are shared by the commands that start a cluster."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""`trizone status`, `trizone health` and `trizone index lag`: how a cluster and its processes are.
+"""`trizone status`, `trizone health` and `trizone index lag`: report the state of a cluster and its processes.
 
-Added to the command by cli.main. Invariant: a cluster that cannot take writes is never said to be well, and the answer
-comes within seconds however broken it is.
+Invariants: a cluster that cannot accept writes is never reported as healthy. The commands return within seconds,
+however broken the cluster is.
 """
 
 from __future__ import annotations
@@ -64,18 +64,18 @@ HAND_OVER_S = 0.2
 
 
 def _collect_status(folder: ClusterFolder, settings: ClusterSettings, responses: Responses) -> ClusterStatus:
-    """The status according to the processes' responses. Notes the cluster's current nodes in the data directory."""
+    """Build the status from the processes' responses, and record the current nodes in the data directory."""
     pids = {record.name: record.pid for record in ProcessTable(folder.run_path).live(settings.zones)}
     cache_nodes = query_cache_nodes(settings.dax.nodes, folder.cluster_id(), operator_certificates(settings))
     found = collect(settings, folder.cluster_id(), *responses, pids, cache_nodes)
     if found.layout is not None:
         folder.record_layout(found.layout)
-    # The nodes go by the first router in cluster.yaml, even if it was removed.
+    # The nodes derive the leaders' AZ from the first router in cluster.yaml, even if that router was removed.
     return replace(found, leaders_az=folder.founding_settings().leaders_az)
 
 
 def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterStatus) -> dict[str, list[str]]:
-    """Only a router that serves is asked: another would keep the status waiting."""
+    """Collect the routers' warnings. Routers that are not serving are skipped, because they would delay the status."""
     serving = [settings.router(router.id) for router in found.routers if router.takes_writes]
     reports = background_warnings(settings, serving[0], found.cluster_id, folder.option) if serving else {}
     ready = [settings.router(router.id) for router in found.routers if router.ready]
@@ -85,7 +85,7 @@ def _warnings(folder: ClusterFolder, settings: ClusterSettings, found: ClusterSt
 def _encryption(
     folder: ClusterFolder, settings: ClusterSettings, responses: Responses
 ) -> tuple[Json, list[str], list[str]]:
-    """What encryption adds to the JSON, the text and the warnings. Nothing, in a cluster that encrypts nothing."""
+    """Return the JSON, text lines and warnings about encryption. All are empty if the cluster encrypts nothing."""
     nodes, routers = responses
     if not (may_encrypt(settings, nodes) and any(router.takes_writes for router in routers)):
         return {}, [], []
@@ -150,7 +150,7 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
 
 
 def _require_own_certificate(folder: ClusterFolder, settings: ClusterSettings) -> None:
-    """Without a usable certificate every process seems to be down, although the cluster may be healthy."""
+    """Raise CommandError if the operator's certificate is unusable, which makes every process appear to be down."""
     try:
         if certificates := operator_certificates(settings):
             certificates.check()
@@ -181,7 +181,7 @@ def _show_status(folder: ClusterFolder, settings: ClusterSettings, found: Cluste
     reasons = [one.reason for rows in (found.nodes, found.routers, found.cache_nodes) for one in rows]
     if any(TLS_ERROR in reason for reason in reasons):
         say(f"check the certificates with: {TRIZONE} certs show{folder.option}")
-    # Elsewhere something else starts the processes.
+    # Suggest start commands only for a local cluster. Elsewhere, another tool starts the processes.
     nodes = local_nodes(settings)
     if all(is_loopback(node.host) for node in nodes):
         local = [one.id for members in (nodes, settings.routers, settings.dax.nodes) for one in members]
@@ -204,7 +204,7 @@ def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
     settings = folder.settings()
     router = next((one for one in settings.routers if one.id == name), None)
     cache_nodes = [one.model_copy(update={"host": one.bind_host}) for one in settings.dax.nodes if one.id == name]
-    # Dialled where it is bound, not by its name: it serves although its network may be cut off.
+    # Connect to the bind address rather than the host name, whose network may be cut off while the process is healthy.
     if router is not None:
         own = router.model_copy(update={"http_host": router.bind_host})
         _, (response,) = query_cluster(settings.model_copy(update={"routers": (own,)}), folder.cluster_id())
@@ -220,7 +220,9 @@ def health(name: NameArgument, data: DataOption = DEFAULT_FOLDER) -> None:
 
 
 def _check_node(folder: ClusterFolder, settings: ClusterSettings, name: str) -> None:
-    """Raises CommandError unless the node responds. The other nodes are asked only to find it or to explain why not."""
+    """Raise CommandError unless the node responds. Other nodes are queried only to locate it or to explain a
+    failure.
+    """
     cluster_id = folder.cluster_id()
     own = [node.model_copy(update={"host": node.bind_host}) for node in local_nodes(settings) if node.id == name]
     with NodeProbe(own, cluster_id, operator_certificates(settings)) as probe:
@@ -250,7 +252,7 @@ def index_lag(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) ->
     """
     folder = ClusterFolder(data)
     settings = folder.settings()
-    # Leaders know it; routers have no part in it.
+    # The partition leaders report the lag, so the routers are not queried.
     with NodeProbe(settings.nodes, folder.cluster_id(), operator_certificates(settings)) as probe:
         found = collect(settings, folder.cluster_id(), probe.query_members(), (), {})
     if as_json:

@@ -1,7 +1,6 @@
-"""Prints the end of a growing log file.
+"""Prints the end of a log file and follows it as it grows, for `trizone logs`.
 
-Called by `trizone logs`. Invariant: bytes are printed once, also when the file is replaced by a fresh one under its
-name.
+Invariant: each byte is printed once, even if the file is replaced by a new one with the same name.
 """
 
 from __future__ import annotations
@@ -16,27 +15,27 @@ from local.base.signals import StopRequests
 
 Write = Callable[[str], None]
 
-# A file gives no sign when it grows.
+# There is no portable notification when a file grows, so it is polled.
 POLL_INTERVAL_S = 0.2
 BLOCK_BYTES = 64 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """How far a file was printed, and which file it was."""
+    """The identity of a file, and the offset up to which it has been printed."""
 
     inode: int
     offset: int
 
 
 def tail_file(path: Path, count: int, write: Write) -> Position:
-    """Print the last `count` lines; returns where the printing ended."""
+    """Print the last `count` lines, and return the position of the end of the file."""
     with path.open("rb") as file:
         status = os.fstat(file.fileno())
         offset = status.st_size
         blocks: list[bytes] = []
         newlines = 0
-        # One newline more than lines: it ends the line before the first one shown.
+        # Read one extra newline, which ends the line before the first one to print.
         while offset > 0 and newlines <= count:
             size = min(BLOCK_BYTES, offset)
             offset -= size
@@ -50,14 +49,14 @@ def tail_file(path: Path, count: int, write: Write) -> Position:
 
 
 def follow_file(path: Path, position: Position, write: Write, stops: StopRequests) -> None:
-    """Print what is added after `position` until a stop is requested."""
+    """Print the data that is appended after `position`, until a stop is requested."""
     while not stops.take():
         position = print_new(path, position, write)
         wait_for_end([], POLL_INTERVAL_S, stops.wake)
 
 
 def print_new(path: Path, position: Position, write: Write) -> Position:
-    """Print what was added since `position`; a replaced or shortened file is printed from its start."""
+    """Print the data that was appended after `position`. A replaced or truncated file is printed from its start."""
     try:
         with path.open("rb") as file:
             status = os.fstat(file.fileno())
@@ -69,5 +68,5 @@ def print_new(path: Path, position: Position, write: Write) -> Position:
                 offset += len(block)
             return Position(status.st_ino, offset)
     except FileNotFoundError:
-        # Between the old file's renaming and the new one's first line.
+        # The old file was rotated, and the new one does not exist yet.
         return position

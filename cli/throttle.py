@@ -67,7 +67,7 @@ def throttle(
 
 
 def parse_words(words: list[str], *, has_left: bool, is_setting: bool) -> tuple[State | None, str | None]:
-    """The state to set, or None to show the switches, and the table. Raises CommandError."""
+    """Return the state to set (None to only show the switches) and the table. Raises CommandError."""
     if is_setting:
         if words or has_left:
             raise usage_error("--setting applies to all tables, and takes no other arguments", "pass only --setting")
@@ -86,7 +86,7 @@ def parse_words(words: list[str], *, has_left: bool, is_setting: bool) -> tuple[
 
 
 def check_budget(table: str | None, left: float | None, *, frozen: bool, index: str | None) -> None:
-    """Raises CommandError unless --left, --frozen and --index make sense together."""
+    """Raise CommandError unless the combination of --left, --frozen and --index is valid."""
     example = f"for example: {TRIZONE} throttle Orders --left 10 --frozen"
     if left is None:
         if frozen or index is not None:
@@ -98,7 +98,7 @@ def check_budget(table: str | None, left: float | None, *, frozen: bool, index: 
 
 
 def _clusters(root: ClusterFolder, region: str, table: str | None, *, is_change: bool) -> dict[str, ClusterFolder]:
-    """The clusters to ask, by region; the key is empty in the data directory of a single cluster."""
+    """Return the clusters to address, keyed by region. The key is "" if the directory holds a single cluster."""
     if regions := root.regions():
         if region and region not in regions:
             raise unknown_name("region", region, regions)
@@ -113,7 +113,7 @@ def _clusters(root: ClusterFolder, region: str, table: str | None, *, is_change:
 
 
 def report_lines(report: Json) -> list[str]:
-    """The switches of one cluster, for people."""
+    """Describe the throttling switches of one cluster."""
     scope = "all other tables" if report["tables"] else "all tables"
     return [*map(_table_line, report["tables"]), f"throttling is {'on' if report['on'] else 'off'} for {scope}"]
 

@@ -1,6 +1,6 @@
-"""`trizone transactions`: which transactions hold items, how the last ones ended, and where they were in conflict.
+"""`trizone transactions`: show open transactions, recent outcomes and the items that had conflicts.
 
-Added to the command by cli.main. Invariant: what a node did not tell is said, never left out in silence.
+Invariant: a node that did not respond is reported as unreachable, never omitted silently.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ ROWS_SHOWN = 20
 
 
 def fetch_view(settings: ClusterSettings, cluster_id: str) -> TransactionsView:
-    """Ask every node now."""
+    """Query all nodes for their transactions."""
     with closing(node_channels(settings.nodes, operator_certificates(settings))) as channels:
         return view_of(fetch_transactions(channels, cluster_id, PROBE_TIMEOUT_S))
 
@@ -60,7 +60,7 @@ def transactions(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False)
 
 
 def tables(found: TransactionsView) -> list[FittedTable]:
-    """Those of the three tables that have a row."""
+    """Build the tables of open transactions, ended transactions and conflicts, omitting any that are empty."""
     shown = []
     if found.open:
         headings = ("transaction", "since", "locked (ms)", "partitions", "items", "state")

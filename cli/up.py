@@ -43,7 +43,7 @@ from local.temporary.cluster import temporary_cluster
 from runtime import compiled
 from topology.settings.cluster import ClusterSettings
 
-# How long `down` waits for a foreground `up` to stop everything, beyond what its processes may take.
+# How long `down` waits for a foreground `up` to exit, in addition to the drain time of its processes.
 SUPERVISOR_MARGIN_S = 10.0
 
 ConfigOption = Annotated[
@@ -258,9 +258,9 @@ def down(data: DataOption = DEFAULT_FOLDER) -> None:
 
 
 def _stop_supervisor(holder: ProcessRecord, clusters: list[ClusterSettings]) -> None:
-    """Let the foreground `up` stop its cluster itself, so that it ends in order too."""
+    """Signal the foreground `up` to stop its own cluster, so that it also exits cleanly, and wait for it."""
     send(holder, signal.SIGTERM)
-    # It stops routers and nodes one after the other, each within their drain time.
+    # `up` stops the routers and then the nodes, and each step can take the full drain time.
     timeout_s = sum(2 * settings.timeouts.drain_ms / 1000 + SUPERVISOR_MARGIN_S for settings in clusters)
     if not wait_for_end([holder], timeout_s):
         raise CommandError(

@@ -1,8 +1,8 @@
-"""`trizone upgrade`: let every process run the program that this command belongs to, while clients go on.
+"""`trizone upgrade`: restart every process on this command's version while the cluster keeps serving.
 
-Added to the command by cli.main. One node after the other hands its leaderships over, stops, starts and catches up;
-then the routers, then the cache nodes. Invariants: nothing is stopped while another replica is missing or behind; until
-`finish` the processes write what the programs from before read, so that these can be started again.
+One at a time, each node transfers its leaderships, restarts and catches up. The routers follow, and then the cache
+nodes. Invariants: no node is stopped while another replica is missing or behind. Until `finish`, the processes write
+only formats that the previous version can read, so a rollback is possible.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ from local.supervision.supervisor import Supervisor
 from runtime.clock import SystemClock
 from topology.settings.certificates import operator_certificates
 
-# A node that was away for a few seconds has little to catch up with; one that lacks more is waited for as well.
+# A node catches up quickly after a restart, but this also allows for a node that is far behind.
 CATCH_UP_TIMEOUT_S = 600.0
 POLL_INTERVAL_S = 0.2
-# Under writes some replica always lacks what is on its way to it.
+# Under write load, some entries are always in flight, so a small lag is tolerated.
 LAG_ENTRIES_MAX = 500
 _SHOWN_MAX = 3
 
@@ -39,7 +39,7 @@ upgrade = typer.Typer()
 
 
 def restart_blockers(status: ClusterStatus, lost: Collection[str] = (), *, with_cache_nodes: bool = False) -> list[str]:
-    """What keeps a further node from being stopped without harm. The cluster no longer relies on `lost` nodes."""
+    """Return the reasons why it is unsafe to stop another node. The cluster no longer relies on `lost` nodes."""
     found = [f"node {node.id} is not responding" for node in status.nodes if not node.up and node.id not in lost]
     for partition in status.partitions:
         if not partition.leader:
@@ -47,7 +47,7 @@ def restart_blockers(status: ClusterStatus, lost: Collection[str] = (), *, with_
         found += [
             f"partition {partition.id} on {replica.node} is behind"
             for replica in partition.replicas
-            # One that is being rebuilt counts for nothing, however much it has.
+            # A rebuilding replica does not count toward a quorum, however much of the log it has.
             if replica.lag is None or replica.lag > LAG_ENTRIES_MAX or replica.role == "rebuilding"
         ]
     if with_cache_nodes:
@@ -66,7 +66,7 @@ class RollingUpgrade:
         folder_option: str,
         lost: Collection[str] = (),
     ) -> None:
-        """`folder_option`: what a command needs to find the cluster's folder (ClusterFolder.option)."""
+        """`folder_option` is the `--data` option for hints (ClusterFolder.option)."""
         self._folder_option = folder_option
         self._cluster = cluster
         self._lost = lost
@@ -75,9 +75,10 @@ class RollingUpgrade:
         self._clock = SystemClock()
 
     def run(self) -> None:
-        """Nodes first: routers of the version before understand what newer nodes say, until the upgrade is finished.
+        """Restart the nodes, then the routers, then the cache nodes.
 
-        Raises CommandError, with everything still running, when a replica is missing or does not catch up.
+        Nodes go first, because old routers can talk to new nodes until the upgrade is finished. Raises CommandError,
+        leaving all processes running, if a replica is missing or does not catch up.
         """
         running = self._cluster.running()
         nodes = [name for name in self._cluster.node_names if name in running or name not in self._lost]
@@ -130,7 +131,7 @@ def roll(context: typer.Context, data: DataOption = DEFAULT_FOLDER) -> None:
     folder = ClusterFolder(data)
     lost = Surveyor(folder).poll().written_off
     settings = folder.settings()
-    # A node that is stopped must be able to start again.
+    # Check first that a stopped node will be able to start again.
     require_root_key(folder, settings, settings.zones)
     require_files(settings, settings.zones)
     with StopRequests() as stops:

@@ -1,1 +1,1 @@
-"""`trizone backup`."""
+"""The `trizone backup` commands."""

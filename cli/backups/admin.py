@@ -1,6 +1,6 @@
-"""What `trizone backup` asks of a cluster, through the admin port of one of its routers.
+"""The client that `trizone backup` uses to call the admin port of a router.
 
-Invariant: every failure is a CommandError that says what to do next.
+Invariant: every failure is a CommandError with a hint for the next step.
 """
 
 from __future__ import annotations
@@ -25,24 +25,23 @@ CHOICES_SHOWN_MAX = 10
 
 
 def id_of(backup: Json) -> str:
-    """The end of its ARN."""
+    """Return the backup's id, which is the last part of its ARN."""
     return str(backup["arn"].rpartition("/")[2])
 
 
 def region_of(row: Json) -> str:
-    """The region of a row's table."""
     return str(row["table_arn"].split(":")[3])
 
 
 def rows_of_table(rows: Sequence[Json], region: str, table: str) -> list[Json]:
-    """Those of the table with this name or ARN."""
+    """Return the rows that belong to `table`, which is a name or an ARN."""
     return [
         row for row in rows if table == row["table_arn"] or table_arn(region, table) == in_own_account(row["table_arn"])
     ]
 
 
 def find_backup(backups: Sequence[Json], given: str, hint: str) -> Json:
-    """The one backup with this name, id or ARN. `hint`: what to do when there is none."""
+    """Return the only backup with this name, id or ARN. Raises CommandError, with `hint` if none matches."""
     found = [one for one in backups if given in (one["name"], one["arn"], id_of(one))]
     if not found:
         nearest = did_you_mean(given, [one["name"] for one in backups])
@@ -56,7 +55,7 @@ def find_backup(backups: Sequence[Json], given: str, hint: str) -> Json:
 
 
 class BackupOperator:
-    """For the cluster of one data folder."""
+    """Sends backup requests to the cluster of a data directory."""
 
     def __init__(self, folder: ClusterFolder) -> None:
         self.folder = folder
@@ -68,7 +67,7 @@ class BackupOperator:
     def post(
         self, path: str, request: Json | None = None, region: str = "", *, hints: Mapping[str, str] | None = None
     ) -> Json:
-        """Ask once. `hints` says what to do about a refusal, by words in its message; "" matches any."""
+        """Send one request. `hints` maps a phrase in a refusal's message to the hint for it; "" matches any message."""
         try:
             self._api = self._api or best_api(self.settings, self.folder.cluster_id(), REQUEST_TIMEOUT_S)
             return self._api.post(path, request, region)
@@ -81,24 +80,24 @@ class BackupOperator:
             raise CommandError(printable(str(error)), hint=self.folder.commands.status) from error
 
     def call(self, operation: str, region: str, **request: object) -> Json:
-        """An operation of DynamoDB."""
+        """Run a DynamoDB operation."""
         return self.post(f"dynamodb/{operation}", request, region)
 
     def table_names(self, region: str) -> list[str]:
         return list(table_names(partial(self.post, "dynamodb/ListTables", region=region)))
 
     def require_table(self, table: str, region: str, hint: str = "") -> None:
-        """Raises CommandError, with the nearest name, unless the table exists. An ARN is left to the cluster."""
+        """Raise CommandError, suggesting the nearest name, if the table does not exist. ARNs are not checked."""
         check_table_name(table)
         if not table.startswith("arn:") and table not in self.table_names(region):
             list_tables = partial(self.post, "dynamodb/ListTables", region=region)
             raise no_such_table(table, region, list_tables, hint or "check the table name and --region")
 
     def report(self) -> Json:
-        """Backups, recoveries, jobs and schedules of all regions."""
+        """Return the backups, recovery windows, jobs and schedules of all regions."""
         return self.post("backups")
 
     def fresh_report(self) -> Json:
-        """The same, when the cluster has adopted what others have put into its archive."""
+        """Return the report after the cluster has adopted any backups that were copied into its archive."""
         self.call("ListBackups", "", Limit=1)
         return self.report()

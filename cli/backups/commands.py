@@ -1,7 +1,6 @@
-"""`trizone backup`: make, list, restore, schedule and delete backups, and switch point-in-time recovery.
+"""`trizone backup`: create, list, restore, schedule and delete backups, and control point-in-time recovery.
 
-Loaded lazily by cli.main. Invariant: with --json, standard output is one JSON
-object.
+Invariant: with --json, standard output is one JSON object.
 """
 
 from __future__ import annotations
@@ -159,7 +158,7 @@ def schedule(
     Example: trizone backup schedule Orders off
     """
     is_off = cron == Switch.OFF
-    # No default: one that is lower than the number before would delete backups.
+    # --keep has no default, because a default below the previous value would delete backups.
     if keep is None and not is_off:
         raise CommandError(
             "missing option --keep", hint="specify how many backups to keep, such as --keep 7", exit_code=EXIT_USAGE

@@ -1,6 +1,6 @@
-"""The tables that `trizone backup` prints, from the cluster's report. Pure.
+"""Builds the tables that `trizone backup` prints from the cluster's report. Pure.
 
-Invariant: names and messages are shown as text; a time that is shown as restorable is so.
+Invariants: names and messages are never interpreted as markup. Every time that is shown as restorable can be restored.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ JOBS_SHOWN_MAX = 50
 
 
 def window(recovery: Json) -> tuple[str, str]:
-    """The first and the last whole second that can be restored."""
+    """Format the first and the last whole second that can be restored."""
     first_ms = recovery["earliest_ms"] + 999
     return local_time(first_ms), local_time(max(first_ms, recovery["latest_ms"]))
 
 
 def tables(report: Json) -> list[FittedTable]:
-    """Those that have rows."""
+    """Build the tables of backups, recovery windows, schedules and jobs, omitting any that are empty."""
     jobs = sorted(report["jobs"], key=lambda one: (one["is_active"], one["id"]))
     # Every running job is shown, however many there are.
     shown = jobs[-max(JOBS_SHOWN_MAX, sum(one["is_active"] for one in jobs)) :]

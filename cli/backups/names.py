@@ -1,4 +1,4 @@
-"""Errors about the names that users give to `trizone backup`, `trizone import` and `trizone export`."""
+"""Validates the table and backup names that users pass to `trizone backup`, `import` and `export`."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ _NAME: Final = re.compile(r"[a-zA-Z0-9_.-]{3,255}")
 
 
 def check_name(kind: str, given: str) -> None:
-    """Raises CommandError unless a table or a backup can have this name."""
+    """Raise CommandError unless `given` is a valid name for a table or backup."""
     if not _NAME.fullmatch(given):
         hint = "use 3 to 255 characters: ASCII letters, digits, _ - and ."
         raise CommandError(f"{given!r} is not a valid {kind} name", hint=hint, exit_code=EXIT_USAGE)
 
 
 def check_table_name(given: str) -> None:
-    """The same for an existing table, which may also be given by its ARN."""
+    """Raise CommandError unless `given` is a valid table name or an ARN."""
     if not given.startswith("arn:"):
         check_name("table", given)
 
 
 def no_such_table(given: str, region: str, list_tables: Callable[[Json], Json], hint: str) -> CommandError:
-    """The error for a table that does not exist, with the nearest name. `list_tables` sends a ListTables request."""
+    """Build the error for a missing table, suggesting the nearest name. `list_tables` sends a ListTables request."""
     nearest = did_you_mean(given.rpartition("/")[2], table_names(list_tables))
     where = "" if given.startswith("arn:") else f" in {region}"
     return CommandError(printable(f"Table not found: {given}{where}{nearest}"), hint=hint, exit_code=EXIT_USAGE)

@@ -1,4 +1,4 @@
-"""What the commands of `trizone backup` share: options, and the way they say their result."""
+"""The options and the result output that the `trizone backup` commands share."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ConfigOption = Annotated[Path | None, typer.Option(help="A cluster.yaml with the
 
 
 def print_result(row: Json, line: str, as_json: bool) -> None:
-    """The row for programs, or the line for people."""
+    """Print `row` as JSON if `as_json` is set, and `line` otherwise."""
     if as_json:
         typer.echo(json.dumps(row, indent=2))
     else:

@@ -1,6 +1,6 @@
-"""The archive that `--from` names: read without its cluster, and copied from into this cluster's.
+"""Reads the archive that `--from` names without its cluster, and copies backups from it into this cluster's archive.
 
-Invariant: nothing is written to it, and a manifest that cannot be read hides no other backup.
+Invariants: the source archive is never written to. An unreadable manifest does not hide other backups.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ def _copy_kms_key(manifest: Manifest, source: ObjectStore, target: ObjectStore) 
 
 
 def _row(manifest: Manifest) -> Json:
-    """As the cluster that made the backup reports it."""
+    """Convert a manifest to a row of the backup report, as the cluster that made the backup would."""
     same = ("name", "type", "created_ms", "moment_ms", "expires_ms", "items", "size_bytes")
     state = {"table_arn": manifest.table["TableArn"], "status": "AVAILABLE", "problem": "", "damage": ""}
     arn = f"{state['table_arn']}/backup/{manifest.backup_id}"
@@ -75,11 +75,11 @@ def _row(manifest: Manifest) -> Json:
 
 
 class OtherArchive:
-    """Making it reads the manifests. Raises CommandError."""
+    """Another cluster's archive. The constructor reads all manifests and can raise CommandError."""
 
     def __init__(self, url: str, folder: ClusterFolder, config: Path | None) -> None:
         self.backups: list[Json] = []
-        # Why, for each manifest.
+        # One error message for each manifest that could not be read.
         self.unreadable: list[str] = []
         self._key_problem = ""
         settings = _settings_of(folder, config)
@@ -103,20 +103,22 @@ class OtherArchive:
         note(f"warning: {reason}")
 
     def find(self, given: str) -> Json:
-        """The one backup with this name, id or ARN. The result has the ARN that it gets in this cluster."""
+        """Return the only backup with this name, id or ARN, using the ARN that it will have in this cluster."""
         if self._key_problem and not any(given in (one["name"], one["arn"], id_of(one)) for one in self.backups):
             raise CommandError(self._key_problem, hint=_ROOT_KEY_HINT)
         backup = find_backup(self.backups, given, "`backup list` with the same --from lists the available backups")
         return backup | {"arn": in_own_account(backup["arn"])}
 
     def copy_to_cluster(self, backup: Json, operator: BackupOperator) -> None:
-        """Return when the cluster has the backup."""
+        """Copy a backup into the cluster's archive, unless an intact copy is there, and check that the cluster sees
+        it.
+        """
         if 0 < backup["expires_ms"] <= SystemClock.wall_ms():
             raise CommandError(f"the backup expired at {local_time(backup['expires_ms'])}", hint="choose another one")
         known: Json = next((one for one in operator.fresh_report()["backups"] if one["arn"] == backup["arn"]), {})
         if known and not known["damage"]:
             return
-        # The cluster may have encrypted its own copy in the meantime, and would take plaintext for damage.
+        # The cluster may have encrypted its own copy since, and would then treat a plaintext copy as damaged.
         version = operator.post("encryption")["RootKeyId"] if known.get("is_encrypted") else None
         own = stores_of(operator.settings, operator.folder.path).archive
         try:

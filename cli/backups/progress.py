@@ -1,6 +1,6 @@
-"""Progress bars of `trizone backup`, on standard error.
+"""Progress bars for `trizone backup`, on standard error.
 
-Invariant: the cluster does the work and the command only looks on, so neither Ctrl-C nor a router's end stops it.
+Invariant: the cluster does the work and the command only polls, so a job survives both Ctrl-C and a router's exit.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from runtime.texts import printable
 POLL_S_MIN = 0.1
 POLL_S_MAX = 1.0
 SILENCE_S_MAX = 30.0
-# A job that its router could not write is added by a worker, which may have to start first.
+# If the router could not store a job, a worker adds it later, and that worker may have to start first.
 ABSENCE_S_MAX = 15.0
 # Every job looks queued until a worker has started.
 QUEUED_S_MIN = 5.0
@@ -30,7 +30,7 @@ _QUEUED = "the job is queued until a worker is free"
 
 @contextmanager
 def bar(title: str) -> Iterator[Callable[[float, float], None]]:
-    """Gives what moves it to so much of a total. Only a terminal shows it."""
+    """Show a progress bar if standard error is a terminal. Yields a function that takes `done` and `total`."""
     columns = TextColumn("{task.description}", markup=False), BarColumn(), TaskProgressColumn(), TimeElapsedColumn()
     with Progress(*columns, console=err, transient=True, disable=not err.is_terminal) as shown:
         task = shown.add_task(printable(title), total=1)
@@ -40,7 +40,7 @@ def bar(title: str) -> Iterator[Callable[[float, float], None]]:
 def follow(
     operator: BackupOperator, title: str, rows_of: Callable[[Json], list[Json]], is_finished: Callable[[Json], bool]
 ) -> Json:
-    """Show the row that `rows_of` finds in the cluster's report until it is over; that row. Raises CommandError."""
+    """Poll the row that `rows_of` selects from the report, and return it once it is finished. Raises CommandError."""
     continues = f"the {title} continues in the cluster; `{operator.list_command}` shows its progress"
     began_s = SystemClock.monotonic()
     problem, seen_s = "", began_s
@@ -75,6 +75,6 @@ def _reports(operator: BackupOperator, continues: str) -> Iterator[Json]:
         except CommandError as error:
             if SystemClock.monotonic() - responded_s > SILENCE_S_MAX:
                 raise CommandError(str(error), hint=f"{error.hint}; once it is available, {continues}") from error
-        # Progress is told to nobody: it has to be asked for.
+        # The cluster does not push progress updates, so poll.
         Event().wait(pause_s)
         pause_s = min(POLL_S_MAX, 1.2 * pause_s)

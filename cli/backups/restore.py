@@ -1,6 +1,6 @@
-"""`trizone backup restore`: a new table from a backup, or from a table as it was at some second.
+"""`trizone backup restore`: create a table from a backup, or from a table's state at a point in time.
 
-Invariant: it ends well only when the table is whole, or `--no-wait` was given.
+Invariant: unless `--no-wait` is given, the command succeeds only once the table is complete.
 """
 
 from __future__ import annotations

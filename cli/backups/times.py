@@ -1,6 +1,6 @@
-"""A time as a person types it after `--at`. Pure, but for this machine's time zone.
+"""Parses the value of `--at`. Pure, except that it uses the local time zone.
 
-Invariant: what could mean two moments is refused.
+Invariant: an ambiguous time is rejected.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ LATEST = "latest"
 
 
 def parse_time(given: str, now_ms: int) -> int | None:
-    """Milliseconds since the Unix epoch; None: the latest. Raises ValueError with a text for people."""
+    """Return milliseconds since the Unix epoch, or None for "latest". Raises ValueError with a message for users."""
     text = given.strip().upper()
     if text == LATEST.upper():
         return None
@@ -27,7 +27,7 @@ def parse_time(given: str, now_ms: int) -> int | None:
 
 
 def _latest_occurrence(text: str, now_ms: int) -> datetime:
-    """Today's, or yesterday's if that is still to come."""
+    """Return today at this time of day, or yesterday if that time is still in the future."""
     of_day = time.fromisoformat(f"0{text}" if text[1] == ":" else text)
     today = datetime.combine(datetime.fromtimestamp(now_ms / 1000, of_day.tzinfo), of_day)
     return today if today.timestamp() * 1000 <= now_ms else today - timedelta(days=1)

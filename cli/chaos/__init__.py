@@ -1,1 +1,1 @@
-"""`trizone chaos`."""
+"""The `trizone chaos` commands."""

@@ -1,7 +1,6 @@
-"""`trizone chaos`: list, run, report.
+"""`trizone chaos`: list scenarios, run one, and show a saved result. `python -m chaos` runs the same commands.
 
-Loaded lazily by cli.main, and by `python -m chaos`. Invariant: exit code 0 when
-everything held, 1 when something did not, 2 for wrong usage.
+The exit code is 0 if all checks passed, 1 if any did not, and 2 for invalid usage.
 """
 
 from __future__ import annotations
@@ -191,7 +190,7 @@ def show_report(
 def run_with_display(
     scenario: Scenario, seed: int, target: Target, folder: Path, command: str, *, quiet: bool = False
 ) -> RunResult:
-    """One run with its display."""
+    """Run a scenario while showing its progress."""
     raise_open_files(OPEN_FILES_WANTED)
     progress = ChaosDisplay(out, quiet=quiet)
     rules = FaultServiceClients(target) if scenario.needs_injection else None
@@ -199,7 +198,7 @@ def run_with_display(
     if not quiet:
         out.print(f"[bold]{scenario.name}[/], seed {seed}: {escape(scenario.about)}", soft_wrap=True)
     progress.watch(one.live)
-    # They end a run like Ctrl-C: everything is healed and stopped first.
+    # These signals end a run as Ctrl-C does: all faults are healed and all processes are stopped first.
     previous = {number: signal.signal(number, interrupt) for number in (signal.SIGTERM, signal.SIGHUP)}
     try:
         return one.run()
@@ -244,7 +243,7 @@ def _show_added_nodes(found: RunResult) -> None:
 
 
 def _scenario(what: str) -> Scenario:
-    """The scenario of this name, or in this file. Raises CommandError (usage)."""
+    """Load a built-in scenario by name, or a scenario file by path. Raises CommandError."""
     path = Path(what) if what.endswith((".yaml", ".yml")) or "/" in what else scenarios.FOLDER / f"{what}.yaml"
     try:
         return scenarios.load_file(path)
@@ -259,7 +258,7 @@ def _scenario(what: str) -> Scenario:
 
 
 def _require_supported_target(scenario: Scenario, what: str, against: str) -> None:
-    """Raises CommandError (usage) when the scenario cannot be run against this target."""
+    """Raise CommandError if the scenario cannot run against this target."""
     if scenario.needs_containers and against == LocalTarget.kind:
         hint = f"{TRIZONE} chaos run {shlex.quote(what)} --against {ComposeTarget.kind}"
         raise CommandError(
@@ -276,7 +275,7 @@ def _require_supported_target(scenario: Scenario, what: str, against: str) -> No
 
 
 def _with_security(scenario: Scenario, what: str, against: str, *, secure: bool) -> Scenario:
-    """The scenario as `--secure` changes it. Raises CommandError (usage) if the target cannot be secured."""
+    """Apply `--secure` to the scenario. Raises CommandError if the target cannot be secured."""
     security = scenario.settings.get("security") or {}
     if against != LocalTarget.kind and (secure or security.get("access_file") or security.get("certificates")):
         hint = f"{TRIZONE} chaos run {shlex.quote(what)} --secure"
@@ -290,7 +289,7 @@ def _with_security(scenario: Scenario, what: str, against: str, *, secure: bool)
 
 def _make_folder(folder: Path) -> None:
     try:
-        # Before minutes are spent on a result that cannot be saved.
+        # Fail now, rather than after spending minutes on a result that cannot be saved.
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         hint = "choose another directory with --report DIR"
@@ -300,7 +299,7 @@ def _make_folder(folder: Path) -> None:
 
 
 def _targets(*, secure: bool = False) -> dict[str, Callable[[Path, Scenario], Target]]:
-    """What --against may name."""
+    """Return a factory for each value of --against."""
     return {
         LocalTarget.kind: partial(_local_target, secure=secure),
         ComposeTarget.kind: lambda folder, scenario: ComposeTarget(folder, settings=settings_of(scenario), say=_note),
@@ -317,11 +316,11 @@ def _local_target(folder: Path, scenario: Scenario, *, secure: bool = False) -> 
 
 
 def _note(text: str) -> None:
-    # Not to standard output: that may be JSON.
+    # Use standard error, because standard output may be JSON.
     err.print(escape(text), soft_wrap=True)
 
 
 def settings_of(scenario: Scenario) -> dict[str, object]:
-    """Sections of cluster.yaml for a scenario: its own, and the fault service where it is used."""
+    """Return the scenario's sections of cluster.yaml, with fault injection enabled if the scenario needs it."""
     injection = {"fault_injection": {"enabled": True}} if scenario.needs_injection else {}
     return {**scenario.settings, **injection}

@@ -1,6 +1,6 @@
-"""What a person sees while a run goes on: a live table on a terminal, plain lines in a pipe.
+"""Shows the progress and results of a chaos run: a live table on a terminal, and plain lines in a pipe.
 
-Used by cli.chaos.commands. Invariant: printing never fails a run.
+Invariant: a failure to print never fails a run.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class ChaosDisplay:
         self._display: LiveDisplay | None = None
 
     def watch(self, live: RunProgress) -> None:
-        """Show this run until `end`."""
+        """Start showing the live table, until `end` is called."""
         self._live = live
         if self._console.is_terminal and not self._quiet:
             self._display = LiveDisplay(
@@ -39,7 +39,7 @@ class ChaosDisplay:
             self._display.start()
 
     def end(self) -> None:
-        """Leave the terminal as it was."""
+        """Remove the live table from the terminal."""
         if self._display is not None:
             self._display.stop()
             self._display = None
@@ -85,7 +85,7 @@ def _recent(operations: list[Operation], since_s: float) -> list[Operation]:
 
 
 def check_table(result: RunResult) -> FittedTable:
-    """Verdicts and expectations, a line each."""
+    """Build a table with one row for each checker and each expectation."""
     title = f"{result.scenario}, seed {result.seed}"
     table = FittedTable("", "check", "expected", "found", title=title, wraps=("check", "found"), drops=("expected",))
     for verdict in result.verdicts:
@@ -104,7 +104,7 @@ def check_table(result: RunResult) -> FittedTable:
 
 
 def total_table(result: RunResult) -> FittedTable:
-    """What the clients got."""
+    """Build a table of the clients' outcomes and latencies for each kind of operation."""
     headings = ("ok", "refused", "unknown", "not sent", "p50 ms", "p99 ms", "max ms")
     table = FittedTable("", *headings, numbers=headings, lines=False)
     for total in result.totals:
@@ -115,7 +115,7 @@ def total_table(result: RunResult) -> FittedTable:
 
 
 def move_table(result: RunResult) -> FittedTable:
-    """The moves of replicas, and the requests that were in flight during each."""
+    """Build a table of the replica moves, and of the requests that were in flight during each."""
     times, figures = ("start s", "end s"), ("requests", "failed", "p99 ms")
     headings = ("partition", "from", "to", *times, "outcome", *figures)
     table = FittedTable(*headings, title="replica moves", numbers=(*times, *figures), drops=("requests", "p99 ms"))
@@ -129,7 +129,7 @@ def move_table(result: RunResult) -> FittedTable:
 
 
 def _mark(held: bool, mild_word: str) -> str:
-    """`mild_word` is for a check whose failure does not show a defect."""
+    """Format a check's result. `mild_word` replaces FAILED for a check whose failure does not indicate a defect."""
     if held:
         return "[green]passed[/]"
     return f"[yellow]{mild_word}[/]" if mild_word else "[red]FAILED[/]"

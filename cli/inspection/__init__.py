@@ -1,1 +1,1 @@
-"""inspection: see OVERVIEW.md."""
+"""`trizone inspect` and `trizone doctor`. See OVERVIEW.md."""

@@ -1,7 +1,4 @@
-"""One thing that a log entry does, for people and for programs. Pure.
-
-Used by cli.inspection.entries and cli.inspection.transactions.
-"""
+"""Describes the individual operations in a log entry, as text and as JSON. Pure."""
 
 from __future__ import annotations
 
@@ -15,20 +12,20 @@ from runtime.plurals import counted
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One thing that an entry does; `fields` are for programs."""
+    """One operation in a log entry. `fields` is its JSON form."""
 
     text: str
     fields: dict[str, Any]
 
     @property
     def do(self) -> str:
-        """Its kind in a word or two."""
+        """The kind of operation, such as "put" or "delete"."""
         word: str = self.fields["do"]
         return word
 
 
 def time_text(hybrid_time: int) -> str:
-    """The wall time of a hybrid one, in UTC."""
+    """Format the wall clock part of a hybrid timestamp in UTC."""
     try:
         return datetime.fromtimestamp((hybrid_time >> 16) / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"
     except (ValueError, OverflowError, OSError):
@@ -36,7 +33,7 @@ def time_text(hybrid_time: int) -> str:
 
 
 def write_action(table_id: int, key: bytes, item: bytes, names: Names, *, deletes: bool, index_rows: int = 0) -> Action:
-    """A put or a delete."""
+    """Describe a put or a delete."""
     word = "delete" if deletes else "put"
     text = f"{word} {names.row_text(table_id, key)}"
     if not deletes:

@@ -1,8 +1,7 @@
-"""Do the replicas of a partition agree, as far as they are applied, and where do they differ?
+"""Compares the stored replicas of a partition for `trizone inspect compare`.
 
-Called by `trizone inspect compare` with the views of stopped nodes. Invariant: two replicas at the same applied index
-must have the same pairs under the same logical keys; where one is behind, what the entries between them write is left
-out of the comparison, and nothing else.
+Invariant: two replicas at the same applied index must have the same values under the same logical keys. If one is
+behind, the comparison excludes the rows that its unapplied entries write.
 """
 
 from __future__ import annotations
@@ -27,54 +26,54 @@ DIFFERENCES_MAX = 1000
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """A row that two replicas do not have alike; `key` is the logical one."""
+    """A row that differs between two replicas. `key` is its logical key."""
 
     key: bytes
-    # None: this replica has no such row.
+    # None if the replica does not have the row.
     value: bytes | None
     other_value: bytes | None
 
 
 @dataclass(slots=True)
 class Comparison:
-    """What was found between a replica and the one that is applied furthest."""
+    """The result of comparing a replica with the one that has the highest applied index."""
 
     applied_index: int
     rows: int = 0
-    # Rows that the entries between the two write, which the one behind cannot have yet.
+    # The number of rows that were skipped because this replica has not yet applied an entry that writes them.
     ahead: int = 0
     differences: list[Difference] = field(default_factory=list)
-    # Log indexes at which both have an entry, and not the same one, although both have applied it.
+    # The log indexes at which the two replicas have applied different entries.
     entries: list[int] = field(default_factory=list)
-    # Stretches of rows that one of the two cannot read.
+    # The key ranges that one of the two replicas cannot read.
     damaged: list[tuple[bytes, bytes | None]] = field(default_factory=list)
-    # Why something was not compared.
+    # The reasons why parts of the replicas were not compared.
     unknown: list[str] = field(default_factory=list)
 
     @property
     def agrees(self) -> bool:
-        """Nothing differs and everything could be compared."""
+        """Whether everything could be compared and nothing differs."""
         return not (self.differences or self.entries or self.unknown)
 
 
 class _UnappliedWrites:
-    """What log entries write: rows, and everything under ids that they drop."""
+    """The rows and whole tables that are changed by the log entries that a replica has not applied yet."""
 
     def __init__(self, tables_of_streams: Mapping[bytes, bytes]) -> None:
         self._tables_of_streams = tables_of_streams
         self.keys: set[bytes] = set()
         self.dropped: set[bytes] = set()
-        # The first hash that a split gives away; empty if there is no split.
+        # The first hash that a split moves to the child. Empty if there is no split.
         self._moved_from = b""
-        # By transaction what it writes when it is committed: its end does not say so again.
+        # The keys that each transaction writes if it commits. Its end record does not repeat them.
         self._votes: dict[bytes, set[bytes]] = {}
 
     def vote(self, vote: log_pb2.TransactionVote) -> None:
-        """A yes whose end may be among the entries to come."""
+        """Record the writes of a vote, because a later entry may commit its transaction."""
         self._votes[vote.id] = {keyspace.item_key(write.table_id, write.key) for write in vote.writes}
 
     def add(self, entry: log_pb2.LogEntry) -> None:
-        """Note one entry."""
+        """Record the rows that a log entry changes."""
         for mutation in entry.mutations:
             keys = mutation.rows.keys or mutation.merge.rows.keys or (mutation.key,)
             self.keys.update(keyspace.item_key(mutation.table_id, key) for key in keys)
@@ -101,26 +100,26 @@ class _UnappliedWrites:
                 self.keys.update(keyspace.item_key(row.index_id, row.key) for row in write.local_writes)
 
     def may_differ(self, key: bytes) -> bool:
-        """Whether the row may differ for it. The machine's own records change with any entry."""
+        """Whether the entries may change this row. The state machine's own records can change with any entry."""
         table = key[: len(keyspace.OWN_RECORDS)]
-        # Under the id of a stream lie versions, and each changes with its item.
+        # Rows under a stream's id are item versions, which change whenever their item does.
         item_key = self._tables_of_streams.get(table, table) + key[len(table) :]
         has_moved = b"" < self._moved_from <= key[len(table) :]
         return table == keyspace.OWN_RECORDS or table in self.dropped or item_key in self.keys or has_moved
 
 
 def most_advanced(stores: Mapping[str, SalvageReader], partition: int) -> str:
-    """The node whose replica is applied furthest."""
+    """Return the node whose replica has the highest applied index."""
     return max(stores, key=lambda name: read_applied(stores[name], partition).applied_index)
 
 
 def compare(reference: SalvageReader, other: SalvageReader, partition: int) -> Comparison:
-    """Compare with `reference`, which is applied at least as far as `other`."""
+    """Compare `other` with `reference`, whose applied index must be at least as high."""
     newest = read_applied(reference, partition).applied_index
     applied = read_applied(other, partition).applied_index
     found = Comparison(applied)
     if reference.findings or other.findings:
-        # Neither rows that are missing nor how far it is applied say anything then.
+        # In a damaged store, neither missing rows nor the applied index can be trusted.
         found.unknown.append("data lost to the store damage reported above")
     found.entries = _different_entries(reference, other, partition, applied)
     written: _UnappliedWrites | None = None
@@ -132,7 +131,7 @@ def compare(reference: SalvageReader, other: SalvageReader, partition: int) -> C
                 " are missing or damaged"
             )
             return found
-    # What lies beside the items comes and goes with every entry.
+    # The other column families can change with every entry, so compare them only at equal applied indexes.
     for family in (Family.DATA, Family.HISTORY, Family.OUTBOX) if written is None else (Family.DATA,):
         rows = _rows(reference, partition, family, found)
         _compare_rows(rows, _rows(other, partition, family, found), written, found)
@@ -143,7 +142,7 @@ def compare(reference: SalvageReader, other: SalvageReader, partition: int) -> C
 
 
 def _different_entries(reference: SalvageReader, other: SalvageReader, partition: int, applied: int) -> list[int]:
-    """Applied entries are committed: there is one for each index."""
+    """Return the indexes of applied entries that differ. Applied entries are committed, so they must be equal."""
     known = {one.index: (one.term, hash(one.command)) for one in _entries(reference, partition, applied)}
     return [
         one.index
@@ -159,7 +158,7 @@ def _entries(store: SalvageReader, partition: int, last: int) -> Iterable[Entry]
 def _written_between(
     store: SalvageReader, other: SalvageReader, partition: int, applied: int, newest: int
 ) -> _UnappliedWrites | None:
-    """What the entries write that `store` has applied and `other` has not; None when one of them is missing."""
+    """Collect the writes of the entries that `store` has applied and `other` has not. None if any is unreadable."""
     written = _UnappliedWrites(dict(_tables_of_streams(store, partition)))
     for row in read_transactions(other, partition):
         if not isinstance(row, str):
@@ -178,7 +177,7 @@ def _written_between(
 
 
 def _tables_of_streams(store: SalvageReader, partition: int) -> Iterator[tuple[bytes, bytes]]:
-    """The id of each stream and of its table, as keys begin with them."""
+    """Yield the key prefix of each stream together with the key prefix of its table."""
     prefix = keyspace.prefix(partition, read_applied(store, partition).generation)
     start, end = prefix + keyspace.stream_row_key(0, 0), prefix + keyspace.stream_row_key(1, 0)
     for one in store.scan_with_gaps(Family.HISTORY, start, end):
@@ -189,7 +188,7 @@ def _tables_of_streams(store: SalvageReader, partition: int) -> Iterator[tuple[b
 
 
 def _rows(store: SalvageReader, partition: int, family: Family, found: Comparison) -> Iterator[tuple[bytes, bytes]]:
-    """Rows by logical key; what cannot be read is noted."""
+    """Yield a replica's rows under their logical keys, and record unreadable ranges in `found`."""
     for one in _stored_rows(store, read_location(store, partition), family):
         if isinstance(one, Gap):
             before = None if one.before is None else one.before[keyspace.PREFIX_BYTES :]
@@ -202,7 +201,7 @@ def _rows(store: SalvageReader, partition: int, family: Family, found: Compariso
 
 
 def _stored_rows(store: SalvageReader, location: Location, family: Family) -> Iterator[tuple[bytes, bytes] | Gap]:
-    """A replica's pairs in one column family, in the order of their logical keys."""
+    """Yield a replica's key-value pairs in one column family, in the order of their logical keys."""
     prefix, end = location.prefix, keyspace.after(location.prefix)
     if family is Family.HISTORY or (location.rows_prefix == prefix and not location.first_hash):
         yield from store.scan_with_gaps(family, prefix, end)
@@ -240,7 +239,7 @@ def _compare_rows(
 def _merged(
     left: Iterator[tuple[bytes, bytes]], right: Iterator[tuple[bytes, bytes]]
 ) -> Iterator[tuple[bytes, bytes | None, bytes | None]]:
-    """Both sides by key; None where a side has none."""
+    """Join two sorted sequences of rows by key. A value is None if that side lacks the key."""
     one, other = next(left, None), next(right, None)
     while one is not None or other is not None:
         if other is None or (one is not None and one[0] < other[0]):

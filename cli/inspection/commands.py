@@ -1,7 +1,7 @@
-"""`trizone inspect`: what the disks of a stopped cluster hold.
+"""`trizone inspect`: read the stores of stopped nodes.
 
-Loaded lazily by cli.main. Invariants: nothing below the data folder is changed; a
-running node is refused; damage is told where it is, and the exit code is 1 when something could not be read or differs.
+Invariants: nothing in the data directory is changed, and running nodes are rejected. Damage is reported where it
+occurs. The exit code is 1 if anything is unreadable or if replicas differ.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ app = typer.Typer(
 
 
 def _tables(context: typer.Context) -> Iterable[str]:
-    # Of the first node that has the catalog: the arguments are not known while an option is being typed.
+    # Use the first node that has the catalog, because arguments are not parsed yet while an option is being typed.
     data = data_folder(context)
     for name in node_folders(data):
         with open_node_store(data, name, on_damage=ignore_damage) as view:
@@ -162,7 +162,7 @@ def _show_entry(entry: Entry, names: Names, *, is_applied: bool, as_json: bool) 
         known = {"index": entry.index, "term": entry.term, "time": time, "applied": is_applied}
         _print(known | {"actions": [action.fields for action in actions]})
         return
-    # Each line says where it belongs: people search these with grep.
+    # Repeat the index, term and time on every line, because users search this output with grep.
     for action in actions:
         typer.echo(f"{entry.index:>8} {entry.term:>4}  {time or '':<29}  {action.text}")
 
@@ -302,7 +302,7 @@ def compare(
 
 
 def _require(view: SalvageReader, data: Path, name: str, partition: int) -> None:
-    """Raises CommandError when a node has no replica of a partition."""
+    """Raise CommandError if the node has no replica of the partition."""
     known = partitions_in(view)
     if partition not in known:
         raise CommandError(

@@ -1,6 +1,6 @@
-"""How the comparison of two replicas is told. Pure.
+"""Formats the comparison of two replicas as text and as JSON. Pure.
 
-Called by `trizone inspect compare`. Invariant: a difference names the row, and who has what of it.
+Invariant: each difference names the row and what each replica stores for it.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _TABLE_BYTES = len(OWN_RECORDS)
 
 
 def comparison_document(name: str, found: Comparison, names: Names) -> dict[str, Any]:
-    """One replica beside the one that is applied furthest."""
+    """Return the comparison of the replica on node `name` with the reference replica, for JSON output."""
     return {
         "name": name,
         "agrees": found.agrees,

@@ -1,7 +1,7 @@
-"""In which condition is a cluster's data folder?
+"""The checks of a cluster's data directory for `trizone doctor`.
 
-Called by `trizone doctor`. Invariants: reads only; a running node's store is left alone, and whatever is wrong with one
-thing does not keep the others from being looked at.
+Invariants: the checks only read, and never open the store of a running node. A failed check does not prevent the others
+from running.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ _Member = NodeSettings | RouterSettings | CacheNodeSettings
 
 
 def check_folder(folder: ClusterFolder) -> Iterator[DoctorFinding]:
-    """Settings, id, lock, pid files, owner, and the data of each node."""
+    """Check the settings, cluster id, lock, pid files, file permissions and the data of each node."""
     settings, settings_problem = None, ""
     try:
         settings = folder.settings()
-        # Raises for a file of ports that is damaged.
+        # This raises if the file that records the ports is damaged.
         folder.previous()
         yield good("settings", f"{folder.settings_path} is valid: {counted(len(settings.nodes), 'node')}")
     except CommandError as error:
@@ -68,7 +68,7 @@ def _problem_from(about: str, error: CommandError) -> DoctorFinding:
 
 
 def pid_finding(folder: ClusterFolder, settings: ClusterSettings) -> DoctorFinding:
-    """Who runs, and whose pid file tells of a process that ended by itself."""
+    """Report the running processes, or those that exited unexpectedly and left a pid file behind."""
     live = {record.name for record in ProcessTable(folder.run_path).live(settings.zones)}
     ended = [name for name in settings.zones if name not in live and (folder.run_path / f"{name}.pid").exists()]
     if ended:
@@ -81,7 +81,7 @@ def pid_finding(folder: ClusterFolder, settings: ClusterSettings) -> DoctorFindi
 
 
 def owner_finding(path: Path) -> DoctorFinding:
-    """Whether this user may work with every file, and others cannot read them."""
+    """Check that the current user can read and write every file, and that other users have no access."""
     foreign = [file for file in (path, *path.rglob("*")) if not os.access(file, os.R_OK | os.W_OK)]
     if foreign:
         advice = f"run this command as the user who started the cluster, or run `chown -R $USER {path}`"
@@ -99,7 +99,7 @@ def owner_finding(path: Path) -> DoctorFinding:
 def data_findings(
     node: Mapping[str, object], cluster_id: str, option: str, up_option: str = ""
 ) -> Iterator[DoctorFinding]:
-    """The data of one node, as cli.inspection.listings.node_document tells of it."""
+    """Check one node's data. `node` comes from cli.inspection.listings.node_document."""
     name = str(node["name"])
     about, size = f"data of {name}", f"{int(str(node['bytes'])) / 1e6:.1f} MB"
     if is_set_aside(name):
@@ -142,14 +142,14 @@ def port_finding(
     is_new: bool,
     option: str,
 ) -> DoctorFinding:
-    """Whether every process that does not run can have its ports; `is_new`: no folder remembers them yet."""
+    """Check that the ports of all stopped processes are free. `is_new` means that the cluster has never started."""
     members: list[_Member] = [*settings.nodes, *settings.routers, *settings.dax.nodes]
     busy = [
         (member, key, port)
         for member in members
         if member.id not in running
         for key, port in _ports(member).items()
-        # Ports of a new cluster are chosen anew when they are taken; the one that clients know is not.
+        # A new cluster picks other ports if its own are in use, except for the HTTP port, which clients rely on.
         if (not is_new or key == "http_port") and not is_free(member.bind_host, port)
     ]
     if not busy:
@@ -162,6 +162,6 @@ def port_finding(
 
 
 def _ports(member: _Member) -> dict[str, int]:
-    """Every port of a process, by its key in the settings."""
+    """Return the ports of a process, keyed by their names in the settings."""
     fields = member.model_dump(exclude={"advertised_port"})
     return {key: port for key, port in fields.items() if (key == "port" or key.endswith("_port")) and port}

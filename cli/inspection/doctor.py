@@ -1,7 +1,6 @@
-"""`trizone doctor`: what is wrong with this installation or a data folder, and what to do about it.
+"""`trizone doctor`: find problems with the installation or a data directory, and suggest fixes.
 
-Loaded lazily by cli.main. Invariant: every check is told, each on its own; exit
-code 1 when there is a problem, 0 when there are at most warnings.
+Every check is reported separately. The exit code is 1 if there is a problem, and 0 if there are at most warnings.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ from topology.settings.cluster import ClusterSettings
 
 _COLOURS = {Level.OK: "green", Level.WARNING: "yellow", Level.PROBLEM: "bold red"}
 _ABOUT_WIDTH = 12
-# Of a cluster that nobody has described yet.
+# The number of nodes to assume if no settings can be read.
 DEFAULT_NODE_COUNT = 3
 
 
@@ -83,7 +82,7 @@ def _check(folder: ClusterFolder, config: Path) -> Iterator[DoctorFinding]:
     yield from check_machine(folder.path, nodes, usable_cores(), SystemClock())
     if settings is not None:
         running = frozenset(record.name for record in ProcessTable(folder.run_path).live(settings.zones))
-        # The ports of a remote node are not this machine's concern.
+        # The ports of remote nodes are not on this machine, so skip them.
         running |= {node.id for node in folder.members().remote_nodes}
         option = folder.up_option if folder.exists else config_option(config) + folder.option
         yield port_finding(settings, running, is_free, is_new=not folder.exists, option=option)
@@ -97,7 +96,7 @@ def _check(folder: ClusterFolder, config: Path) -> Iterator[DoctorFinding]:
 
 
 def _settings(folder: ClusterFolder, config: Path) -> ClusterSettings | None:
-    """Those of the folder, else of the file; None when there are none to be read (the folder's check says why)."""
+    """Return the directory's settings, or those in `config` for a new cluster. None if they cannot be read."""
     try:
         return folder.settings() if folder.exists else settings_to_start(config)
     except CommandError:

@@ -1,6 +1,6 @@
-"""Checks the root key, the encrypted tables, and files that may still hold plaintext.
+"""The checks of the root key, encrypted tables and leftover plaintext for `trizone doctor`.
 
-Called by `trizone doctor`. Invariants: it only reads, and it has no findings for a cluster that encrypts nothing.
+Invariants: the checks only read, and report nothing for a cluster that encrypts nothing.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from topology.status.table_status import encryption_report
 _KEY = "root key"
 _TABLES = "encryption"
 _SAME_FILE = "give every node and router the same root key file, with all of its lines"
-# By kind of problem. The remaining kind is about the root key of a router.
+# Advice for each kind of problem. Any other kind concerns a router's root key.
 _ADVICE = {
     "inaccessible": "enable the table's KMS key again, before the table is archived",
     "restart": "stop and start the routers, one at a time",
@@ -41,7 +41,7 @@ _ADVICE = {
 
 
 def check_encryption(folder: ClusterFolder, settings: ClusterSettings) -> Iterator[DoctorFinding]:
-    """`settings` are those of the directory, or those that it will be started with."""
+    """Check the root key and the encrypted tables. For a new cluster, `settings` are those it will start with."""
     has_stores = bool(encrypted_stores(folder, settings))
     status = _status(folder, settings) if folder.exists else None
     is_in_use = has_stores or bool(status and status.root_key_id)
@@ -69,7 +69,7 @@ def check_encryption(folder: ClusterFolder, settings: ClusterSettings) -> Iterat
 
 
 def _status(folder: ClusterFolder, settings: ClusterSettings) -> EncryptionStatus | None:
-    """According to the routers, or else to the stores of stopped nodes. None if nothing is encrypted or known."""
+    """Get the status from the routers, or else from stopped nodes' stores. None if nothing is known to be encrypted."""
     with suppress(CommandError):
         cluster_id = folder.cluster_id()
         nodes, routers = query_cluster(settings, cluster_id)
@@ -83,7 +83,7 @@ def _status(folder: ClusterFolder, settings: ClusterSettings) -> EncryptionStatu
 
 
 def _store_findings(folder: ClusterFolder, settings: ClusterSettings) -> Iterator[DoctorFinding]:
-    """Stopped nodes whose own key file is missing or was altered."""
+    """Report the stopped nodes whose own key file is missing or was altered."""
     for node in local_nodes(settings):
         try:
             with open_node_store(folder.path, node.id, on_damage=ignore_damage):
@@ -91,11 +91,11 @@ def _store_findings(folder: ClusterFolder, settings: ClusterSettings) -> Iterato
         except CannotDecrypt as error:
             yield problem(_TABLES, str(error), error.hint)
         except CommandError:
-            continue  # it is running, or the check of the data directory has reported it
+            continue  # the node is running, or the check of the data directory has reported the error
 
 
 def key_finding(path: Path, version: str) -> DoctorFinding:
-    """Whether the file has the cluster's `version`, if that is known, and who can read it."""
+    """Check that the root key file contains `version`, if one is given, and that other users cannot read it."""
     try:
         versions = open_root_key(str(path)).versions()
     except RootKeyUnavailable as error:
@@ -108,7 +108,7 @@ def key_finding(path: Path, version: str) -> DoctorFinding:
 
 
 def table_findings(status: EncryptionStatus, option: str) -> Iterator[DoctorFinding]:
-    """The encrypted tables, and what keeps them from serving or from becoming encrypted."""
+    """Report the encrypted tables, and any problems that keep them from serving or from being encrypted."""
     for line in table_lines(status):
         yield good(_TABLES, line)
     for one in status.problems:
@@ -116,7 +116,7 @@ def table_findings(status: EncryptionStatus, option: str) -> Iterator[DoctorFind
             advice = f"start the node, or remove it with `{TRIZONE} node remove NAME{option}` and erase its disk"
             yield warning(_TABLES, one.text, advice)
         elif one.kind == "node key":
-            # A node puts the remedy after a semicolon, unless the problem ends by itself.
+            # A node's message has the remedy after a semicolon, unless the problem resolves itself.
             cause, _, remedy = printable(one.text).partition("; ")
             yield problem(_TABLES, cause, remedy) if remedy else warning(_TABLES, cause, "wait for it to finish")
         else:
@@ -124,7 +124,7 @@ def table_findings(status: EncryptionStatus, option: str) -> Iterator[DoctorFind
 
 
 def _leftovers(folder: ClusterFolder) -> Iterator[DoctorFinding]:
-    """Files that no node rewrites."""
+    """Report unused directories that may still hold plaintext, because no node rewrites them."""
     found: list[Path] = []
     # The check of the data directory reports it if there are no stores, or if the members cannot be read.
     with suppress(CommandError):

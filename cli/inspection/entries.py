@@ -1,7 +1,7 @@
-"""What a log entry does, for people and for programs. Pure.
+"""Decodes log entries for `trizone inspect log`. Pure.
 
-Called by `trizone inspect log` for every entry that it shows. Invariant: everything an entry holds is mentioned; one
-that this program cannot read is shown as such and stops nothing.
+Invariants: every operation in an entry is listed. An entry that cannot be decoded is shown as unreadable and does not
+stop the listing.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from replication.membership import from_entry
 from runtime.plurals import counted
 from wire import catalog_pb2, log_pb2
 
-# What a catalog command is told by, beside its name; the rest is in the JSON.
+# The fields of a catalog command that its text shows after the name. The JSON output has all fields.
 _SUMMARY_FIELDS = (
     *("region", "partition", "target_replicas", "replicas", "index_delay_ms", "tunable", "value", "state"),
     *("root_key_id", "encrypts_all", "nodes_without_key", "parent", "child"),
@@ -33,7 +33,7 @@ _SECRETS = frozenset({"hash_key", "data_key", "wrapped_data_key", "secret"})
 
 
 def actions_of(command: bytes, index: int, names: Names) -> tuple[int, list[Action]]:
-    """The hybrid time of an entry (0: it has none) and what it does; `command`: its type byte and payload."""
+    """Return an entry's hybrid time (0 if it has none) and its operations. `command` includes the type byte."""
     try:
         if command[:1] == bytes((MEMBERSHIP,)):
             members = from_entry(command[1:], index)
@@ -67,7 +67,7 @@ def _writes(entry: log_pb2.LogEntry, names: Names) -> Iterator[Action]:
 
 
 def _changes(entry: log_pb2.LogEntry, names: Names) -> Iterator[Action]:
-    """Everything but writes of items."""
+    """Describe the operations of an entry other than item writes and splits."""
     for drop in entry.drop_tables:
         yield _action("drop rows of", names.of(drop.table_id), table=names.of(drop.table_id))
     for encrypt in entry.encrypt_tables:
@@ -117,7 +117,7 @@ def _action(word: str, rest: str, **fields: Any) -> Action:
 
 
 def document(message: Message) -> dict[str, Any]:
-    """A message for programs: its fields by their names, JSON that it carries as JSON, and no secrets."""
+    """Convert a message to a dictionary for JSON output, decoding embedded JSON and hiding secrets."""
     fields: dict[str, Any] = MessageToDict(message, preserving_proto_field_name=True)
     return _for_display(fields)
 

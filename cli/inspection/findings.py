@@ -1,7 +1,6 @@
-"""What `trizone doctor` finds: a fact, how bad it is, and what to do. Pure.
+"""The findings of `trizone doctor`, each with a severity and advice. Pure.
 
-Made by cli.inspection.installation, cli.inspection.machine and cli.inspection.condition, shown by
-cli.inspection.doctor. Invariant: whatever is not OK has an advice that can be followed.
+Invariant: every warning and problem has advice that the user can follow.
 """
 
 from __future__ import annotations
@@ -11,10 +10,10 @@ from dataclasses import dataclass
 
 
 class Level(enum.StrEnum):
-    """How bad it is."""
+    """The severity of a finding."""
 
     OK = "ok"
-    WARNING = "warning"  # works, but slower or less safely than it could
+    WARNING = "warning"  # works, but is slower or less safe than it could be
     PROBLEM = "problem"  # does not work, or will lose data
 
 
@@ -27,15 +26,12 @@ class DoctorFinding:
 
 
 def good(about: str, text: str) -> DoctorFinding:
-    """All is well with this."""
     return DoctorFinding(Level.OK, about, text)
 
 
 def warning(about: str, text: str, advice: str) -> DoctorFinding:
-    """It works, and should be mended."""
     return DoctorFinding(Level.WARNING, about, text, advice)
 
 
 def problem(about: str, text: str, advice: str) -> DoctorFinding:
-    """It must be mended."""
     return DoctorFinding(Level.PROBLEM, about, text, advice)

@@ -1,7 +1,7 @@
-"""`trizone inspect DIR COMMAND ...` besides `trizone inspect COMMAND ... --data DIR`.
+"""Accepts `trizone inspect DIR COMMAND ...` in addition to `trizone inspect COMMAND ... --data DIR`.
 
-The class of cli.inspection.commands's group of commands. Invariant: only a word that is no command, before one that is
-or alone, is taken for a folder; everything else is an error as in any other command.
+Invariant: the first word is treated as a directory only if it is not a command, and is alone or followed by a command.
+Anything else is a usage error, as in other commands.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from typing import Any
 
 from typer.core import TyperGroup
 
-# What is shown of a folder that is all somebody names.
+# The command to run if the only argument is a directory.
 _DEFAULT_COMMAND = "nodes"
 
 
 def move_folder_to_option(arguments: Sequence[str], commands: Container[str]) -> list[str]:
-    """The same line with a folder in front put behind its command, where it is an option."""
+    """Rewrite `DIR COMMAND ...` as `COMMAND --data DIR ...`. Other argument lists are returned unchanged."""
     rest = list(arguments[1:] if arguments[:1] == ["--data"] else arguments)
     if not rest or rest[0] in commands or rest[0].startswith("-"):
         return list(arguments)
@@ -28,9 +28,8 @@ def move_folder_to_option(arguments: Sequence[str], commands: Container[str]) ->
 
 
 class FolderFirstGroup(TyperGroup):
-    """Evidence lies in other folders than ./data: naming one first, once, is what people type."""
+    """A command group that accepts a leading directory, since the data to inspect is often not in ./data."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """As any group does, once the folder is where its option is read."""
         parsed: list[str] = super().parse_args(ctx, move_folder_to_option(args, self.commands))
         return parsed

@@ -1,7 +1,6 @@
-"""Is what is installed what this version was made and measured with?
+"""The checks of the interpreter and the installed packages for `trizone doctor`.
 
-Called by `trizone doctor`. Invariant: looks at what is really there (the running interpreter, the files of the
-packages), not at what should have been installed.
+Invariant: they inspect the running interpreter and the installed files, not what should have been installed.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ _REINSTALL = (
 
 
 def check_installation() -> Iterator[DoctorFinding]:
-    """Interpreter, packages, engine."""
+    """Check the interpreter, the package versions and the Raft engine."""
     yield python_finding(sys.version_info[:3], is_optimised(sysconfig.get_config_vars()))
     installed: dict[str, str] = {
         canonicalize_name(distribution.metadata["Name"]): distribution.version
@@ -44,10 +43,10 @@ def check_installation() -> Iterator[DoctorFinding]:
 
 
 def is_optimised(variables: Mapping[str, object]) -> bool:
-    """Was this Python built with profile-guided optimisation?
+    """Whether this Python was built with profile-guided optimization.
 
-    Who builds it with the usual option has that in the arguments; Debian runs the profile by itself, and then empties
-    the flag that every other build keeps.
+    Most such builds have the option in their configure arguments. Debian runs the profiling itself, and then clears
+    PGO_PROF_USE_FLAG, which every other build leaves set.
     """
     is_profiled = "--enable-optimizations" in str(variables.get("CONFIG_ARGS")) or not variables.get(
         "PGO_PROF_USE_FLAG"
@@ -56,7 +55,7 @@ def is_optimised(variables: Mapping[str, object]) -> bool:
 
 
 def python_finding(version: tuple[int, ...], optimised: bool) -> DoctorFinding:
-    """The interpreter that runs this command, and so every process of a cluster that it starts."""
+    """Check the interpreter that runs this command, which also runs every cluster process that it starts."""
     text = f"Python {'.'.join(map(str, version))} ({sys.executable})"
     if not (3, 11) <= version[:2] < (3, 15):
         return problem("python", f"{text}: Trizone needs 3.11 to 3.14", "make clean setup PYTHON=/path/to/python3.11")
@@ -70,7 +69,7 @@ def python_finding(version: tuple[int, ...], optimised: bool) -> DoctorFinding:
 
 
 def allowed_versions(lines: Iterable[str]) -> dict[str, SpecifierSet]:
-    """By package, the versions that these requirements allow for this Python and platform."""
+    """Return the versions of each package that these requirements allow for this Python and platform."""
     found: dict[str, SpecifierSet] = {}
     for requirement in map(Requirement, lines):
         if requirement.marker is None or requirement.marker.evaluate({"extra": ""}):
@@ -80,7 +79,7 @@ def allowed_versions(lines: Iterable[str]) -> dict[str, SpecifierSet]:
 
 
 def package_finding(requirements: Iterable[str], lock: Iterable[str], installed: Mapping[str, str]) -> DoctorFinding:
-    """Whether the installed versions meet the requirements, and which ones differ from the lock file."""
+    """Check that the installed versions meet the requirements, and list those that differ from the lock file."""
     needed, pins = allowed_versions(requirements), allowed_versions(lock)
     missing = [name for name in needed if name not in installed]
     if missing:

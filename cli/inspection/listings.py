@@ -1,6 +1,6 @@
-"""What `trizone inspect` shows of nodes and replicas: values for programs, and tables of them for people.
+"""Formats nodes, replicas and the catalog for `trizone inspect`, as JSON documents and as tables.
 
-Called by cli.inspection.commands. Invariant: both say the same; a table only leaves out what has no room.
+Invariant: both forms show the same data, except that a table drops the columns that do not fit.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from wire import catalog_pb2
 
 
 def node_document(name: str, folder: Path) -> dict[str, Any]:
-    """One folder with a node's data; of a running node only that it runs."""
+    """Describe a node's directory and store. The store of a running node is not opened."""
     pid = lock_holder(folder)
     found: dict[str, Any] = {
         "name": name,
@@ -97,7 +97,7 @@ def replica_document(replica: Replica) -> dict[str, Any]:
 
 
 def replica_table(name: str, replicas: Iterable[dict[str, Any]]) -> FittedTable:
-    """Those documents."""
+    """Build a table from the results of `replica_document`."""
     numbers = ("term", "first", "last", "applied", "log kB")
     table = FittedTable(
         *("partition", "state", "members", "vote", *numbers, "as of"),
@@ -126,7 +126,7 @@ def catalog_document(catalog: catalog_pb2.Catalog) -> dict[str, Any]:
 
 
 def catalog_tables(names: Names) -> list[FittedTable]:
-    """Partitions and tables of a catalog."""
+    """Build two tables from a catalog: one of its partitions and one of its DynamoDB tables."""
     catalog = names.catalog
     title = f"catalog version {catalog.version}: partitions"
     places = FittedTable("partition", "replicas", "moving to", "leader", "parent", title=title, drops=("moving to",))

@@ -1,7 +1,6 @@
-"""Can a cluster work well on this machine, with its data in this folder?
+"""The checks of the machine and its disk for `trizone doctor`.
 
-Called by `trizone doctor`. Invariant: what can be measured is measured (a port is bound, a sync is timed) where the
-cluster would do it, and nothing is left behind.
+Invariants: measurements such as the sync latency are taken where the cluster would run, and leave no files behind.
 """
 
 from __future__ import annotations
@@ -20,13 +19,13 @@ from runtime.clock import Clock
 from runtime.system.files import sync_file
 from runtime.system.machine import is_clock_synchronised
 
-# Connections and RocksDB's files; an open file more costs nothing.
+# Enough for connections and RocksDB's files. A higher limit costs nothing.
 OPEN_FILES_WANTED = 8192
 OPEN_FILES_MIN = 1024
 SPACE_WANTED_BYTES = 5 * 1000**3
 SPACE_MIN_BYTES = 1000**3
 SYNCS = 20
-# What a write waits for on two nodes at once: above this it is what clients notice most.
+# Every write waits for a sync on two nodes in parallel. Above this latency, syncs dominate what clients see.
 SYNC_SLOW_MS = 10.0
 SYNC_BYTES = 4096
 _MEMORY = ("tmpfs", "ramfs")
@@ -34,7 +33,7 @@ _NETWORK = ("nfs", "nfs4", "cifs", "smb3", "fuse.sshfs", "9p", "smbfs", "afpfs",
 
 
 def check_machine(data: Path, nodes: int, cores: int, clock: Clock) -> Iterator[DoctorFinding]:
-    """Limits, cores and clock of the machine; space, speed and kind of the disk that `data` is or would be on."""
+    """Check the machine's limits, cores and clock, and the disk that holds (or would hold) `data`."""
     yield open_files_finding(resource.getrlimit(resource.RLIMIT_NOFILE)[1])
     yield cores_finding(cores, nodes)
     yield _clock_finding()
@@ -47,7 +46,7 @@ def check_machine(data: Path, nodes: int, cores: int, clock: Clock) -> Iterator[
 
 
 def open_files_finding(limit: int) -> DoctorFinding:
-    """How many files and connections a process may have open at most: nodes and routers raise their soft limit."""
+    """Check the hard limit on open files. Nodes and routers raise their soft limit themselves."""
     text = "no limit" if limit == resource.RLIM_INFINITY else f"hard limit of {limit} per process"
     advice = f"raise this user's hard limit to {OPEN_FILES_WANTED} (check it with `ulimit -Hn`)"
     if limit == resource.RLIM_INFINITY or limit >= OPEN_FILES_WANTED:
@@ -58,7 +57,7 @@ def open_files_finding(limit: int) -> DoctorFinding:
 
 
 def cores_finding(cores: int, nodes: int) -> DoctorFinding:
-    """Whether each node has a core to itself."""
+    """Check that there is a core for each node."""
     text = f"{cores} available for {nodes} nodes"
     if cores >= nodes:
         return good("cores", text)
@@ -82,7 +81,6 @@ def _clock_finding() -> DoctorFinding:
 
 
 def space_finding(place: Path, free_bytes: int) -> DoctorFinding:
-    """Whether there is room for data."""
     text = f"{free_bytes / 1000**3:.1f} GB free in {place}"
     advice = "free some space, or move the data to another disk and use --data DIR; a node exits when its disk is full"
     if free_bytes < SPACE_MIN_BYTES:
@@ -93,13 +91,13 @@ def space_finding(place: Path, free_bytes: int) -> DoctorFinding:
 
 
 def _file_system(place: Path) -> str:
-    """The type of the file system that a folder is on."""
+    """Return the type of the file system that contains `place`."""
     mounts = {Path(mount.mountpoint): mount.fstype for mount in psutil.disk_partitions(all=True)}
     return next((mounts[folder] for folder in (place, *place.parents) if folder in mounts), "")
 
 
 def file_system_finding(place: Path, kind: str) -> DoctorFinding:
-    """Whether what is written stays, and can be locked and synced."""
+    """Check that the file system is persistent and local, so that locks and syncs are reliable."""
     text = f"{place} is on {kind or 'an unknown file system'}"
     if kind in _MEMORY:
         advice = "to keep the data, choose a directory on a disk with --data DIR"
@@ -129,7 +127,7 @@ def _sync_finding(place: Path, clock: Clock) -> DoctorFinding:
 
 
 def sync_finding(median_ms: float, longest_ms: float) -> DoctorFinding:
-    """How long a write waits for the disk at least."""
+    """Evaluate the fsync latency, which is a lower bound on the latency of writes."""
     text = f"fsync takes {median_ms:.2f} ms (median of {SYNCS}, maximum {longest_ms:.1f} ms)"
     if median_ms > SYNC_SLOW_MS:
         advice = (

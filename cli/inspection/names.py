@@ -1,7 +1,6 @@
-"""What the numbers in a store stand for: tables, indexes, and the keys of their rows.
+"""Translates the ids and keys in a store into the names of tables, indexes and key attributes.
 
-Made from a catalog, used by everything of `trizone inspect` that shows rows or log entries. Invariant: what has no name
-any more (a deleted table) or is no key keeps its number or its bytes; nothing is guessed.
+Invariant: nothing is guessed. The id of a deleted table is shown as a number, and an undecodable key as bytes.
 """
 
 from __future__ import annotations
@@ -19,14 +18,14 @@ _CAPACITY_HISTORY: Final = SYSTEM_REGION, CAPACITY_TABLE
 
 
 def hidden_index_name(index: catalog_pb2.Index) -> str:
-    """What to call an index that has no name. Global indexes are replaced by copies when a table is encrypted."""
+    """Return a label for an unnamed index. Encrypting a table replaces its global indexes with unnamed copies."""
     if index.kind == catalog_pb2.INDEX_COLLECTION_SIZES:
         return "(item collection sizes)"
     return f"(hidden index {index.index_id})"
 
 
 class Names:
-    """The tables and indexes of one catalog."""
+    """Looks up the tables, indexes and streams of one catalog by id."""
 
     def __init__(self, catalog: catalog_pb2.Catalog) -> None:
         self.catalog = catalog
@@ -46,7 +45,7 @@ class Names:
         }
 
     def of(self, table_id: int) -> str:
-        """The name of a table, an index or a stream."""
+        """Return the display name of the table, index or stream with this id."""
         table = self._tables.by_id.get(table_id)
         if table is not None:
             return table.name
@@ -60,7 +59,9 @@ class Names:
         return f"table {table_id} (deleted)" if self.catalog.version else f"table {table_id}"
 
     def tables(self, name: str = "") -> list[TableInfo]:
-        """The tables of this name, one for each region; all without a name. The capacity history is left out."""
+        """Return the tables called `name` in all regions, or all tables if it is empty. The capacity history is
+        omitted.
+        """
         tables = (one for one in self._tables.by_id.values() if (one.region, one.name) != _CAPACITY_HISTORY)
         return [table for table in tables if name in ("", table.name)]
 
@@ -72,7 +73,7 @@ class Names:
         return None if known is None else known[1]
 
     def key(self, table_id: int, item_key: bytes) -> Item | None:
-        """The key attributes of a table's row; None for a row of anything else, or when it cannot be read."""
+        """Decode the key attributes of a table's row. Returns None if the id is not a table's or the key is invalid."""
         table = self.table(table_id)
         try:
             return None if table is None else table.key_schema.key_of_item_key(item_key)
@@ -80,6 +81,6 @@ class Names:
             return None
 
     def row_text(self, table_id: int, item_key: bytes) -> str:
-        """A row for people: `Music artist="Nina Simone" year=1965`."""
+        """Format a row's table and key, for example `Music artist="Nina Simone" year=1965`."""
         key = self.key(table_id, item_key)
         return f"{self.of(table_id)} {key_text(key) if key else item_key.hex()}"

@@ -1,7 +1,6 @@
-"""Reads on behind damage: everything that a store still gives, and where it gives nothing.
+"""Reads as much as possible from a damaged store, and reports the key ranges that cannot be read.
 
-Used by cli.inspection.replicas and cli.inspection.agreement on the views of stopped nodes. Invariant: what cannot be
-read is said as a Gap, in its place; nothing is ever left out in silence.
+Invariant: unreadable data is never skipped silently. It is reported as a Gap at the position where it occurs.
 """
 
 from __future__ import annotations
@@ -12,28 +11,28 @@ from dataclasses import dataclass
 from node.storage.errors import StoreError
 from replication.ports import Family, StoreReader
 
-# Enough of a key to tell two blocks apart: prefix, table, hash, and for most tables the whole key.
+# The length of a key prefix that distinguishes two blocks: prefix, table, hash and, for most tables, the whole key.
 _POSITION_BYTES = 96
 
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """Keys that cannot be read: those after `after` and before `before`."""
+    """A range of unreadable keys, strictly between `after` and `before`."""
 
     after: bytes
-    # None: nothing behind it can be read either.
+    # None if the rest of the scanned range is unreadable too.
     before: bytes | None
     reason: str
 
 
 class SalvageReader:
-    """A store that may be damaged: reads give what there is, and `findings` tells what there is not.
+    """Wraps a possibly damaged store. Reads return what is readable, and errors are collected in `findings`.
 
-    It passes for a replication.ports.StoreReader, so that the code of a node can read its own records in it.
+    It implements replication.ports.StoreReader, so a node's own code can decode records through it.
     """
 
     def __init__(self, store: StoreReader, findings: Iterable[str], on_damage: Callable[[str], None]) -> None:
-        """`findings`: what is known to be wrong; `on_damage` hears of it, and of each later finding, once."""
+        """`findings` lists known damage. `on_damage` is called once for each of these and for each later finding."""
         self._store = store
         self._on_damage = on_damage
         self.findings: list[str] = []
@@ -41,13 +40,13 @@ class SalvageReader:
             self.report_damage(finding)
 
     def report_damage(self, finding: str) -> None:
-        """Something is wrong."""
+        """Record a finding and pass it to the callback, unless it was already reported."""
         if finding not in self.findings:
             self.findings.append(finding)
             self._on_damage(finding)
 
     def get(self, family: Family, key: bytes) -> bytes | None:
-        """The value; None also when it cannot be read."""
+        """Return the value, or None if the key is missing or unreadable."""
         try:
             return self._store.get(family, key)
         except StoreError as error:
@@ -55,7 +54,7 @@ class SalvageReader:
             return None
 
     def scan(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """What can be read of the keys in [start, end), in byte order."""
+        """Yield the readable pairs in [start, end) in key order, and report any damage."""
         for one in self.scan_with_gaps(family, start, end):
             if isinstance(one, Gap):
                 self.report_damage(one.reason)
@@ -63,11 +62,11 @@ class SalvageReader:
                 yield one
 
     def scan_back(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """The same from the last one down."""
+        """Yield the readable pairs in [start, end) in reverse key order."""
         return reversed(list(self.scan(family, start, end)))
 
     def scan_with_gaps(self, family: Family, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes] | Gap]:
-        """The same keys, with a Gap wherever some of them are damaged. The caller tells of it."""
+        """Yield the pairs in [start, end), with a Gap for each damaged range. The caller must report the gaps."""
         return _scan_with_gaps(self._store, family, start, end)
 
     def close(self) -> None:
@@ -91,14 +90,14 @@ def _scan_with_gaps(
 
 
 def _next_readable(store: StoreReader, family: Family, damaged: bytes, end: bytes) -> bytes | None:
-    """Where reading can go on behind damage, None when nothing follows.
+    """Return the key at which a scan can resume after `damaged`, or None if nothing readable follows.
 
-    Of several damaged blocks close to each other what lies between may be passed over: it is within the Gap then.
+    Readable keys between two nearby damaged blocks may be skipped. They are then part of the Gap.
     """
     low, last = _position(damaged), _position(end) - 1
-    # Never `low` itself: of a longer key it is only the begin, and what was read would be read again.
+    # Start above `low`, which may be the truncated form of a key that was already read.
     high, step = low + 1, 2
-    # In steps that double, then back by halves: a block is left behind whatever the distance of its keys.
+    # Search with doubling steps and then bisect, to get past the block however far apart its keys are.
     while not _is_readable_at(store, family, high, end):
         if high >= last:
             return None
@@ -117,7 +116,7 @@ def _is_readable_at(store: StoreReader, family: Family, position: int, end: byte
         found = next(store.scan(family, _key(position), end), None)
     except StoreError:
         return False
-    # An encrypted store ignores the partition key in a bound, so a made-up one can lead back to earlier rows.
+    # An encrypted store ignores the partition key in a bound, so a synthetic bound can return earlier rows.
     return found is None or found[0] >= _key(position)
 
 

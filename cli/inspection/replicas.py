@@ -1,8 +1,7 @@
-"""One replica as its node's disk has it: term, vote, members, log, and how far it is applied.
+"""Reads a replica's term, vote, members, log and applied index from the store of a stopped node.
 
-Used by the commands of cli.inspection.commands on the view of a stopped node. Invariant: reads the same records as a
-node does (replication.log.records, node.storage.keyspace), but goes on where a node must stop: what is damaged is told,
-not raised.
+Invariant: this module decodes the same records as a node does (replication.log.records, node.storage.keyspace), but
+reports damage and continues where a node would stop.
 """
 
 from __future__ import annotations
@@ -41,13 +40,13 @@ from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, log_pb2
 
 _Read = TypeVar("_Read")
-# Behind the keys of every group.
+# An upper bound for the keys of all groups.
 _LAST = b"\xff" * 5
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One entry of a log; `command` is the engine's type byte and the payload."""
+    """A log entry. `command` is the engine's type byte followed by the payload."""
 
     index: int
     term: int
@@ -56,10 +55,10 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Missing:
-    """Entries that a log should have and that cannot be read."""
+    """A range of log entries that should exist but cannot be read."""
 
     first: int
-    # None: nobody knows where the log ended.
+    # None if the end of the log is unknown.
     last: int | None
     reason: str
 
@@ -72,7 +71,7 @@ class Missing:
 
 @dataclass(slots=True)
 class Replica:
-    """What is stored of one group. `damage`: what could not be read."""
+    """The stored state of one Raft group. `damage` lists the parts that could not be read."""
 
     partition: int
     is_gone: bool = False
@@ -80,7 +79,7 @@ class Replica:
     term: int = 0
     vote: str | None = None
     members: Membership | None = None
-    # The entry before the first one that is kept, and the newest one.
+    # The index just before the first retained entry, and the index of the last entry.
     base_index: int = 0
     last_index: int = 0
     last_term: int = 0
@@ -92,7 +91,7 @@ class Replica:
 
 @dataclass(frozen=True, slots=True)
 class Location:
-    """Where the state of a replica is stored."""
+    """The key prefixes and the hash range under which a replica's state is stored."""
 
     prefix: bytes
     # After a split, the rows that are keyed by a ring hash may share another prefix with those of other partitions.
@@ -102,12 +101,12 @@ class Location:
     end: bytes = b""
 
     def has(self, key: bytes) -> bool:
-        """Whether a key, which starts with its ring hash, is in that range."""
+        """Whether `key`, which starts with its ring hash, is in this replica's hash range."""
         return key >= self.first_hash and not (self.end and key >= self.end)
 
 
 def partitions_in(store: SalvageReader) -> list[int]:
-    """The groups that this store knows: those here and those that left; by their rows, should their records be lost."""
+    """Return the current and retired groups in a store. Keys are scanned too, in case a group's record is lost."""
     known = retired_in(store)
     try:
         known |= stored_groups(store)
@@ -116,7 +115,7 @@ def partitions_in(store: SalvageReader) -> list[int]:
     for family in (Family.LOG, Family.DATA):
         group = 0
         while (first := next(store.scan(family, group.to_bytes(4, "big"), _LAST), None)) is not None:
-            # Both begin with the group's number.
+            # Keys in both column families start with the group's number.
             group = int.from_bytes(first[0][:4], "big")
             known.add(group)
             group += 1
@@ -124,7 +123,7 @@ def partitions_in(store: SalvageReader) -> list[int]:
 
 
 def retired_in(store: SalvageReader) -> set[int]:
-    """The groups that left this node."""
+    """Return the groups that have been removed from this node."""
     try:
         return retired_groups(store)
     except JournalCorrupt as error:
@@ -133,7 +132,7 @@ def retired_in(store: SalvageReader) -> set[int]:
 
 
 def read_replica(store: SalvageReader, partition: int) -> Replica:
-    """Everything but the items."""
+    """Read a replica's metadata and log statistics, but not its items."""
     found = Replica(partition)
     found.is_gone = partition in retired_in(store)
     nothing: tuple[int, str | None] = (0, None)
@@ -158,7 +157,7 @@ def read_replica(store: SalvageReader, partition: int) -> Replica:
 
 
 def _read_or_default(found: Replica, default: _Read, read: Callable[[], _Read]) -> _Read:
-    """What `read` gives; when a record is damaged, that is noted instead."""
+    """Return `read()`. If the record is damaged, add the error to `found.damage` and return `default`."""
     try:
         return read()
     except (JournalCorrupt, UnreadableMark, DecodeError, ValueError) as error:
@@ -167,12 +166,12 @@ def _read_or_default(found: Replica, default: _Read, read: Callable[[], _Read]) 
 
 
 def read_base(store: SalvageReader, partition: int) -> tuple[int, int]:
-    """Index and term of the entry before the first one that is kept. Raises JournalCorrupt."""
+    """Return the index and term of the entry before the first retained one. Raises JournalCorrupt."""
     return decode_base(store.get(Family.META, base_key(partition)), partition)
 
 
 def read_applied(store: SalvageReader, partition: int) -> keyspace.Applied:
-    """How far the state is. Without the record that says so: index 0, and the generation whose rows are there."""
+    """Read the applied record. If it is missing, return index 0 and the generation of the rows that exist."""
     record = store.get(Family.META, keyspace.applied_key(partition))
     try:
         if record is not None:
@@ -209,12 +208,12 @@ def read_location(store: SalvageReader, partition: int) -> Location:
 def read_log(
     store: SalvageReader, partition: int, first: int = 0, last: int | None = None
 ) -> Iterator[Entry | Missing]:
-    """The entries from `first` to `last`, and what is missing between them."""
+    """Yield the entries from `first` to `last`, and a Missing for each range that is absent or unreadable."""
     try:
         first = max(first, read_base(store, partition)[0] + 1)
         expected = first
     except JournalCorrupt:
-        # Where the log begins is not known: what comes first is taken for its begin.
+        # The start of the log is unknown, so treat the first entry that is found as the start.
         expected = 0
     end = log_range(partition)[1] if last is None else LOG_KEY.pack(partition, last + 1)
     reason = "not found in the store"
@@ -237,7 +236,7 @@ def read_log(
 
 
 def read_catalog(store: SalvageReader) -> catalog_pb2.Catalog | None:
-    """The catalog as this node has it; None when it holds no replica of it."""
+    """Read this node's copy of the catalog. Returns None if the node has none or it is unreadable."""
     prefix = keyspace.prefix(CATALOG_PARTITION, read_applied(store, CATALOG_PARTITION).generation)
     record = store.get(Family.DATA, prefix + keyspace.CATALOG)
     try:

@@ -1,7 +1,6 @@
-"""The rows of a table as a node's disk has them.
+"""Reads a table's rows from the store of a stopped node, for `trizone inspect items`.
 
-Called by `trizone inspect items`. Invariant: an item is shown as it is stored (canonical DynamoDB JSON); a row that
-cannot be read is told in its place.
+Invariants: items are shown as stored, in canonical DynamoDB JSON. An unreadable row is reported at its position.
 """
 
 from __future__ import annotations
@@ -24,14 +23,14 @@ from replication.ports import Family
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One item, or one entry of a global index."""
+    """An item, or an entry of a global index."""
 
     item: Item
     size_bytes: int
 
 
 def read_rows(store: SalvageReader, partition: int, table_id: int) -> Iterator[Row | str]:
-    """The rows under the id of a table or a global index, in the order of their keys; a text for what is damaged."""
+    """Yield the rows of a table or global index in key order, with an error message for each damaged part."""
     location = read_location(store, partition)
     head = location.rows_prefix + keyspace.item_key(table_id, b"")
     for one in store.scan_with_gaps(Family.DATA, *span(head, location.first_hash, location.end)):
@@ -46,7 +45,7 @@ def read_rows(store: SalvageReader, partition: int, table_id: int) -> Iterator[R
 
 
 def ids_of(names: Names, wanted: str) -> dict[str, int]:
-    """What `Music` or `Music/by_year` stands for, by name and region; every table without a name."""
+    """Resolve `Music` or `Music/by_year` to an id in each region, keyed by a label. "" selects all tables."""
     table_name, _, index_name = wanted.partition("/")
     found = {}
     for table in names.tables(table_name):

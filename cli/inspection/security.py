@@ -1,6 +1,6 @@
-"""Checks the access file, the certificates, and who can read them.
+"""The checks of the access file, the certificates and their file permissions for `trizone doctor`.
 
-Called by `trizone doctor`. Invariants: it only reads, and it has no findings for a cluster that uses neither.
+Invariants: the checks only read, and report nothing for a cluster that uses neither.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _TLS = "certificates"
 
 
 def check_security(settings: ClusterSettings, option: str) -> Iterator[DoctorFinding]:
-    """`option` is the `--data` option for hints."""
+    """Check the access file, certificates and private links. `option` is the `--data` option for hints."""
     security = settings.security
     secure = f"stop the cluster, and start it with `{TRIZONE} up --secure{option}`"
     if security.access_file:
@@ -67,7 +67,7 @@ def _access_finding(settings: ClusterSettings) -> DoctorFinding:
 
 
 def certificate_findings(directory: str, entries: list[Entry], option: str) -> Iterator[DoctorFinding]:
-    """Certificates that cannot be used or should be renewed, or else when the first one expires."""
+    """Report the certificates that are unusable or due for renewal. If there are none, report the next expiry."""
     if not entries:
         advice = f"put your own there, or create them with `{TRIZONE} up --secure{option}`"
         yield problem(_TLS, f"there are no certificates in {directory}", advice)
@@ -84,7 +84,7 @@ def certificate_findings(directory: str, entries: list[Entry], option: str) -> I
 
 
 def _permission_findings(about: str, path: Path) -> Iterator[DoctorFinding]:
-    """A warning if other users have access to this file of secrets."""
+    """Warn if other users have access to a file that contains secrets."""
     if os.path.exists(path) and is_open_to_others(path):
         yield warning(about, f"other users have access to {path}", f"chmod 600 {shlex.quote(str(path))}")
 

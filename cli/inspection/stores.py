@@ -1,7 +1,7 @@
-"""Finds the nodes' folders in a cluster's data folder, and opens those of stopped nodes for looking.
+"""Finds the nodes' directories in a data directory, and opens the stores of stopped nodes read-only.
 
-Used by every `trizone inspect` command. Invariants: the folder of a running node is refused, for what it holds changes
-while it is read; nothing below the data folder is changed.
+Invariants: a running node is rejected, because its files would change while they are read. Nothing in the data
+directory is changed.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ NODES = "nodes"
 
 
 def node_folders(data: Path) -> dict[str, Path]:
-    """By name, every folder that holds a node's data, also those set aside. Raises CommandError when there is none."""
+    """Return all node directories by name, including those that were set aside. Raises CommandError if none exist."""
     # A node that was added later has its store in a subdirectory.
     configured = {path.parent.name: path.with_name(STORE) for path in (data / NODES).glob("*/node.json")}
     if settings := _configured(data):
         configured |= {node.id: data / node.data_folder for node in settings.nodes}
-    # Without settings that can be read, what lies in the usual place is enough.
+    # Also search the default location, so that this works without readable settings.
     candidates = {path.name: path for path in (data / NODES).glob("*")} | configured
     for name, path in configured.items():
         prefix = name if path.name == STORE else path.name
@@ -59,15 +59,15 @@ def _configured(data: Path) -> ClusterSettings | None:
 
 
 def is_set_aside(name: str) -> bool:
-    """Is it a folder set aside (`n1.damaged-...`, `n1.lost-...`), which no node uses any more?"""
+    """Whether this directory was set aside (`n1.damaged-...`, `n1.lost-...`) and is no longer used by a node."""
     return "." in name
 
 
 @contextmanager
 def open_node_store(data: Path, name: str, on_damage: Callable[[str], None] = note) -> Iterator[SalvageReader]:
-    """The store of one node; `on_damage` hears what is damaged in it.
+    """Open a node's store read-only. `on_damage` is called with each finding of damage.
 
-    Raises CommandError when there is none, it is in use or nothing of it can be read.
+    Raises CommandError if the store does not exist, is in use or cannot be opened.
     """
     folders = node_folders(data)
     folder = folders.get(name)
@@ -84,14 +84,14 @@ def open_node_store(data: Path, name: str, on_damage: Callable[[str], None] = no
         ) from error
     try:
         yield SalvageReader(_decrypted(view, data, name, folder), view.findings, on_damage)
-        # A node that started meanwhile deletes files as it likes: what was read then says nothing.
+        # If the node started in the meantime, it may have deleted files, so the results cannot be trusted.
         refuse_running(data, name, folder)
     finally:
         view.close()
 
 
 def _decrypted(view: RocksView, data: Path, name: str, folder: Path) -> StoreReader:
-    """Raises CannotDecrypt if the store is encrypted and its keys are not available."""
+    """Return a reader that decrypts the store if needed. Raises CannotDecrypt if its keys are unavailable."""
     path = key_path(ClusterFolder(data), _configured(data))
     try:
         return open_reader(view, folder, open_root_key(str(path)))
@@ -106,7 +106,7 @@ def _decrypted(view: RocksView, data: Path, name: str, folder: Path) -> StoreRea
 
 
 def open_replica_stores(data: Path, partition: int, views: ExitStack) -> dict[str, SalvageReader]:
-    """The stores of the current nodes that hold a partition, open until `views` ends. Raises CommandError."""
+    """Open the stores of the current nodes that hold a partition, until `views` is closed. Raises CommandError."""
     found, removed = {}, ClusterFolder(data).members().removed_nodes
     for name in node_folders(data):
         if not is_set_aside(name) and name not in removed:
@@ -117,12 +117,12 @@ def open_replica_stores(data: Path, partition: int, views: ExitStack) -> dict[st
 
 
 def names_for(data: Path, view: SalvageReader) -> Names:
-    """The names of tables as a node's own replica of the catalog has them; else as the newest in the folder does."""
+    """Return the names from this node's catalog or, if it has none, from the newest catalog in the data directory."""
     return Names(read_catalog(view) or newest_catalog(data))
 
 
 def newest_catalog(data: Path) -> catalog_pb2.Catalog:
-    """The newest copy that a stopped node has. Empty if none can be read."""
+    """Return the newest catalog that any stopped node has, or an empty catalog if none can be read."""
     found = [catalog_pb2.Catalog()]
     for name, folder in node_folders(data).items():
         if is_set_aside(name) or lock_holder(folder) is not None:
@@ -134,11 +134,11 @@ def newest_catalog(data: Path) -> catalog_pb2.Catalog:
 
 
 def ignore_damage(finding: str) -> None:
-    """For `open_node_store`, where damage is not what the user asked for."""
+    """An `on_damage` callback for stores that are opened only to look something up."""
 
 
 def refuse_running(data: Path, name: str, folder: Path) -> None:
-    """Raises CommandError when a process has this node's store open."""
+    """Raise CommandError if a process has this node's store open."""
     pid = lock_holder(folder)
     if pid is not None:
         who = f" (pid {pid})" if pid else ""

@@ -1,7 +1,6 @@
-"""What partitions have in their logs and stores of transactions, in words and as values.
+"""Decodes the transaction records in a partition's log and store, as text and as JSON.
 
-Used by cli.inspection.entries (log) and by `trizone inspect transactions` (rows). Invariant: a row that cannot be read
-is told in its place.
+Invariant: an unreadable row is reported at its position.
 """
 
 from __future__ import annotations
@@ -21,12 +20,12 @@ from runtime.plurals import counted
 from wire import data_pb2, log_pb2
 
 _VOTES = {data_pb2.VOTE_YES: "yes", data_pb2.VOTE_NO: "no", data_pb2.VOTE_APPLIED: "applied"}
-# What a row is now, by the answer that it holds.
+# The state of a stored transaction, keyed by the vote in its row.
 _STATES = {data_pb2.VOTE_YES: "open", data_pb2.VOTE_NO: "cancelled", data_pb2.VOTE_APPLIED: "committed"}
 
 
 def actions_of_record(mutation: log_pb2.Mutation, names: Names) -> Iterator[Action]:
-    """What a record of transactions in a log entry does."""
+    """Describe a transaction record in a log entry."""
     if mutation.HasField("vote"):
         yield from _vote(mutation.vote, names)
     elif mutation.HasField("end"):
@@ -49,7 +48,7 @@ def _vote(vote: log_pb2.TransactionVote, names: Names) -> Iterator[Action]:
     for write in vote.writes:
         rows = len(write.local_writes) + len(write.index_changes)
         one = write_action(write.table_id, write.key, write.item, names, deletes=write.deleted, index_rows=rows)
-        # Of a yes nothing is written before its end.
+        # A yes vote only takes locks. Its writes are applied when the transaction commits.
         yield one if word == "applied" else Action(f"lock to {one.text}", {**one.fields, "do": f"lock to {one.do}"})
     for check in vote.checks:
         place = names.row_text(check.table_id, check.key)
@@ -68,7 +67,7 @@ def _end(end: log_pb2.TransactionEnd) -> Action:
 
 
 def read_transactions(store: SalvageReader, partition: int) -> Iterator[log_pb2.TransactionRow | str]:
-    """What a replica keeps of transactions; a text for what is damaged."""
+    """Yield a replica's transaction rows, with an error message for each damaged part."""
     prefix = keyspace.prefix(partition, read_applied(store, partition).generation)
     start, end = prefix + keyspace.TRANSACTIONS, prefix + keyspace.REQUESTS
     for one in store.scan_with_gaps(Family.OUTBOX, start, end):
@@ -107,7 +106,7 @@ def transaction_line(row: log_pb2.TransactionRow, names: Names) -> str:
 
 
 def _locked(vote: log_pb2.TransactionVote) -> list[tuple[int, bytes]]:
-    """Table and key of each item; none once it has ended."""
+    """Return the table id and key of each locked item. The list is empty once the transaction has ended."""
     written = [(write.table_id, write.key) for write in vote.writes]
     return written + [(check.table_id, check.key) for check in vote.checks]
 

@@ -1,1 +1,1 @@
-"""`trizone load`."""
+"""The `trizone load` commands."""

@@ -1,7 +1,6 @@
-"""`trizone load`: run, list, compare, report.
+"""`trizone load`: run, list, compare and report load tests. `python -m load` runs the same commands.
 
-Loaded lazily by cli.main, and by `python -m load`. Invariant: exit code 0 when the
-load ran as asked and nothing that was verified is missing, 1 otherwise, 2 for wrong usage.
+The exit code is 0 if the load ran to its end and verification found nothing wrong, 1 if not, and 2 for invalid usage.
 """
 
 from __future__ import annotations
@@ -68,7 +67,7 @@ from testbed.load.report import render_comparison
 from testbed.load.result import LoadResult
 from testbed.load.runner import LoadPlan, Run, RunFailed
 
-# Besides one connection from each client to each endpoint.
+# Open files in addition to the connection from each client to each endpoint.
 OTHER_OPEN_FILES = 1024
 REPORTS = Path("load-reports")
 SEED_MAX = 1_000_000
@@ -143,7 +142,7 @@ def run(
     """
     chosen_workload = with_overrides(workload_of(what), records, keys, hot_items, consistent, hot_share)
     chosen = seed if seed is not None else random.SystemRandom().randrange(SEED_MAX)
-    # Runs that begin in the same second have tables and folders of their own.
+    # The pid gives runs that start in the same second separate tables and directories.
     name = f"{chosen_workload.name}-{datetime.now(UTC):%Y%m%d-%H%M%S}-{os.getpid()}"
     folder = report or REPORTS / name
     if via not in VIAS:
@@ -179,7 +178,7 @@ def _run_and_report(plan: LoadPlan, cluster: ClusterFolder, folder: Path, *, as_
         found = _run_with_display(plan, cluster, quiet=as_json)
         saved.save(folder, found)
     finally:
-        # Without a result nothing is left of the run: only an empty folder can be removed so.
+        # Remove the directory if the run left no result. rmdir fails harmlessly if it is not empty.
         with contextlib.suppress(OSError):
             folder.rmdir()
     if as_json:
@@ -228,7 +227,7 @@ def _is_good(found: LoadResult) -> bool:
 
 
 def _run_with_display(plan: LoadPlan, folder: ClusterFolder, *, quiet: bool) -> LoadResult:
-    """One run with its display. Raises CommandError, or InterruptedByUser when there is nothing to show."""
+    """Run the load and show its progress. Raises CommandError, or InterruptedByUser if nothing was measured."""
     try:
         return asyncio.run(_run(plan, quiet=quiet))
     except RunFailed as error:
@@ -244,7 +243,7 @@ async def _run(plan: LoadPlan, *, quiet: bool) -> LoadResult:
     task = asyncio.create_task(one.run())
 
     def end() -> None:
-        # The first Ctrl-C ends the load in order; the next one, or one before the load began, gives it up.
+        # The first Ctrl-C stops the load gracefully. A second one, or one before the load has started, cancels the run.
         if not one.interrupt() and not task.cancelling():
             task.cancel()
 
@@ -263,7 +262,7 @@ async def _run(plan: LoadPlan, *, quiet: bool) -> LoadResult:
 
 
 def _keys_command(run: Run) -> str:
-    """The command that explains a table's throttling. Empty if it cannot reach the table."""
+    """Return the `trizone keys` command for the run's table, or "" if that command could not find the table."""
     folder = run.plan.cluster
     if folder is None or not run.keeps_table:
         return ""
@@ -272,12 +271,12 @@ def _keys_command(run: Run) -> str:
 
 
 def _warn(text: str) -> None:
-    # Not to standard output: that may be JSON.
+    # Use standard error, because standard output may be JSON.
     show(err, escape(text))
 
 
 def _make_folder(folder: Path) -> None:
-    """Before minutes are spent on a result that cannot be saved."""
+    """Create the results directory now, rather than fail after minutes of load."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:

@@ -1,6 +1,6 @@
-"""The tables of a result and of a comparison, as a person sees them.
+"""Prints the result of a load test and the comparison of two results.
 
-Used by cli.load.commands. Invariant: every error that was counted is shown, or said to be left out.
+Invariant: every error that was counted is either listed or included in the number of omitted error types.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ SIGNIFICANCE_TEXTS = {True: "[bold]yes[/]", False: "no", None: "runs too short"}
 
 
 def show_result(found: LoadResult, folder: Path) -> None:
-    """A whole result, and where it is."""
+    """Print a result and the paths of its files."""
     how = f"open loop at {found.rate:g}/s" if found.rate else "closed loop"
     clients = counted(found.clients, "client")
     show(out, f"[bold]{found.workload}[/], {found.seconds:g} s, {how}, {clients}, seed {found.seed}")
@@ -54,7 +54,7 @@ def show_result(found: LoadResult, folder: Path) -> None:
 
 
 def total_table(result: LoadResult) -> FittedTable:
-    """Rate and latencies of each operation."""
+    """Build a table of the rate and latencies of each operation."""
     headings = (
         "done",
         "per s",
@@ -79,13 +79,13 @@ def total_table(result: LoadResult) -> FittedTable:
 
 
 def throttling_cells(row: KindTotal, total: KindTotal) -> dict[str, str]:
-    """The cells of a row by heading, without the columns in which `total` has nothing to show."""
+    """Return a row's throttling cells, keyed by heading. Columns that are empty in `total` are omitted."""
     columns = (("throttled", row.throttled_count, total.throttled), ("retried", row.retried_count, total.retried))
     return {heading: f"[yellow]{count:,}[/]" if count else "0" for heading, count, shown in columns if shown}
 
 
 def throttling_lines(result: LoadResult) -> list[str]:
-    """How often each reason occurred, and how to find out more."""
+    """Return lines with the count of each throttling reason, and a hint on how to find the cause."""
     lines = []
     for row in result.throttling:
         if row.operations:
@@ -103,7 +103,7 @@ def throttling_lines(result: LoadResult) -> list[str]:
 
 
 def contention_table(result: LoadResult) -> FittedTable:
-    """How many transactions were cancelled with each share of hot items."""
+    """Build a table of the transaction cancellation rate for each fraction of hot items."""
     headings = ("hot items", "per s", "cancelled", "p50 ms", "p99 ms")
     table = FittedTable("transactions", *headings, numbers=headings, drops=("p50 ms",), lines=False)
     for one in result.contention:
@@ -113,7 +113,7 @@ def contention_table(result: LoadResult) -> FittedTable:
 
 
 def error_lines(totals: tuple[KindTotal, ...], messages: dict[str, str]) -> list[str]:
-    """How often each error came, the frequent ones first, with the message of the first."""
+    """Return a line for each error code, most frequent first, with its count and its first message."""
     rows = sorted(
         (
             (count, one.kind, code)
@@ -132,7 +132,7 @@ def error_lines(totals: tuple[KindTotal, ...], messages: dict[str, str]) -> list
 
 
 def show_comparison(found: Comparison) -> None:
-    """What differs from the first run to the second."""
+    """Print the differences between the first run and the second."""
     headings = ("", "metric", "first", "second", "ratio", "significant")
     table = FittedTable(*headings, numbers=("first", "second", "ratio"), wraps=("significant",), lines=False)
     before = ""

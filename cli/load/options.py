@@ -1,7 +1,4 @@
-"""The options of `trizone load run`, as typer reads them.
-
-Used by cli.load.commands only.
-"""
+"""The options and arguments of the `trizone load` commands."""
 
 from __future__ import annotations
 
@@ -13,7 +10,7 @@ import typer
 from testbed.load.workload import RECORDS_MAX
 
 CLIENTS_MAX, WORKERS_MAX = 10_000, 256
-# A result has a row for each second and operation, and its report draws them.
+# The duration is limited because a result stores and plots a row for each second and operation.
 SECONDS_MAX = 7200
 
 WorkloadArgument = Annotated[

@@ -1,6 +1,6 @@
-"""What a person sees of a load: while it runs: a live table on a terminal, lines elsewhere.
+"""Shows the progress of a load test: a live table on a terminal, and plain lines elsewhere.
 
-Used by cli.load.commands. Invariant: printing never slows the load down: workers have processes of their own.
+Invariant: printing never slows down the load, because the workers run in separate processes.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from testbed.load.runner import Run, now
 from testbed.load.totals import kind_total
 
 REFRESHES_PER_S = 4
-# How many of the last full seconds the display is about.
+# The display covers this many of the most recent complete seconds.
 WINDOW_SECONDS = 2
 LINE_EVERY_S = 2.0
 
@@ -32,7 +32,7 @@ class LoadDisplay:
         self._run = run
 
     async def show(self) -> None:
-        """Until it is cancelled."""
+        """Show the progress until this task is cancelled."""
         if self._console.is_terminal:
             with Live(
                 get_renderable=self._render, console=self._console, refresh_per_second=REFRESHES_PER_S, transient=True

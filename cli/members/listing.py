@@ -1,4 +1,4 @@
-"""What `trizone node list` shows. Pure."""
+"""Builds the output of `trizone node list`. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from topology.status.node_progress import Move, moves_in_progress
 
 @dataclass(frozen=True, slots=True)
 class NodeRow:
-    """`replicas` and `leaders` include the catalog's partition."""
+    """One node in the list. `replicas` and `leaders` include the catalog partition."""
 
     id: str
     az: str
@@ -28,7 +28,7 @@ class NodeRow:
     up: bool
     replicas: int
     leaders: int
-    # Why it did not respond.
+    # The reason why the node did not respond, if it did not.
     reason: str
 
 
@@ -77,7 +77,7 @@ def node_table(listed: NodeList) -> FittedTable:
 
 
 def notes(listed: NodeList, option: str) -> list[str]:
-    """The lines below the table. `option` is the `--data` option for hints."""
+    """Return the lines to print below the table. `option` is the `--data` option for hints."""
     lines = [f"moving {move.route}: {move.progress}" for move in listed.moves]
     if listed.planned_moves:
         lines.append(f"{counted(listed.planned_moves, 'move')} not started yet")

@@ -1,6 +1,6 @@
 """`trizone node`: add, drain, remove, replace and list the nodes of a running cluster.
 
-Added to the command by cli.main. Invariant: the cluster does the work, so a change continues when its command ends.
+Invariant: the cluster does the work, so a change continues after its command exits.
 """
 
 from __future__ import annotations
@@ -161,7 +161,7 @@ def remove(
     no_wait: NoWaitOption = False,
     data: DataOption = DEFAULT_FOLDER,
 ) -> None:
-    """Drain a node, remove it from the cluster for good, and stop it.
+    """Drain a node, remove it from the cluster permanently, and stop it.
 
     If the node is down, its replicas are rebuilt from the remaining copies.
 

@@ -1,6 +1,6 @@
 """`trizone router`: add and remove the routers of a cluster on this machine.
 
-Added to the command by cli.main. Routers hold no data, so a change is complete when its command returns.
+Routers hold no data, so a change is complete when its command returns.
 """
 
 from __future__ import annotations

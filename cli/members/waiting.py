@@ -1,6 +1,6 @@
 """Waits for a node's join, drain or removal, with progress bars on a terminal and plain lines elsewhere.
 
-Invariant: the wait ends with the reason when nothing can move, and neither that nor Ctrl-C cancels the change.
+Invariant: if no replica can move, the wait fails with the reason. Neither that nor Ctrl-C cancels the change.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _State = TypeVar("_State", bound=_Change)
 
 
 def bars(title: str, state: Progress) -> RenderableType:
-    """One bar for all moves, and one for each copy in progress."""
+    """Render one progress bar for all moves, and one for each copy in progress."""
     grid = Table.grid(padding=(0, 1))
     overall = ProgressBar(total=max(1, state.total), completed=state.done, width=_BAR_COLUMNS)
     grid.add_row(title, overall, f"{state.done} of {state.total} moves")
@@ -53,7 +53,7 @@ def bars(title: str, state: Progress) -> RenderableType:
 
 
 def lines(title: str, before: Progress | None, state: Progress) -> list[str]:
-    """What has changed since `before`."""
+    """Return lines that describe the progress since `before`."""
     known = {move.route for move in before.running} if before is not None else set()
     found = [f"moving {move.route}" for move in state.running if move.route not in known]
     if state.total and (before is None or before.done != state.done):
@@ -62,7 +62,7 @@ def lines(title: str, before: Progress | None, state: Progress) -> list[str]:
 
 
 def until_complete(poll: Callable[[], _State], now_s: Callable[[], float], hint: str) -> Iterator[_State]:
-    """Yield each state up to the complete one. Raises CommandError if there is an obstacle for too long."""
+    """Poll and yield the state until it is complete. Raises CommandError if an obstacle outlasts OBSTACLE_S_MAX."""
     moving_at_s = now_s()
     while not (state := poll()).is_complete:
         if not state.obstacle:
@@ -74,7 +74,7 @@ def until_complete(poll: Callable[[], _State], now_s: Callable[[], float], hint:
 
 
 def wait_for(surveyor: Surveyor, node_id: str, goal: Goal, stops: StopRequests) -> None:
-    """Raises CommandError or InterruptedByUser."""
+    """Wait until the node reaches `goal`, showing the progress. Raises CommandError or InterruptedByUser."""
     list_command = f"{TRIZONE} node list{surveyor.folder.option}"
     hint = f"the change continues once that is resolved; see `{list_command}`"
     title = f"{_TITLES[goal]} {node_id}"
@@ -95,6 +95,6 @@ def wait_for(surveyor: Surveyor, node_id: str, goal: Goal, stops: StopRequests) 
             wait_for_end([], POLL_S, stops.wake)
             if stops.take():
                 break
-    # After the bars are gone, because erasing them would erase this line too.
+    # Print this after the bars are gone, because erasing them would erase this line too.
     note(f"stopped waiting; the cluster continues {title}, and `{list_command}` shows the progress")
     raise InterruptedByUser

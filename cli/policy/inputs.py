@@ -1,4 +1,4 @@
-"""What both policy commands read: policy files and condition keys."""
+"""Parses the policy files and condition keys that both policy commands accept."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def warn_about(policies: Iterable[Policy]) -> None:
 
 
 def parse_context(options: Sequence[str] | None) -> Context:
-    """The values of `--context`. Raises CommandError."""
+    """Parse the values of `--context`. Raises CommandError."""
     context: dict[str, tuple[str, ...]] = {}
     for option in options or ():
         key, equals, value = option.partition("=")
@@ -65,14 +65,14 @@ def principal_tags(context: Context) -> dict[str, str]:
 
 
 def user_with_policies(paths: Sequence[Path], context: Context) -> Principal:
-    """An imaginary user with these policy files. Its name, id and tags come from `context`."""
+    """Build a hypothetical user with these policy files. Its name, id and tags come from `context`."""
     policies = tuple(read_policy(path, "identity") for path in paths)
     user = user_principal(context.get("aws:username", ("test",))[-1], policies, principal_tags(context))
     return replace(user, user_id=context.get("aws:userid", (user.user_id,))[-1])
 
 
 def default_context(need: Need, now_ms: int, *, is_tls: bool = True) -> dict[str, tuple[str, ...]]:
-    """The keys that every request has."""
+    """Return the condition keys that every request has."""
     context: dict[str, tuple[str, ...]] = {
         **clock_keys(now_ms),
         "aws:securetransport": ("true" if is_tls else "false",),

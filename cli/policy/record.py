@@ -1,4 +1,4 @@
-"""`trizone policy record`: print the least-privilege policy for what a program does, or check a policy against it.
+"""`trizone policy record`: print the least-privilege policy for a program's requests, or check a policy against them.
 
 Invariant: an incomplete recording never yields a policy or a passed check.
 """
@@ -99,7 +99,7 @@ def record(
 
 
 def _validate(account: str, region: str, output: Path | None) -> None:
-    """Refuse bad options before the program runs, which may take long."""
+    """Reject invalid options before running the program, which may take a long time."""
     if not re.fullmatch(r"[0-9]{12}|\*|", account):
         raise usage_error(f"--account {account!r} is not an account id", "pass 12 digits, or '*'")
     if not re.fullmatch(r"[a-z0-9-]*|\*", region):
@@ -132,9 +132,9 @@ def _write(text: str, output: Path | None) -> None:
 
 
 def _check(principal: Principal, needs: list[Need], given: Context, account: str) -> bool:
-    """Print how the policies differ from the needs, and return whether they allow all of them."""
+    """Print how the policies differ from the recorded permissions, and return whether they allow all of them."""
     now_ms = SystemClock().wall_ms()
-    # All recorded resources are in one account, also those whose ARN names none.
+    # All recorded resources are in one account, including those whose ARN has no account.
     keys = {**({"aws:resourceaccount": (account,)} if account else {}), **given}
     comparison = compare(principal, needs, lambda need: {**default_context(need, now_ms), **keys})
     for need, explanation in comparison.missing:

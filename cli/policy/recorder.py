@@ -1,4 +1,4 @@
-"""Runs a program with credentials of its own, and collects from every router the permissions that it needed."""
+"""Runs a program with dedicated credentials, and collects from every router the permissions that it needed."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _RESPONSE_BYTES_MAX: Final = 64 * 1024 * 1024
 _EXIT_NOT_RUNNABLE: Final = 126
 _EXIT_NOT_FOUND: Final = 127
 _EXIT_SIGNAL: Final = 128
-# These would take the program's requests to another endpoint.
+# These variables would send the program's requests to another endpoint.
 _OVERRIDING_VARIABLES: Final = frozenset(
     f"AWS_ENDPOINT_URL_{service}"
     for service in ("APPLICATION_AUTO_SCALING", "CLOUDWATCH", "DAX", "KMS", "LAMBDA", "STS")
@@ -47,12 +47,12 @@ class _Refused(Exception):
 
 @dataclass(slots=True)
 class Recorded:
-    """What the routers recorded."""
+    """The permissions that the routers recorded."""
 
     needs: list[Need] = field(default_factory=list)
     # Why `needs` may be incomplete, one line per router.
     gaps: list[str] = field(default_factory=list)
-    # Some needs lack their condition keys, because a router had no room for them.
+    # Whether some permissions lack their condition keys because a router reached its size limit.
     has_dropped_context: bool = False
 
 

@@ -1,6 +1,6 @@
-"""`trizone region`: how far regions are behind each other, and the knobs for programs that are tested against that.
+"""`trizone region`: show the replication lag between regions, and delay or pause their links for testing.
 
-Added to the command by cli.main. Invariant: a change that only one end of a link has taken is never told as a success.
+Invariant: a change that reached only one end of a link is never reported as a success.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ SecondArgument = Annotated[str, typer.Argument(metavar="B", help="Second region.
 
 
 def delay_ms_of(text: str) -> int:
-    """`250`, `250ms` or `1.5s` in milliseconds. Raises CommandError."""
+    """Convert a delay such as `250`, `250ms` or `1.5s` to milliseconds. Raises CommandError."""
     found = re.fullmatch(r"(\d{1,9})(?:ms)?|(\d{1,9}(?:\.\d{1,3})?)s", text)
     if found and (delay_ms := int(found[1]) if found[1] else round(float(found[2]) * 1000)) <= DELAY_MS_MAX:
         return delay_ms
@@ -130,7 +130,7 @@ def _post(data: Path, path: str, request: Json | None = None) -> Json:
 
 
 def _connect(folder: ClusterFolder) -> ConsoleApi:
-    """Of several regions any will do, for each asks the others."""
+    """Connect to the first region that responds. Any region works, because each one queries the others."""
     *firsts, last = folder.regions().values() or [folder]
     for one in firsts:
         with suppress(NoResponse):

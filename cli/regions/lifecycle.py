@@ -15,7 +15,7 @@ from runtime.spelling import did_you_mean
 
 
 def process_in(root: ClusterFolder, name: str) -> tuple[ClusterFolder, str]:
-    """The cluster of a process and its name there: among regions it is `us-east-1/n1`. Raises CommandError."""
+    """Resolve a name such as `n1` or `us-east-1/n1` to its cluster directory and process name. Raises CommandError."""
     regions = root.regions()
     if not regions:
         return root, name
@@ -32,7 +32,7 @@ def process_in(root: ClusterFolder, name: str) -> tuple[ClusterFolder, str]:
 
 
 def start_region(root: ClusterFolder, name: str) -> None:
-    """Start what is missing of it, and wait until it serves."""
+    """Start the region's stopped processes, and wait until it serves requests."""
     folder = root.region(name)
     with StopRequests() as stops:
         cluster = Supervisor(folder, folder.settings(), stops, in_region(name, say), die_with_parent=False)
@@ -40,7 +40,7 @@ def start_region(root: ClusterFolder, name: str) -> None:
 
 
 def end_region(root: ClusterFolder, name: str, number: signal.Signals) -> None:
-    """Stop its processes in order, or with SIGKILL all at once."""
+    """Stop the region's processes gracefully, or kill them all at once if `number` is SIGKILL."""
     folder = root.region(name)
     with StopRequests() as stops:
         cluster = Supervisor(folder, folder.settings(), stops, in_region(name, say), die_with_parent=False)

@@ -1,6 +1,6 @@
-"""The overview of regions (services.global_tables.overview) in tables and lines for `trizone region`. Pure.
+"""Formats the report on regions as tables and lines for `trizone region`. Pure.
 
-Invariant: a lag that is not known is shown as that.
+Invariant: an unknown lag is shown as unknown, never as zero.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from runtime.texts import printable
 
 
 def time_text(time_ms: int | None) -> str:
-    """`250 ms`, `2.5 s`."""
+    """Format a duration, for example as `250 ms` or `2.5 s`."""
     if time_ms is None:
         return "unknown"
     return f"{time_ms} ms" if time_ms < 1000 else f"{time_ms / 1000:.1f} s"
 
 
 def link_line(link: Json, lost: Collection[str] = ()) -> str:
-    """How a link is disturbed. `lost`: the regions that do not respond."""
+    """Describe a link's state and delay. `lost` lists the regions that do not respond."""
     is_down = link["first"] in lost or link["second"] in lost
     parts = ["paused" if link["is_paused"] else "down" if is_down else "open"]
     if link["delay_ms"]:
@@ -32,7 +32,7 @@ def link_line(link: Json, lost: Collection[str] = ()) -> str:
 
 
 def region_tables(report: Json) -> list[FittedTable]:
-    """Regions, global tables and pairs, as far as there are any."""
+    """Build the tables of regions, global tables and region pairs, omitting any that are empty."""
     regions = FittedTable("region", "cluster", "state", wraps=("state",), drops=("cluster",))
     for one in report["regions"]:
         state = f"lost: {one['problem']}" if one["is_lost"] else "reachable"

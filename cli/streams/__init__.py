@@ -1,1 +1,1 @@
-"""`trizone stream`."""
+"""The `trizone stream` commands."""

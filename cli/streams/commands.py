@@ -1,7 +1,6 @@
-"""`trizone stream`: print a table's changes, list streams, and the knobs for programs that are tested against them.
+"""`trizone stream`: print a table's changes, list streams, and change their delay, retention and shards for testing.
 
-Added to the command by cli.main. Invariant: shards are followed by the SDK alone, which only `tail` imports: everything
-else works where it is not installed.
+Invariant: only `tail` imports the SDK, which it uses to follow shards. The other commands work without it.
 """
 
 from __future__ import annotations
@@ -84,7 +83,7 @@ def tail(
     credentials = Credentials(key.access_key, key.secret, key.token)
     try:
         with Client(addresses, region=region, credentials=credentials, tls=bool(ca_file), ca_file=ca_file) as db:
-            # From now and not to follow would never print anything.
+            # With --no-follow, start at the oldest record. Starting at the latest one would print nothing.
             changes = db.changes(table, start="oldest" if from_start or no_follow else "latest", follow=not no_follow)
             changes.open()
             if not no_follow:
@@ -130,7 +129,7 @@ def list_streams(region: RegionOption = "", data: DataOption = DEFAULT_FOLDER, a
     survey = Surveyor(folder).poll()
     nodes = list(survey.statuses.values())
     replicas = best_replicas(nodes)
-    # Older programs report no layout.
+    # Older versions report no layout.
     partitions = len(data_partitions(survey.layout)) or settings.partitions.count
     api = StreamsApi(settings, region, folder.commands)
     rows = [
@@ -198,7 +197,7 @@ def retention(
 
 
 def _tune(folder: ClusterFolder, tunable: pb.Tunable, value: int | None, setting: int) -> int:
-    """What holds afterwards."""
+    """Set a tunable, or revert it to `setting` if `value` is None. Returns the value that is now in effect."""
     with operator_for(folder) as operator:
         operator.tune(tunable, value)
     return setting if value is None else value
@@ -229,7 +228,7 @@ def rollover(
 
 
 def _wait_closed(api: StreamsApi, arn: str, parents: set[str], folder: ClusterFolder) -> None:
-    """While a stream is enabled, the log entry that closes a shard opens its child."""
+    """Wait until the `parents` are closed. In an enabled stream, the entry that closes a shard also opens its child."""
     until_s = SystemClock.monotonic() + ROLLOVER_TIMEOUT_S
     with StopRequests() as stops:
         while (described := api.describe(arn)) is not None and described["StreamStatus"] == "ENABLED":

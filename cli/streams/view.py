@@ -1,6 +1,6 @@
-"""Streams and their records as lines, tables and values. Pure.
+"""Formats streams and their records as text, tables and JSON. Pure.
 
-Called by cli.streams.commands. Invariant: what users have stored is shown as text; nothing of it can steer a terminal.
+Invariant: control characters in user data are escaped, so they cannot affect the terminal.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from wire import data_pb2 as pb
 
 
 def json_line(record: Mapping[str, Any]) -> str:
-    """A record of GetRecords for programs."""
+    """Format a GetRecords record as one line of JSON."""
     return _printable(json.dumps(record, ensure_ascii=False, separators=(",", ":")))
 
 
 def human_line(record: Mapping[str, Any]) -> str:
-    """Time, event, key, and the other attributes of the images that the record has."""
+    """Format a record's time, event type, key and the non-key attributes of its images as one line."""
     change = record["dynamodb"]
     moment = datetime.fromtimestamp(change["ApproximateCreationDateTime"], UTC)
     parts = [f"{moment:%Y-%m-%dT%H:%M:%SZ}", record["eventName"], _attributes(change["Keys"])]
@@ -41,7 +41,7 @@ def human_line(record: Mapping[str, Any]) -> str:
 
 
 def _printable(line: str) -> str:
-    """JSON leaves DEL, the C1 controls and marks of direction as they are; its escapes for them mean the same."""
+    """Apply JSON escapes to DEL, C1 controls and bidirectional marks, which JSON encoders leave unescaped."""
     if line.isprintable():
         return line
     return "".join(letter if letter.isprintable() else json.dumps(letter)[1:-1] for letter in line)
@@ -75,7 +75,7 @@ def _json(value: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class StreamRow:
-    """One stream. `size_bytes`: of one replica of each partition; None: not every partition told it."""
+    """A stream in the list. `size_bytes` counts one replica per partition, and is None if any did not report it."""
 
     table: str
     label: str
@@ -85,13 +85,13 @@ class StreamRow:
     shards: int
     open_shards: int
     size_bytes: int | None
-    # The ids of the open shards that nobody reads.
+    # The ids of the open shards that no consumer reads.
     unread_shards: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class HistoryRow:
-    """What one partition keeps of all streams, of all regions, and may keep."""
+    """The size of one partition's stream records for all streams and regions, and its limit."""
 
     partition: int
     history_bytes: int
@@ -99,12 +99,12 @@ class HistoryRow:
 
 
 def open_shards(description: Mapping[str, Any]) -> set[str]:
-    """The ids of those that take records, from DescribeStream's answer."""
+    """Return the ids of the shards in a DescribeStream response that still accept records."""
     return {one["ShardId"] for one in description["Shards"] if "EndingSequenceNumber" not in one["SequenceNumberRange"]}
 
 
 def best_replicas(nodes: Iterable[pb.NodeStatus]) -> list[pb.ReplicaStatus]:
-    """One of each data partition: its leader, if that has answered."""
+    """Return one replica of each data partition, preferring its leader."""
     by_partition: dict[int, dict[str, pb.ReplicaStatus]] = {}
     for node in nodes:
         for replica in node.replicas:
@@ -118,9 +118,9 @@ def best_replicas(nodes: Iterable[pb.NodeStatus]) -> list[pb.ReplicaStatus]:
 def stream_row(
     description: Mapping[str, Any], replicas: Sequence[pb.ReplicaStatus], partitions: int, unread: Collection[int]
 ) -> StreamRow:
-    """From DescribeStream's answer, `best_replicas`, and the partitions in which the stream is not read."""
+    """Build a row from a DescribeStream response, `best_replicas`, and the partitions with unread shards."""
     arn = description["StreamArn"]
-    # A replica names its largest streams only.
+    # A replica reports the sizes of only its largest streams.
     reported = [
         one for one in replicas if arn in one.stream_bytes or sum(one.stream_bytes.values()) == one.history_bytes
     ]
@@ -138,7 +138,6 @@ def stream_row(
 
 
 def stream_table(rows: Iterable[StreamRow]) -> FittedTable:
-    """A stream a line."""
     numbers = ("shards", "open", "unread", "size")
     table = FittedTable("table", "label", "status", "view", *numbers, numbers=numbers, drops=("label", "open", "view"))
     for row in rows:
@@ -149,7 +148,7 @@ def stream_table(rows: Iterable[StreamRow]) -> FittedTable:
 
 
 def usage_line(rows: Sequence[HistoryRow]) -> str:
-    """All partitions together, and the one that will reach its limit first."""
+    """Describe the total size of stream records, and the partition that is closest to its limit."""
     if not rows:
         return "no node reported the size of its stream records"
     fullest = max(rows, key=lambda row: row.history_bytes / max(1, row.history_bytes_max))

@@ -18,7 +18,7 @@ from topology.settings.certificates import operator_certificates
 
 
 def key_members(keys: dict[str, str]) -> Json:
-    """KeySchema and AttributeDefinitions, from the types of the partition key and the sort key by name."""
+    """Build KeySchema and AttributeDefinitions. `keys` maps the partition key, then any sort key, to its type."""
     roles = zip(keys, ("HASH", "RANGE"), strict=False)
     return {
         "KeySchema": [{"AttributeName": name, "KeyType": role} for name, role in roles],
@@ -41,14 +41,14 @@ class TableClient(DynamoClient):
         self.on_throttled = cache(lambda: note(f"waiting for capacity; to continue at full speed, run: {command}"))
 
     def missing(self, hint: str) -> CommandError:
-        """The error for a table that does not exist."""
+        """Build the error to raise if the table does not exist."""
         return no_such_table(self.table, self.region, lambda request: self.call("ListTables", **request), hint)
 
     def create(self, keys: dict[str, str]) -> None:
-        """Create the table with these key attributes and their types, and wait until it takes writes."""
+        """Create the table with these key attributes and types, and wait until it accepts writes."""
         self.call("CreateTable", TableName=self.table, BillingMode="PAY_PER_REQUEST", **key_members(keys))
         self.wait_until_active(self.table)
 
     def scan(self) -> Iterator[list[Json]]:
-        """All items, page by page, with strongly consistent reads."""
+        """Yield all items, page by page, using strongly consistent reads."""
         return (page["Items"] for page in self.pages("Scan", TableName=self.table, ConsistentRead=True))

@@ -1,6 +1,6 @@
 """`trizone export`: write the items of a table to a local file.
 
-Invariant: the file appears whole or not at all, whether the command fails or is interrupted.
+Invariant: the file is written completely or not at all, even if the command fails or is interrupted.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ def export_table(
 
 
 class _Sink:
-    """Encodes lines, and names the item that the encoding cannot represent."""
+    """Encodes and writes lines. If the encoding cannot represent a line, the error names its item."""
 
     def __init__(self, output: IO[bytes], encoding: str, keys: list[str]) -> None:
         self.items = 0
@@ -130,7 +130,7 @@ def _scanned(client: TableClient, expected: int) -> Generator[Item]:
 
 
 def _write_csv(items: Iterable[Item], sink: _Sink, keys: list[str], rows_of: Callable[[list[str]], CsvRows]) -> None:
-    """The header names every attribute, so the items wait in a temporary file until all have been seen."""
+    """Write the items as CSV. The header lists every attribute, so the items are spooled to a temporary file first."""
     names: set[str] = set()
     total = 0
     with TemporaryFile() as spool:

@@ -1,7 +1,7 @@
 """`trizone import`: write the items of local files into a table.
 
-Invariants: every file is checked to its end before the first item is written, so a wrong encoding never leaves half a
-table; of records with the same key the last one stays.
+Invariants: all files are validated completely before the first item is written, so a wrong encoding never causes a
+partial import. If several records have the same key, the last one wins.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ from services.imports.files import FileReader
 from services.imports.text import Encoding
 
 ERRORS_SHOWN_MAX: Final = 20
-# Repeated keys are counted among this many; remembering more would take too much memory.
+# Duplicates are detected among this many keys. Tracking more would use too much memory.
 KEYS_REMEMBERED_MAX: Final = 1_000_000
-# Of one BatchWriteItem.
+# The limit of one BatchWriteItem request.
 _REQUEST_ITEMS_MAX: Final = 25
 _TYPES: Final = ("S", "N", "B")
 
@@ -104,7 +104,7 @@ def import_files(
 
 
 def _typed(option: str, given: Sequence[str], default: str | None) -> dict[str, str]:
-    """Attribute types by name, from values such as `id:N`."""
+    """Parse values such as `id:N` into a mapping from attribute name to type."""
     types = {}
     for one in given:
         name, colon, kind = one.rpartition(":")
@@ -117,7 +117,7 @@ def _typed(option: str, given: Sequence[str], default: str | None) -> dict[str, 
 
 
 def _reader(description: Json | None, keys: dict[str, str], csv: CsvOptions) -> FileReader:
-    """For the described table, or for a new one with these keys."""
+    """Build a reader for the described table or, if there is none, for a new table with these keys."""
     if len(keys) > 2:
         hint = "specify the partition key, and then the sort key if there is one"
         raise CommandError("--key was given more than twice", hint=hint, exit_code=EXIT_USAGE)
@@ -169,7 +169,8 @@ def _check(inputs: Sequence[InputFile], reader: FileReader, counts: _Counts) -> 
                     else:
                         counts.invalid += 1
                         if len(counts.errors) < ERRORS_SHOWN_MAX or (one.ends_file and not unreadable):
-                            # The readers' advice names the members of ImportTable.
+                            # The readers' messages name ImportTable's parameters, so replace those with this command's
+                            # options.
                             reason = one.reason.replace("a HeaderList", "--header").replace(
                                 "the Delimiter", "--delimiter"
                             )
@@ -184,7 +185,7 @@ def _check(inputs: Sequence[InputFile], reader: FileReader, counts: _Counts) -> 
     if counts.invalid > len(counts.errors):
         note(f"and {counts.invalid - len(counts.errors):,} more")
     if unreadable:
-        # Also with --skip-invalid: nobody knows how many records the rest of it has.
+        # Fail even with --skip-invalid, because the number of records in the rest of the file is unknown.
         text = f"nothing was imported; {unreadable} could not be read completely"
         raise CommandError(text, hint="fix that file, or omit it")
 
@@ -195,7 +196,7 @@ def _write(inputs: Sequence[InputFile], reader: FileReader, client: TableClient,
         with bar(f"importing into {client.table}") as show:
             for _, batch in read_inputs(inputs, reader, show):
                 puts = [one for one in batch.records if isinstance(one, Put)]
-                # A batch has each key once and ends before the next begins, which keeps the order of equal keys.
+                # Each batch is deduplicated and finishes before the next starts, so the last record for a key wins.
                 records = list({put.key: put.record for put in puts}.values())
                 requests = [records[at : at + _REQUEST_ITEMS_MAX] for at in range(0, len(records), _REQUEST_ITEMS_MAX)]
                 list(pool.map(lambda records: client.put_all(client.table, records), requests))

@@ -1,4 +1,4 @@
-"""The files that `trizone import` is given, read with the same code as those of ImportTable. Blocking."""
+"""Finds and reads the input files of `trizone import`, using the same code as ImportTable. Calls block."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _JSON: Final = re.compile(r'[\s\[]*\{\s*"')
 
 
 class InputFile(NamedTuple):
-    """`title` is how the user named it; `path` may be a temporary copy."""
+    """A file to import. `title` is the name that the user gave, and `path` may be a temporary copy."""
 
     title: str
     path: Path
@@ -38,7 +38,7 @@ class InputFile(NamedTuple):
 
 
 def find_inputs(given: Sequence[Path], forced: Format | None, scratch: Path) -> list[InputFile]:
-    """The files behind the arguments. Pipes are copied to `scratch`, because each file is read more than once."""
+    """Expand the arguments into files. Pipes are copied to `scratch`, because each file is read more than once."""
     found = []
     for number, path in enumerate(given):
         with _as_command_errors(str(path)):
@@ -57,7 +57,7 @@ def find_inputs(given: Sequence[Path], forced: Format | None, scratch: Path) -> 
 def read_inputs(
     files: Sequence[InputFile], reader: FileReader, show: Callable[[float, float], None]
 ) -> Iterator[tuple[InputFile, Batch]]:
-    """All records in order. `show` gets the bytes that were read, and their total."""
+    """Yield all batches of records in order. `show` is called with the bytes read so far and the total."""
     before_bytes, total_bytes = 0, max(1, sum(file.size_bytes for file in files))
     for file in files:
         own = reader._replace(input_format=_INPUT_FORMATS[file.format])
@@ -81,7 +81,7 @@ def _as_command_errors(title: str) -> Iterator[None]:
 
 
 def _files_in(folder: Path) -> list[Path]:
-    # Resolved, so that the manifests of an export are recognized also when its own folder is given.
+    # Resolve the path, so that an export's manifests are recognized even if the export's own directory is given.
     root = folder.resolve()
     base = root.parents[1] if root.parent.name == "AWSDynamoDB" else root.parent if root.name == "AWSDynamoDB" else root
     prefix = "" if base == root else f"{root.relative_to(base)}/"

@@ -1,4 +1,4 @@
-"""The options that `trizone import` and `trizone export` share, and how their values are read. Pure."""
+"""The options that `trizone import` and `trizone export` share, and the parsing of their values. Pure."""
 
 from __future__ import annotations
 
@@ -16,8 +16,6 @@ _DELIMITERS: Final = {"": "", "tab": "\t", "\\t": "\t", **{one: one for one in "
 
 
 class Format(StrEnum):
-    """The format of a file."""
-
     CSV = "csv"
     JSON = "json"
     ION = "ion"
@@ -39,12 +37,12 @@ RegionOption = Annotated[str, typer.Option(help="Region of the table (default: t
 
 
 def format_of(path: Path) -> Format | None:
-    """The format that a file's name indicates."""
+    """Return the format that a file's extension indicates, if any."""
     return _ENDINGS.get(format_extension(path))
 
 
 def checked_encoding(given: str) -> str:
-    """The value of --encoding. Raises CommandError."""
+    """Validate --encoding, and return the codec's name. Raises CommandError."""
     if given and not codec_name(given):
         hint = 'use a name such as cp1252 (Excel\'s "ANSI" in Western Europe and the Americas), shift_jis or utf-16'
         raise CommandError(f"--encoding: unknown encoding {given!r}", hint=hint, exit_code=EXIT_USAGE)
@@ -52,7 +50,7 @@ def checked_encoding(given: str) -> str:
 
 
 def checked_delimiter(given: str) -> str:
-    """The value of --delimiter. Raises CommandError."""
+    """Validate --delimiter, and return the character that it stands for. Raises CommandError."""
     if given not in _DELIMITERS:
         hint = "use ',', ';', ':', '|', ' ' or the word tab"
         raise CommandError(f"--delimiter: {given!r} is not supported", hint=hint, exit_code=EXIT_USAGE)

@@ -1,6 +1,6 @@
-"""Items as the text of a file: DynamoDB JSON, Ion or CSV. Pure.
+"""Formats items as DynamoDB JSON, Ion or CSV. Pure.
 
-Invariant: a string never becomes a spreadsheet formula unless the user asks for that.
+Invariant: a string never becomes a spreadsheet formula, unless the user passes --raw.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ import orjson
 from dynamo.ion_text import ion_struct
 from dynamo.values import AttributeValue, Item
 
-# As many as Excel opens. A table whose attribute names are data would otherwise give a file of quadratic size.
+# Excel's column limit. Without a limit, a table whose attribute names are data would give a file of quadratic size.
 COLUMNS_MAX: Final = 16_384
 _FORMULA_STARTS: Final = ("=", "+", "-", "@", "\t", "\r")
 
 
 def json_line(item: Item) -> str:
-    """A line as in the data files of ExportTableToPointInTime."""
+    """Format an item as a line in the data files of ExportTableToPointInTime."""
     return orjson.dumps({"Item": item}).decode() + "\n"
 
 
@@ -41,16 +41,15 @@ class CsvRows:
         self._needs_quotes = re.compile(f'[",;\t\r\n{re.escape(delimiter)}]').search
 
     def header(self) -> str:
-        """The first line."""
         return self._line([self._text(name) for name in self._columns])
 
     def row(self, item: Item) -> str:
-        """A missing attribute is an empty field."""
+        """Format an item as a line. A missing attribute becomes an empty field."""
         return self._line([self._field(item[name]) if name in item else "" for name in self._columns])
 
     def _line(self, fields: list[str]) -> str:
         cells = ['"' + text.replace('"', '""') + '"' if self._needs_quotes(text) else text for text in fields]
-        # Readers skip an empty line.
+        # CSV readers skip an empty line, so write an empty quoted field instead.
         return (self._delimiter.join(cells) or '""') + "\r\n"
 
     def _field(self, value: AttributeValue) -> str:

@@ -1,1 +1,1 @@
-"""`trizone trigger`."""
+"""The `trizone trigger` commands."""

@@ -1,6 +1,6 @@
-"""What `trizone trigger` asks of a cluster: calls to a router, and names registered in the data folder.
+"""The client of `trizone trigger`, which calls a router and registers names in the data directory.
 
-Invariant: every failure is a CommandError that says what to do next.
+Invariant: every failure is a CommandError with a hint for the next step.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ REQUEST_TIMEOUT_S = 60.0
 
 
 def _mode(named: FunctionSettings | DestinationSettings) -> int:
-    """Environment variables may be secrets."""
+    """Return the file mode for a definition. It is private if it has environment variables, which may be secrets."""
     return 0o600 if isinstance(named, FunctionSettings) and named.env else 0o644
 
 
 class TriggerOperator:
-    """For the cluster of one data folder."""
+    """Manages the triggers of the cluster in a data directory."""
 
     def __init__(self, folder: ClusterFolder) -> None:
         self.folder = folder
@@ -49,7 +49,7 @@ class TriggerOperator:
         use_account(self.settings.account_id)
         self.names = Names(self.settings, folder.path)
         self._list_hint = f"`{TRIZONE} trigger{folder.option}` lists all triggers"
-        # Asked with the cluster's id: another cluster may have taken the port.
+        # The probe checks the cluster id, because another cluster may have taken over the port.
         responses = query_routers(
             self.settings.routers, folder.cluster_id(), certificates=operator_certificates(self.settings)
         )
@@ -62,7 +62,7 @@ class TriggerOperator:
         )
 
     def call(self, method: str, path: str, region: str, body: Json | None = None, operation: str = "") -> Json:
-        """A call of Lambda, or with `operation` one of DynamoDB."""
+        """Call the Lambda API, or the DynamoDB API if `operation` is given."""
         data = orjson.dumps(body) if body else b""
         service = "lambda" if path.startswith(MAPPINGS_PATH) else "dynamodb"
         try:
@@ -100,11 +100,11 @@ class TriggerOperator:
         return asyncio.run(load_once()), printed.decode(errors="replace")
 
     def rows(self) -> list[Json]:
-        """Every trigger with its status."""
+        """Return every trigger with its status."""
         return list(self.call("GET", STATUS_PATH, "")["triggers"])
 
     def find(self, given: str) -> Json:
-        """The one trigger with this function or table, or whose id begins so."""
+        """Return the only trigger that matches a function name, table name or id prefix. Raises CommandError."""
         rows = self.rows()
         found = [row for row in rows if given in (row["id"], row["function"], row["table"])]
         found = found or [row for row in rows if len(given) >= 4 and row["id"].startswith(given)]
@@ -115,7 +115,7 @@ class TriggerOperator:
         return found[0]
 
     def change(self, given: str, method: str, body: Json | None = None) -> Json:
-        """Update or delete a mapping; its configuration."""
+        """Update or delete an event source mapping, and return its configuration."""
         row = self.find(given)
         if row["kind"] != MAPPING:
             hint = "use `aws dynamodb enable-kinesis-streaming-destination` and its `disable-` counterpart"
@@ -123,7 +123,7 @@ class TriggerOperator:
         return self.call(method, f"{MAPPINGS_PATH}/{row['id']}", row["region"], body)
 
     def stream_of(self, table: str, region: str) -> tuple[str, bool]:
-        """The ARN of a table's stream, and whether it had to be enabled for this."""
+        """Return the ARN of a table's stream, enabling one if needed, and whether it was newly enabled."""
         try:
             described = self.call("POST", "/", region, {"TableName": table}, "DescribeTable")["Table"]
         except CommandError as error:
@@ -137,7 +137,7 @@ class TriggerOperator:
         return updated["TableDescription"]["LatestStreamArn"], True
 
     def add(self, request: Json, region: str, named: list[FunctionSettings | DestinationSettings]) -> Json:
-        """Register names and create a mapping with them. If it is refused, those that were new are forgotten."""
+        """Register the definitions and create a mapping. If the mapping is rejected, remove the new definitions."""
         paths = [self.names.path_of(type(one), one.name) for one in named]
         new = [path for path in paths if not path.exists()]
         for one in named:
@@ -150,7 +150,7 @@ class TriggerOperator:
             raise
 
     def _register(self, named: FunctionSettings | DestinationSettings) -> None:
-        """Let routers and workers know a name."""
+        """Write a definition to the data directory, where routers and workers look it up."""
         path = self.names.path_of(type(named), named.name)
         try:
             path.parent.mkdir(exist_ok=True)
@@ -160,7 +160,9 @@ class TriggerOperator:
             raise CommandError(f"cannot write {path}: {error.strerror}", hint=hint) from error
 
     def unregister_unused(self, spec: Json) -> None:
-        """Forget the names of a removed mapping unless another has them: clients could still have that code run."""
+        """Delete a removed mapping's definitions unless another mapping uses them, so that clients cannot run the
+        code.
+        """
         others = [row["settings"] for row in self.rows() if row["kind"] == MAPPING]
         for path in self._files_of(spec).difference(*map(self._files_of, others)):
             if path.exists():

@@ -1,6 +1,6 @@
-"""`trizone trigger`: add, look at, pause and remove the functions that run for a table's changes.
+"""`trizone trigger`: add, show, pause and remove the functions that run when a table changes.
 
-Loaded lazily by cli.main. Invariant: what a function said is shown as text.
+Invariant: a function's output is escaped before it is printed.
 """
 
 from __future__ import annotations
@@ -232,7 +232,7 @@ def _print_mapping(mapping: Json, done: str, as_json: bool) -> None:
 
 
 def _text(value: object) -> Text:
-    """Neither markup nor the control characters of a terminal."""
+    """Format a value so that it is interpreted neither as markup nor as terminal control characters."""
     text = "-" if value is None else value if isinstance(value, str) else json.dumps(value)
     return Text(printable(text).replace("\t", " "))
 
@@ -266,7 +266,7 @@ def _age(age_ms: int) -> str:
 
 
 def _with_age(text: str, row: Json) -> str:
-    """An error's text with its age, which routers of older versions do not report."""
+    """Append the error's age to its text. Routers of older versions do not report the age."""
     age_ms = row.get("last_error_age_ms")
     return text if age_ms is None else f"{text} ({_age(age_ms)})"
 

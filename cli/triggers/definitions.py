@@ -1,6 +1,6 @@
-"""From the arguments of `trizone trigger add` to the function and failure destination that it registers.
+"""Builds the function and the failure destination to register from the arguments of `trizone trigger add`.
 
-Invariant: every failure is a CommandError that names the wrong argument.
+Invariant: every failure is a CommandError that names the invalid argument.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class FunctionOptions:
 
 
 def new_function(operator: TriggerOperator, given: str, options: FunctionOptions) -> FunctionSettings | None:
-    """The function to register; None if `given` is the name of a known function."""
+    """Return the function to register, or None if `given` is the name of a known function."""
     if ":" not in given and not given.endswith(".py"):
         try:
             operator.names.function(given)
@@ -64,7 +64,7 @@ def new_function(operator: TriggerOperator, given: str, options: FunctionOptions
     taken = [one.name for one in operator.settings.functions] + [row["function"] for row in operator.rows()]
     with suppress(LookupError):
         if name in taken and (known := operator.names.function(name)) != wanted:
-            # The same file, named from another folder, is the same function.
+            # The same file is the same function, even if it is added from another directory.
             is_same_file = not options.root and Path(handler_in(wanted.target)[0]).is_absolute()
             if is_same_file and known == wanted.model_copy(update={"root": known.root}):
                 return known
@@ -75,7 +75,7 @@ def new_function(operator: TriggerOperator, given: str, options: FunctionOptions
 
 
 def new_destination(operator: TriggerOperator, given: str) -> DestinationSettings | None:
-    """The failure destination to register; None if `given` is empty or the name of a configured one."""
+    """Return the failure destination to register, or None if `given` is empty or names a configured one."""
     if not given or any(one.name == given for one in operator.settings.failure_destinations):
         return None
     target = given if "://" in given else str(Path(given).absolute())
@@ -88,13 +88,13 @@ def _checked(kind: type[Named], **fields: Any) -> Named:
         return kind(**fields)
     except ValidationError as error:
         first = error.errors()[0]
-        # A whole mapping is not repeated: it may hold secrets.
+        # Quote only string inputs, because a mapping may hold secrets.
         subject = f"{first['input']!r} " if isinstance(first["input"], str) else ""
         raise usage_error(subject + reason_of(first), f"see `{TRIZONE} trigger add --help`") from error
 
 
 def _located(given: str, root: str) -> tuple[dict[str, Any], str]:
-    """The target and root as absolute paths, and a name that suits the function."""
+    """Return the function's target and root, using absolute paths, and a default name for it."""
     if root and not Path(root).is_dir():
         raise usage_error(
             f"--root: directory {root} not found", "specify the root directory for the function's imports"
@@ -131,7 +131,7 @@ def _interpreter(given: str) -> str:
         raise usage_error(
             f"--python: interpreter {given} not found", "specify a Python executable or a virtual environment"
         )
-    # Symbolic links are kept: that is how an interpreter finds its virtual environment.
+    # Do not resolve symbolic links, which an interpreter needs to find its virtual environment.
     return os.path.abspath(found)
 
 

@@ -16,12 +16,12 @@ from services.triggers.status import FAILED, PRINTED
 
 
 def printable(text: str) -> str:
-    """The text with escapes in place of a terminal's control characters."""
+    """Replace terminal control characters with escape sequences."""
     return "".join(one if one.isprintable() or one == "\t" else repr(one)[1:-1] for one in text)
 
 
 class TriggerLog:
-    """The lines of one trigger in several growing log files."""
+    """Follows the log lines of one trigger across several growing log files."""
 
     def __init__(self, paths: Sequence[Path], trigger_id: str) -> None:
         self._trigger_id = trigger_id
@@ -29,7 +29,9 @@ class TriggerLog:
         self._unfinished = dict.fromkeys(paths, "")
 
     def read(self, count: int | None = None) -> list[tuple[str, str]]:
-        """Time and text of the lines added since the last call, oldest first; only the last `count`, if given."""
+        """Return the time and text of new lines, oldest first. If `count` is given, return only that many of the
+        last.
+        """
         found: list[deque[tuple[str, str]]] = []
         for path, position in self._positions.items():
             found.append(deque(maxlen=count))
