@@ -20,7 +20,7 @@ from runtime.plurals import counted
 from simulation.kinds import ALL, CORE, MIXED, ORDINARY, ROTATION, SHARES_OF_ALL, SHARES_OF_SOAK, SPECIAL, kind_of
 from simulation.outcome import Totals, describe, outcome_of
 from simulation.pool import Pool
-from simulation.progress import Bar, Lines, Shown
+from simulation.progress import Bar, Lines, ProgressDisplay
 from simulation.report import Report
 from simulation.run import run_seed
 from simulation.situations import NAMES, describe_counts
@@ -39,7 +39,7 @@ def explain(
     report: Report, *, group: int | None = None, key: str | None = None, only: str = "", splits: str = ""
 ) -> str:
     """A run with what led to its end: its story, narrowed to a group or a key, and how to repeat it."""
-    lines = report.trace.of(group=group, key=key) if report.trace is not None else []
+    lines = report.trace.filter(group=group, key=key) if report.trace is not None else []
     trace = "\n".join(map(str, lines))
     return f"{trace}\n{report.knobs}\n{report.violation or 'no violation'}\n{_repeat_with(report.seed, only, splits)}"
 
@@ -83,7 +83,7 @@ def _run_batch(options: argparse.Namespace, only: str, seconds: float | None, si
     first: int = options.first
     monotonic = SystemClock.monotonic
     console = Console()
-    shown: Shown = Bar(console, count, seconds) if console.is_terminal else Lines(write)
+    display: ProgressDisplay = Bar(console, count, seconds) if console.is_terminal else Lines(write)
     totals = Totals()
     last = first
     started_at = monotonic()
@@ -95,15 +95,15 @@ def _run_batch(options: argparse.Namespace, only: str, seconds: float | None, si
     def may_begin() -> bool:
         return next(begun) < seeds_min or seconds is None or monotonic() - started_at < seconds
 
-    with Pool(options.processes, [only, options.splits]) as pool, shown:
+    with Pool(options.processes, [only, options.splits]) as pool, display:
         for outcome in pool.run(iter(range(first, first + count)), may_begin):
             totals.add(outcome)
             last = outcome.seed
             if not outcome.is_good:
                 why = outcome.violation or "a history was too large to check"
                 kind = kind_of(outcome.seed, only)
-                shown.say(f"{describe(outcome)}\n{why}\n{_repeat_with(outcome.seed, kind, options.splits)}")
-            shown.advance(totals.seeds, totals.violations, monotonic() - started_at)
+                display.print(f"{describe(outcome)}\n{why}\n{_repeat_with(outcome.seed, kind, options.splits)}")
+            display.advance(totals.seeds, totals.violations, monotonic() - started_at)
     elapsed_s = monotonic() - started_at
     situations.update(totals.situations)
     if only == MIXED:

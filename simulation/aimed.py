@@ -15,10 +15,10 @@ _PROBABILITY = 0.6
 
 
 class AimedFaults:
-    def __init__(self, cluster: Cluster, draw: random.Random, strike: Callable[[Machine], None]) -> None:
+    def __init__(self, cluster: Cluster, draw: random.Random, inject: Callable[[Machine], None]) -> None:
         self._cluster = cluster
         self._draw = draw
-        self._strike = strike
+        self._inject = inject
         # The process whose turns are counted, how many are left, and the victim.
         self._armed: tuple[Process, int, Machine] | None = None
 
@@ -43,4 +43,4 @@ class AimedFaults:
             _, turns, victim = self._armed
             self._armed = (process, turns - 1, victim) if turns > 1 else None
             if self._armed is None:
-                self._cluster.world.at(0.0, lambda: self._strike(victim))
+                self._cluster.world.at(0.0, lambda: self._inject(victim))

@@ -57,18 +57,18 @@ _RARE_MESSAGES = frozenset(
 )
 
 # Applied, commit and last index, term, role.
-_Marks = tuple[int, int, int, int, int]
+_Position = tuple[int, int, int, int, int]
 
 
-class _Seen:
+class _ReplicaRecord:
     """A replica in one life of its process and of its own: a group may leave a node and come back."""
 
-    __slots__ = ("commit_checked", "marks", "replica")
+    __slots__ = ("commit_checked", "position", "replica")
 
     def __init__(self, replica: RaftReplica) -> None:
         self.replica = replica
         # As of its last turn.
-        self.marks: _Marks | None = None
+        self.position: _Position | None = None
         # Committed entries up to this index were compared with those of others.
         self.commit_checked = 0
 
@@ -96,7 +96,7 @@ class Checks:
         # (group, applied index) -> hybrid time and sum of the state.
         self._states: dict[tuple[int, int], tuple[int, int]] = {}
         # (node, group) -> what a replica was like at the end of its last turn.
-        self._seen: dict[tuple[str, int], _Seen] = {}
+        self._seen: dict[tuple[str, int], _ReplicaRecord] = {}
         # (source, life of the target) -> epoch and number of the last frame.
         self._frames: dict[tuple[str, Process], tuple[int, int]] = {}
         self.transactions = TransactionChecks(world)
@@ -257,49 +257,55 @@ class Checks:
         for group_id, partition in host.replicas.items():
             replica = partition.group
             journal = replica.journal
-            marks = (replica.applied_index, replica.commit_index, journal.last_index, replica.term, replica.engine.role)
+            position = (
+                replica.applied_index,
+                replica.commit_index,
+                journal.last_index,
+                replica.term,
+                replica.engine.role,
+            )
             seen = self._seen.get((node_id, group_id))
             if seen is None or seen.replica is not replica:
-                seen = self._seen[node_id, group_id] = _Seen(replica)
-            before = seen.marks
-            if marks == before:
+                seen = self._seen[node_id, group_id] = _ReplicaRecord(replica)
+            before = seen.position
+            if position == before:
                 continue
-            seen.marks, has_changed = marks, True
+            seen.position, has_changed = position, True
             name = f"group {group_id} on {node_id}"
-            self._check_order(name, journal.first_index, marks, before)
-            self.majorities.changed(node_id, replica, (before or marks)[1])
+            self._check_order(name, journal.first_index, position, before)
+            self.majorities.changed(node_id, replica, (before or position)[1])
             self._check_committed(node_id, group_id, seen)
             self._check_members(name, group_id, replica)
             if replica.is_leader:
                 self._check_leader(name, group_id, node_id, replica)
                 if not self.may_have_lost:
                     self.ranges.leads(node_id, partition)
-            if before is None or before[0] != marks[0]:
-                self.trims.learn_names(host.catalog)
+            if before is None or before[0] != position[0]:
+                self.trims.record_stream_arns(host.catalog)
                 self._check_state(name, partition, store)
                 if group_id == CATALOG_PARTITION and host.catalog is not None:
                     self.on_catalog(host.catalog)
         return has_changed
 
-    def _check_order(self, name: str, first: int, marks: _Marks, before: _Marks | None) -> None:
-        applied, commit, last, term, _ = marks
+    def _check_order(self, name: str, first: int, position: _Position, before: _Position | None) -> None:
+        applied, commit, last, term, _ = position
         if not first <= applied <= commit <= last:
             raise self._world.violation(f"{name}: first {first}, applied {applied}, commit {commit}, last {last}")
         if before is not None and (applied < before[0] or commit < before[1] or term < before[3]):
-            raise self._world.violation(f"{name} went back: {before} then {marks}")
+            raise self._world.violation(f"{name} went back: {before} then {position}")
 
-    def _check_committed(self, node_id: str, group_id: int, seen: _Seen) -> None:
+    def _check_committed(self, node_id: str, group_id: int, seen: _ReplicaRecord) -> None:
         """State Machine Safety and Log Matching: all agree on every committed entry."""
         replica = seen.replica
         entries = replica.journal.entries
         first, commit = entries[0][1], replica.commit_index
         start = max(first, seen.commit_checked) + 1
         for payload, index, term in entries[start - first : commit + 1 - first]:
-            mark = (term, zlib.crc32(payload))
-            agreed = self._committed.setdefault((group_id, index), mark)
-            if agreed != mark:
+            entry_id = (term, zlib.crc32(payload))
+            agreed = self._committed.setdefault((group_id, index), entry_id)
+            if agreed != entry_id:
                 raise self._world.violation(
-                    f"group {group_id}: {node_id} committed {mark} at index {index}, where {agreed} was committed"
+                    f"group {group_id}: {node_id} committed {entry_id} at index {index}, where {agreed} was committed"
                 )
             self._committed_by.setdefault((group_id, index), replica.term)
         seen.commit_checked = max(commit, first)
@@ -351,7 +357,7 @@ class Checks:
         """Replicas that applied the same prefix show the same state, whatever crashes and snapshots lie between."""
         group_id = replica.group.group_id
         applied = keyspace.decode_applied(store.get(Family.META, keyspace.applied_key(group_id)))
-        self.trims.look(group_id, replica.state.history, self._world.now)
+        self.trims.observe(group_id, replica.state.history, self._world.now)
         self.on_state(replica)
         assert isinstance(store.sums, RangeSums)
         prefix = keyspace.prefix(group_id, replica.state.generation)

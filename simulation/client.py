@@ -16,7 +16,7 @@ import orjson
 from dynamo.errors import DynamoError
 from dynamo.keys import KeyAttribute, KeySchema
 from dynamo.throttling import THROTTLING_CODES
-from simulation.incarnation import Life
+from simulation.incarnation import Incarnation
 from simulation.knobs import Encryption, Knobs
 from simulation.router import Reply, RouterMachine
 from simulation.sdk import NAMED_WRITES, SdkWriter
@@ -37,7 +37,7 @@ _REFUSALS = frozenset(
 )
 
 
-class Outcome(enum.Enum):
+class RequestOutcome(enum.Enum):
     """What a client knows after its request."""
 
     OK = "ok"
@@ -47,41 +47,41 @@ class Outcome(enum.Enum):
     ERROR = "error"  # any other refusal, by `code`: nothing happened
 
 
-class Answer(NamedTuple):
+class ClientResponse(NamedTuple):
     """The end of a request."""
 
-    outcome: Outcome
+    outcome: RequestOutcome
     body: dict[str, Any]
     code: str = ""
 
     @property
     def is_ok(self) -> bool:
         """Whether it is known to have happened."""
-        return self.outcome is Outcome.OK
+        return self.outcome is RequestOutcome.OK
 
 
-_SILENCE = Answer(Outcome.UNKNOWN, {}, "no answer")
-_BROKEN = Answer(Outcome.UNKNOWN, {}, "connection broke")
-_NOBODY = Answer(Outcome.REFUSED, {}, "nobody listens")
+_TIMED_OUT = ClientResponse(RequestOutcome.UNKNOWN, {}, "no answer")
+_CONNECTION_BROKEN = ClientResponse(RequestOutcome.UNKNOWN, {}, "connection broke")
+_CONNECTION_REFUSED = ClientResponse(RequestOutcome.REFUSED, {}, "nobody listens")
 
 
-def _answer_of(reply: Reply) -> Answer:
+def _response_of(reply: Reply) -> ClientResponse:
     if reply is None:
-        return _BROKEN
+        return _CONNECTION_BROKEN
     if isinstance(reply, bytes):
-        return Answer(Outcome.OK, orjson.loads(reply))
-    return _answer_of_error(reply)
+        return ClientResponse(RequestOutcome.OK, orjson.loads(reply))
+    return _response_of_error(reply)
 
 
-def _answer_of_error(error: DynamoError) -> Answer:
+def _response_of_error(error: DynamoError) -> ClientResponse:
     members = {name: orjson.loads(encoded) for name, encoded in error.members.items()}
     if error.code in ("ConditionalCheckFailedException", "TransactionCanceledException"):
-        return Answer(Outcome.FAILED, members, error.code)
+        return ClientResponse(RequestOutcome.FAILED, members, error.code)
     if error.code in _REFUSALS:
-        return Answer(Outcome.REFUSED, members, error.code)
+        return ClientResponse(RequestOutcome.REFUSED, members, error.code)
     if error.status >= 500:
-        return Answer(Outcome.UNKNOWN, members, error.code)
-    return Answer(Outcome.ERROR, members, f"{error.code}: {error.message}")
+        return ClientResponse(RequestOutcome.UNKNOWN, members, error.code)
+    return ClientResponse(RequestOutcome.ERROR, members, f"{error.code}: {error.message}")
 
 
 class _WorldClock:
@@ -99,7 +99,7 @@ class _WorldClock:
         return 0
 
 
-class Clients(Life):
+class Clients(Incarnation):
     """The process that all clients run in. It never breaks."""
 
     def __init__(self, world: World, knobs: Knobs, routers: dict[str, RouterMachine]) -> None:
@@ -141,57 +141,63 @@ class Clients(Life):
         timeout_s: float | None = None,
         *,
         may_use_sdk: bool = True,
-    ) -> Answer:
+    ) -> ClientResponse:
         """Send one request and wait for its answer, or until the client loses patience."""
         self.asked += 1
         if action == "CreateTable":
             request = request | self.table_options
         if self._sdk is not None and may_use_sdk and action in NAMED_WRITES:
-            answer = _answer_of(await self._sdk.write(action, orjson.dumps(request)))
+            response = _response_of(await self._sdk.write(action, orjson.dumps(request)))
         else:
-            answer = await self._ask(router_id, action, request, timeout_s or self._timeout_s)
-        self.answered += answer.outcome not in (Outcome.REFUSED, Outcome.UNKNOWN)
-        self.refused += answer.outcome is Outcome.REFUSED
-        self.unknown += answer.outcome is Outcome.UNKNOWN
-        text = answer.code or answer.outcome.value
-        if answer.outcome is Outcome.UNKNOWN or text == "ServiceUnavailable" or answer.body.get("UnprocessedItems"):
-            self.last_failure = f"{action} at {self.now:.6f} s: {text} {answer.body}"
-        self._world.witness(text.encode() + orjson.dumps(answer.body))
+            response = await self._send_once(router_id, action, request, timeout_s or self._timeout_s)
+        self.answered += response.outcome not in (RequestOutcome.REFUSED, RequestOutcome.UNKNOWN)
+        self.refused += response.outcome is RequestOutcome.REFUSED
+        self.unknown += response.outcome is RequestOutcome.UNKNOWN
+        text = response.code or response.outcome.value
+        if (
+            response.outcome is RequestOutcome.UNKNOWN
+            or text == "ServiceUnavailable"
+            or response.body.get("UnprocessedItems")
+        ):
+            self.last_failure = f"{action} at {self.now:.6f} s: {text} {response.body}"
+        self._world.add_to_digest(text.encode() + orjson.dumps(response.body))
         if self._world.trace is not None:
-            key, group = _place_of(request, self._ring)
+            key, group = _key_and_partition(request, self._ring)
             self._world.trace_event(
-                "{} {} {}: {} {}", router_id, action, request, text, answer.body, key=key, group=group
+                "{} {} {}: {} {}", router_id, action, request, text, response.body, key=key, group=group
             )
-        return answer
+        return response
 
-    async def _ask(self, router_id: str, action: str, request: dict[str, Any], timeout_s: float) -> Answer:
-        ended: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+    async def _send_once(
+        self, router_id: str, action: str, request: dict[str, Any], timeout_s: float
+    ) -> ClientResponse:
+        ended: asyncio.Future[ClientResponse] = asyncio.get_running_loop().create_future()
         body = orjson.dumps(request)
 
-        def end(answer: Answer) -> None:
+        def end(response: ClientResponse) -> None:
             if not ended.done():
-                ended.set_result(answer)
+                ended.set_result(response)
 
         def answered(reply: Reply) -> None:
-            answer = _answer_of(reply)
-            self.later(self._latency(), lambda: end(answer))
+            response = _response_of(reply)
+            self.later(self._latency(), lambda: end(response))
 
         def arrive() -> None:
             router = self.routers[router_id].process
             if router is None:
-                self.later(self._latency(), lambda: end(_NOBODY))
+                self.later(self._latency(), lambda: end(_CONNECTION_REFUSED))
             else:
                 router.post(lambda: router.ask(action, body, answered))
 
         self._world.at(self._latency(), arrive)
-        self.later(timeout_s, lambda: end(_SILENCE))
+        self.later(timeout_s, lambda: end(_TIMED_OUT))
         return await ended
 
     def _latency(self) -> float:
         return self._randomness.uniform(*_LATENCY_S)
 
 
-def _place_of(request: dict[str, Any], ring: PartitionRing | None) -> tuple[str | None, int | None]:
+def _key_and_partition(request: dict[str, Any], ring: PartitionRing | None) -> tuple[str | None, int | None]:
     """Which key a request is about, if about one, and the partition that holds it; for the story only."""
     attributes = request.get("Key") or request.get("Item") or {}
     if "k" not in attributes:

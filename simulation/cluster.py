@@ -12,18 +12,24 @@ from functools import partial
 from runtime.secret_files import MemorySecretFile
 from simulation.checks import Checks
 from simulation.client import Clients
-from simulation.incarnation import Life
+from simulation.incarnation import Incarnation
 from simulation.knobs import ROUTERS, ZONES, Encryption, Knobs
 from simulation.liveness.watcher import ProgressWatcher
 from simulation.network import Network
-from simulation.objects import Objects
+from simulation.objects import MemoryObjectStore
 from simulation.pipes import Pipes
-from simulation.placement_checks import CatalogChecks, left_behind, unrest_of_nodes, unrest_of_replicas, unstored_nodes
+from simulation.placement_checks import (
+    CatalogChecks,
+    leftover_data,
+    pending_node_changes,
+    pending_replica_changes,
+    stale_node_list,
+)
 from simulation.process import CLUSTER_ID, Machine, Process, newest_catalog
 from simulation.router import RouterMachine
 from simulation.services import NodeServices
 from simulation.splits.held_reports import HeldReports
-from simulation.transactions import held_items
+from simulation.transactions import locked_items
 from simulation.world import World
 from topology.catalog.encryption import is_encrypting
 from topology.catalog.state_machine import bootstrap_catalog
@@ -75,7 +81,7 @@ class Cluster:
         self.network = Network(world, self.checks, knobs.latency_s, knobs.resend_probability)
         self.pipes = Pipes(world, self.network, knobs.latency_s)
         self.held_reports = HeldReports(world, knobs.split_report_delay_s)
-        self.objects = Objects(world)
+        self.objects = MemoryObjectStore(world)
         self.objects.on_put = self.checks.plaintext.check_object
         self.root_key_file = MemorySecretFile(name="root.key")
         self.settings = cluster_settings(knobs)
@@ -163,7 +169,7 @@ class Cluster:
         if catalog is None:
             return "there is no catalog"
         by_id = {host.settings.node_id: host for host in hosts}
-        misplaced = unrest_of_nodes(catalog, by_id) or unrest_of_replicas(catalog, by_id)
+        misplaced = pending_node_changes(catalog, by_id) or pending_replica_changes(catalog, by_id)
         if misplaced:
             return misplaced
         if encrypting := [table.name for table in catalog.tables if is_encrypting(table)]:
@@ -177,7 +183,7 @@ class Cluster:
                 return f"a replica of group {group_id} has a partial snapshot"
             if sum(replica.is_ready_leader for replica in replicas) != 1:
                 return f"group {group_id} has not one leader"
-            marks = {
+            positions = {
                 (
                     replica.applied_index,
                     replica.commit_index,
@@ -187,26 +193,26 @@ class Cluster:
                 )
                 for replica in replicas
             }
-            applied, commit, last, _, _ = min(marks, key=lambda mark: mark[:4])
-            if len(marks) != 1 or not applied == commit == last:
-                return f"group {group_id} differs: {sorted(marks, key=lambda mark: mark[:4])}"
+            applied, commit, last, _, _ = min(positions, key=lambda mark: mark[:4])
+            if len(positions) != 1 or not applied == commit == last:
+                return f"group {group_id} differs: {sorted(positions, key=lambda mark: mark[:4])}"
             if any(host.replicas[group_id].in_flight for host in holders):
                 return f"group {group_id} counts operations in flight when there are none"
             if any(host.replicas[group_id].state.transactions.unfinished for host in holders):
                 return f"group {group_id} has open transactions"
-            if any(held_items(host.replicas[group_id]) for host in holders):
+            if any(locked_items(host.replicas[group_id]) for host in holders):
                 return f"group {group_id} keeps items locked"
         for host in hosts:
             if host.catalog_version != catalog.version:
                 return f"{host.settings.node_id} knows catalog {host.catalog_version}, and there is {catalog.version}"
-        return unstored_nodes(catalog, self.machines.values()) or self._unrest_of_routers(catalog.version)
+        return stale_node_list(catalog, self.machines.values()) or self._pending_router_work(catalog.version)
 
-    def left_behind(self) -> str:
+    def leftover_data(self) -> str:
         """What replicas that moved away left on some disk in the end; empty: nothing."""
         running = [(machine, machine.process) for machine in self.machines.values() if machine.process is not None]
-        return next(filter(None, (left_behind(machine, process.host) for machine, process in running)), "")
+        return next(filter(None, (leftover_data(machine, process.host) for machine, process in running)), "")
 
-    def _unrest_of_routers(self, newest: int) -> str:
+    def _pending_router_work(self, newest: int) -> str:
         for router in self.routers.values():
             if router.process is None:
                 return f"{router.router_id} is down"
@@ -222,10 +228,10 @@ class Cluster:
 
     def end(self) -> None:
         """Nothing happens any more: coroutines end, unseen."""
-        lives: list[Life | None] = [self.clients]
-        lives += [machine.process for machine in self.machines.values()]
-        lives += [router.process for router in self.routers.values()]
-        for life in lives:
+        incarnations: list[Incarnation | None] = [self.clients]
+        incarnations += [machine.process for machine in self.machines.values()]
+        incarnations += [router.process for router in self.routers.values()]
+        for life in incarnations:
             if life is not None and life.is_alive:
                 life.die()
-                life.loop.bury()
+                life.loop.shut_down()

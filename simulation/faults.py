@@ -54,7 +54,7 @@ class Faults:
         self._is_stopped = False
         self._lost_disks = LostDisks(cluster.world, cluster.machines, cluster.network, self._randomness, cluster.knobs)
         self._forgetful_disks = ForgetfulDisks(cluster, cluster.world.random_stream("forgetting"))
-        self._aimed = AimedFaults(cluster, cluster.world.random_stream("aimed"), self._strike)
+        self._aimed = AimedFaults(cluster, cluster.world.random_stream("aimed"), self._inject_aimed)
         # The victim of the aimed fault that is being injected.
         self._target: Machine | None = None
         self._torn = TornTransactions(
@@ -89,7 +89,7 @@ class Faults:
             Fault.RESTART_ALL: self._restart_all,
             Fault.ROLLING_RESTART: lambda: self._restart_next(self._randomness.sample(self._nodes, len(self._nodes))),
             Fault.LOST_DISK: self._lose_disk,
-            Fault.FORGETFUL_DISKS: self._forget,
+            Fault.FORGETFUL_DISKS: self._roll_back_disks,
             Fault.LOST_MACHINE: lambda: self._lost_disks.lose_machine(self._victim()),
             Fault.EMPTIED_FOUNDERS: self._empty_founders,
             Fault.LOW_SPACE: self._take_space,
@@ -117,23 +117,23 @@ class Faults:
         self.node_changes.begin()
         self.key_changes.begin()
         self._splitter.begin()
-        self.break_things()
+        self.begin_faults()
 
-    def break_things(self) -> None:
+    def begin_faults(self) -> None:
         """The same without the operators who change nodes and keys and split partitions."""
         self._forgetful_disks.earliest_s = self._world.now
         if self._knobs.faults:
             self._aimed.begin()
-            self._act_soon()
+            self._schedule_fault()
 
-    def _act_soon(self) -> None:
-        self._world.at(self._randomness.expovariate(1 / self._knobs.fault_interval_s), self._act)
+    def _schedule_fault(self) -> None:
+        self._world.at(self._randomness.expovariate(1 / self._knobs.fault_interval_s), self._inject_random)
 
-    def _act(self) -> None:
+    def _inject_random(self) -> None:
         if self._is_stopped:
             return
         self._inject(self._randomness.choice(self._knobs.faults))
-        self._act_soon()
+        self._schedule_fault()
 
     def _inject(self, fault: Fault) -> None:
         self._world.trace_event(f"fault {fault.value}")
@@ -141,7 +141,7 @@ class Faults:
         self._cluster.progress.note_fault()
         self._actions[fault]()
 
-    def _strike(self, victim: Machine) -> None:
+    def _inject_aimed(self, victim: Machine) -> None:
         faults = [fault for fault in self._knobs.faults if fault in _AIMABLE]
         if faults and not self._is_stopped and victim.node_id in self._machines:
             self._world.trace_event(f"aimed at {self._knobs.aimed_at}")
@@ -256,20 +256,20 @@ class Faults:
         if self._is_stopped or victim not in self._machines:
             return
         seconds = self._seconds(0.3, 3.0)
-        for inside, outside in self._borders(victim):
+        for inside, outside in self._cross_zone_pairs(victim):
             self._network.cut(inside, outside, seconds)
             self._network.cut(outside, inside, seconds)
-        for router_id, node_id in self._router_borders(victim):
+        for router_id, node_id in self._cross_zone_router_pairs(victim):
             self._pipes.cut(router_id, node_id, seconds)
             self._pipes.cut(node_id, router_id, seconds)
 
-    def _borders(self, victim: str) -> list[tuple[str, str]]:
+    def _cross_zone_pairs(self, victim: str) -> list[tuple[str, str]]:
         """Every node in the zone of `victim` with every node elsewhere."""
         zone = self._zone(victim)
         outside = [node_id for node_id in self._nodes if self._zone(node_id) != zone]
         return [(node_id, peer) for peer in outside for node_id in self._nodes if self._zone(node_id) == zone]
 
-    def _router_borders(self, victim: str) -> list[tuple[str, str]]:
+    def _cross_zone_router_pairs(self, victim: str) -> list[tuple[str, str]]:
         """Routers with the nodes on the other side of the border of the zone of `victim`: who is in it goes on seeing
         its nodes, and nobody else."""
         zone = self._zone(victim)
@@ -278,14 +278,14 @@ class Faults:
 
     def _silence(self) -> None:
         victim, seconds = self._victim().node_id, self._seconds(0.3, 3.0)
-        is_heard = self._randomness.random() < 0.5
-        for inside, outside in self._borders(victim):
-            self._network.cut(*((outside, inside) if is_heard else (inside, outside)), seconds)
-        for router_id, node_id in self._router_borders(victim):
+        cuts_inbound = self._randomness.random() < 0.5
+        for inside, outside in self._cross_zone_pairs(victim):
+            self._network.cut(*((outside, inside) if cuts_inbound else (inside, outside)), seconds)
+        for router_id, node_id in self._cross_zone_router_pairs(victim):
             inside, outside = (
                 (node_id, router_id) if self._zone(node_id) == self._zone(victim) else (router_id, node_id)
             )
-            self._pipes.cut(*((outside, inside) if is_heard else (inside, outside)), seconds)
+            self._pipes.cut(*((outside, inside) if cuts_inbound else (inside, outside)), seconds)
 
     def _lossy_link(self) -> None:
         self._network.lossy(*self._pair(), self._seconds(0.5, 3.0), self._randomness.uniform(0.02, 0.3))
@@ -343,7 +343,7 @@ class Faults:
         else:
             self._lost_disks.lose_voter()
 
-    def _forget(self) -> None:
+    def _roll_back_disks(self) -> None:
         if all(machine.stand_in is None for machine in self._machines.values()):
             self._forgetful_disks.strike(self._victim())
 

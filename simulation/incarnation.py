@@ -19,16 +19,16 @@ from simulation.world import Action, Violation, World
 ARRIVAL_SPACING_S = (0.00001, 0.0001)
 
 
-class Life:
+class Incarnation:
     """A process between its start and its death; its coroutines run on `loop`, after each thing that happens in it."""
 
     # The process whose code is running.
-    current: ClassVar[Life | None] = None
+    current: ClassVar[Incarnation | None] = None
 
     def __init__(self, name: str, world: World, randomness: random.Random, clock: Clock) -> None:
         self.name = name
         self.is_alive = True
-        self.loop = VirtualLoop(self.later, clock, lambda error: self._broke(error))
+        self.loop = VirtualLoop(self.later, clock, lambda error: self._on_error(error))
         self._world = world
         self._randomness = randomness
         self.last_paused_at = -1.0
@@ -50,15 +50,15 @@ class Life:
 
     def run(self, action: Action) -> None:
         """Do `action` now, and then what coroutines have to do because of it."""
-        outer, Life.current = Life.current, self
+        outer, Incarnation.current = Incarnation.current, self
         try:
             self.loop.run(action)
         except Violation:
             raise
         except Exception as error:
-            self._broke(error)
+            self._on_error(error)
         finally:
-            Life.current = outer
+            Incarnation.current = outer
 
     def logged(self, event: str, fields: Mapping[str, Any]) -> None:
         """This process has logged an event (simulation.log_events)."""
@@ -71,7 +71,7 @@ class Life:
 
         self.run(call)
 
-    def _broke(self, error: BaseException) -> None:
+    def _on_error(self, error: BaseException) -> None:
         if self.is_alive:
             raise self._world.violation(f"{self.name} broke: {error!r}") from error
 
@@ -80,7 +80,7 @@ class Life:
         self.is_alive = False
         self._deferred.clear()
         # Not at once: a coroutine of this very process may be what ends it.
-        self._world.at(0.0, self.loop.bury)
+        self._world.at(0.0, self.loop.shut_down)
 
     # ------------------------------------------------------------------ pauses
     @property

@@ -32,7 +32,7 @@ def differences_in(table: catalog_pb2.Table, states: dict[int, PartitionState]) 
     return differences_of(table.indexes, states, table.table_id, schema_of(table))
 
 
-def rows_lacking(
+def missing_entries(
     described: catalog_pb2.Index, states: dict[int, PartitionState], table: catalog_pb2.Table
 ) -> list[bytes]:
     """Keys of entries that the items say and that are not there, or not so."""
@@ -47,7 +47,7 @@ def rows_lacking(
     ]
 
 
-def entries_waiting(states: Iterable[PartitionState], index_id: int) -> set[bytes]:
+def pending_entries(states: Iterable[PartitionState], index_id: int) -> set[bytes]:
     """Keys of entries of an index that a change in an outbox is about, from after the end of the backfill."""
     changes = [
         log_pb2.IndexChange.FromString(state.waiting_change(target, record.sequence))

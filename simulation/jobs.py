@@ -39,7 +39,7 @@ class WorkerProcess(RouterProcess):
 
     is_worker = True
     # The signs of work at which it left because there was none.
-    idle_at: list[int] | None = None
+    idle_indicators: list[int] | None = None
 
     def __init__(self, machine: RouterMachine, number: str, jobs: Mapping[str, Kind]) -> None:
         self._jobs = jobs
@@ -51,11 +51,11 @@ class WorkerProcess(RouterProcess):
         TaskOwner(self._task_failed).start("worker", self._work())
 
     async def _work(self) -> None:
-        kinds = {name: replace(kind, run=partial(self._watched, kind)) for name, kind in self._jobs.items()}
+        kinds = {name: replace(kind, run=partial(self._run_job, kind)) for name, kind in self._jobs.items()}
         await Worker(Context(self.core.cluster, Path(), self.name), kinds).run()
-        self.idle_at = work_indicators(self.core.copy)
+        self.idle_indicators = work_indicators(self.core.copy)
 
-    async def _watched(self, kind: Kind, context: Context, lease: Lease) -> None:
+    async def _run_job(self, kind: Kind, context: Context, lease: Lease) -> None:
         job = lease.job
         self._world.trace_event(f"the worker of {self.name} begins {job.kind} {job.id}")
         try:
@@ -96,9 +96,9 @@ class Workers:
         self._world = cluster.world
         self._randomness = cluster.world.random_stream("workers")
         self._running: dict[str, WorkerProcess] = {}
-        self._lives = 0
+        self._incarnations = 0
         self._interval_s = interval_s
-        self._is_dismissed = False
+        self._is_stopped = False
         self._kinds = self._randomness.sample(kinds, self._randomness.randint(1, len(kinds)))
         if Fault.CLOCK_JUMP in cluster.knobs.faults:
             self._kinds.append("router_clock_jump")
@@ -108,8 +108,8 @@ class Workers:
         """Whether no fault affects a worker or the archive."""
         objects = self._cluster.objects
         is_paused = any(worker.is_paused for worker in self._running.values())
-        return not (self._is_dismissed or is_paused) and self._world.now >= max(
-            objects.away_until_s, objects.lossy_until_s
+        return not (self._is_stopped or is_paused) and self._world.now >= max(
+            objects.unavailable_until_s, objects.lossy_until_s
         )
 
     def begin(self) -> None:
@@ -118,36 +118,36 @@ class Workers:
             router.on_crash = partial(self._kill, router_id)
         self._cluster.progress.workers = self
         self._supervise()
-        self._break_soon()
+        self._schedule_fault()
 
     def heal(self) -> None:
         """No more faults."""
         self._kinds.clear()
-        self._cluster.objects.away_until_s = self._cluster.objects.lossy_until_s = 0.0
+        self._cluster.objects.unavailable_until_s = self._cluster.objects.lossy_until_s = 0.0
         for worker in self._running.values():
             worker.end_pause()
 
-    def dismiss(self) -> None:
+    def stop(self) -> None:
         """Kill them for good: a cluster whose jobs never end is not quiescent otherwise."""
-        self._is_dismissed = True
+        self._is_stopped = True
         for router_id in ROUTERS:
             self._kill(router_id)
 
     def end(self) -> None:
         for worker in self._running.values():
             worker.die()
-            worker.loop.bury()
+            worker.loop.shut_down()
 
     def _supervise(self) -> None:
-        if self._is_dismissed:
+        if self._is_stopped:
             return
         for router_id, router in self._cluster.routers.items():
-            signs = work_indicators(router.process.core.copy) if router.process is not None else []
+            indicators = work_indicators(router.process.core.copy) if router.process is not None else []
             worker = self._running.get(router_id)
-            if signs and (worker is None or worker.idle_at not in (None, signs)):
+            if indicators and (worker is None or worker.idle_indicators not in (None, indicators)):
                 self._kill(router_id)
-                self._lives += 1
-                self._running[router_id] = WorkerProcess(router, f"worker {self._lives}", self.job_kinds)
+                self._incarnations += 1
+                self._running[router_id] = WorkerProcess(router, f"worker {self._incarnations}", self.job_kinds)
         self._world.at(RESTART_PAUSE_S_MIN, self._supervise)
 
     def _kill(self, router_id: str) -> None:
@@ -155,10 +155,12 @@ class Workers:
             worker.die()
             self._cluster.pipes.died(worker)
 
-    def _break_soon(self) -> None:
-        self._world.at(self._randomness.expovariate(1 / self._interval_s) * self._cluster.knobs.pace, self._break)
+    def _schedule_fault(self) -> None:
+        self._world.at(
+            self._randomness.expovariate(1 / self._interval_s) * self._cluster.knobs.pace, self._inject_fault
+        )
 
-    def _break(self) -> None:
+    def _inject_fault(self) -> None:
         if not self._kinds:
             return
         cluster, draw = self._cluster, self._randomness
@@ -169,7 +171,7 @@ class Workers:
         cluster.progress.note_fault()
         match fault:
             case "archive_away":
-                cluster.objects.away_until_s = self._world.now + seconds
+                cluster.objects.unavailable_until_s = self._world.now + seconds
             case "archive_lossy":
                 cluster.objects.lossy_until_s = self._world.now + seconds
             case "worker_kill":
@@ -178,4 +180,4 @@ class Workers:
                 self._running[router_id].pause(seconds)
             case "router_clock_jump":
                 cluster.routers[router_id].clock.jump(draw.randint(-_CLOCK_JUMP_MS_MAX, _CLOCK_JUMP_MS_MAX))
-        self._break_soon()
+        self._schedule_fault()

@@ -229,12 +229,12 @@ _SMALLEST = IndexLimits(step_items_max=1, batch_records_max=2, backfill_outbox_r
 
 
 # Every seed may have these; a move needs a cluster that is large enough.
-_ANYWHERE = [fault for fault in Fault if fault not in (Fault.MOVE, Fault.LOST_MACHINE)]
+_GENERAL_FAULTS = [fault for fault in Fault if fault not in (Fault.MOVE, Fault.LOST_MACHINE)]
 _MOVE_PROBABILITY = 0.75
 
 # Machines and partitions: two thirds of the seeds have three machines that all hold everything, which costs least; in
 # the others no machine, or not every one, has a replica of everything.
-_ALIKE_PROBABILITY = 2 / 3
+_THREE_MACHINES_PROBABILITY = 2 / 3
 _SHAPES = ((4, 2), (4, 2), (4, 3), (5, 2), (5, 2), (5, 4), (3, 3))
 
 # Few seeds are as busy as a cluster gets; the others live longer for the same work.
@@ -275,7 +275,7 @@ def draw_knobs(randomness: random.Random, *, may_be_dense: bool = True) -> Knobs
     if randomness.random() < 0.5:
         faults = randomness.choice(_MIXES)
     else:
-        faults = tuple(randomness.sample(_ANYWHERE, randomness.randint(2, 6)))
+        faults = tuple(randomness.sample(_GENERAL_FAULTS, randomness.randint(2, 6)))
     drawn = Knobs(
         replication=replication,
         proposals_in_flight_max=randomness.choice((6, 64)),
@@ -325,8 +325,8 @@ def draw_knobs(randomness: random.Random, *, may_be_dense: bool = True) -> Knobs
 def _draw_streams(randomness: random.Random, pace: float) -> StreamSettings:
     """Shards roll over several times in a run; in a third of the seeds records go soon, by age or for room."""
     by_age = {"retention_ms": int(randomness.choice((500, 1500)) * pace)}
-    for_room = {"node_bytes_max": 6000, "when_full": "trim"}
-    limits = randomness.choices(({}, by_age, for_room), (6, 2, 1))[0]
+    by_size = {"node_bytes_max": 6000, "when_full": "trim"}
+    limits = randomness.choices(({}, by_age, by_size), (6, 2, 1))[0]
     # Not validated: they are below what a cluster.yaml may say.
     return StreamSettings(shard_ms=int(randomness.choice((1500, 4000)) * pace)).model_copy(update=limits)
 
@@ -404,8 +404,8 @@ def with_encryption(drawn: Knobs, seed: int) -> Knobs:
     """The same cluster, with encryption in two of seven seeds. Each region of such a seed draws its own way."""
     if seed % 7 not in _ENCRYPTED_REMAINDERS:
         return drawn
-    ways = [way for way in Encryption if way is not Encryption.NONE]
-    return replace(drawn, encryption=random.Random(f"{seed}/{drawn.regions.own}/encryption").choice(ways))
+    modes = [mode for mode in Encryption if mode is not Encryption.NONE]
+    return replace(drawn, encryption=random.Random(f"{seed}/{drawn.regions.own}/encryption").choice(modes))
 
 
 def with_node_changes(drawn: Knobs, seed: int) -> Knobs:
@@ -430,10 +430,10 @@ def with_node_changes(drawn: Knobs, seed: int) -> Knobs:
 def with_splits(drawn: Knobs, seed: int, wanted: bool | None = None) -> Knobs:
     """The same cluster, which splits if `wanted`, or by default in half of the seeds. Each region draws its own way."""
     if wanted is None:
-        lot = random.Random(f"{seed}/has splits").random()
-        if lot < _SPLITS_PROBABILITY / 4:
+        sample = random.Random(f"{seed}/has splits").random()
+        if sample < _SPLITS_PROBABILITY / 4:
             return replace(drawn, automatic_split_bytes=_AUTOMATIC_SPLIT_BYTES)
-        wanted = lot < _SPLITS_PROBABILITY
+        wanted = sample < _SPLITS_PROBABILITY
         if wanted and random.Random(f"{seed}/also splits by itself").random() < _ALSO_AUTOMATIC_PROBABILITY:
             drawn = replace(drawn, automatic_split_bytes=_AUTOMATIC_SPLIT_BYTES)
     if not wanted:
@@ -444,7 +444,7 @@ def with_splits(drawn: Knobs, seed: int, wanted: bool | None = None) -> Knobs:
 
 
 def _with_machines(drawn: Knobs, randomness: random.Random) -> Knobs:
-    if randomness.random() < _ALIKE_PROBABILITY:
+    if randomness.random() < _THREE_MACHINES_PROBABILITY:
         return drawn
     machines, partitions = randomness.choice(_SHAPES)
     drawn = replace(drawn, machines=machines, partitions=partitions)

@@ -7,14 +7,14 @@ from contextlib import contextmanager
 from typing import Any
 
 from runtime.logs import get_logger
-from simulation.incarnation import Life
+from simulation.incarnation import Incarnation
 
 _LEVELS = ("info", "warning", "error")
 
 
 def _log(_logger: object, event: str, **fields: Any) -> None:
-    if Life.current is not None:
-        Life.current.logged(event, fields)
+    if Incarnation.current is not None:
+        Incarnation.current.logged(event, fields)
 
 
 @contextmanager

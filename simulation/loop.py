@@ -20,7 +20,7 @@ from runtime.clock import Clock
 Later = Callable[[float, Callable[[], None]], None]
 _Result = TypeVar("_Result")
 # A process that ends has this many rounds to cancel what it was doing.
-_BURIAL_ROUNDS_MAX = 100
+_SHUTDOWN_ROUNDS_MAX = 100
 # What runs after one thing that happened; more is a loop without time in it.
 _CALLBACKS_MAX = 100_000
 
@@ -29,22 +29,22 @@ class _Current:
     """Which loop asyncio believes to run; telling it asks the operating system, which is dear for one small event."""
 
     # The world handles events: the last loop stays until another one runs or the world stops.
-    is_kept = False
+    is_cached = False
     loop: VirtualLoop | None = None
     outer: Any = None
 
 
 @contextmanager
-def kept_between_events() -> Iterator[None]:
+def caching_running_loop() -> Iterator[None]:
     """While the world handles events: asyncio is told of a loop only when another one ran before."""
-    if _Current.is_kept:
+    if _Current.is_cached:
         yield
         return
-    _Current.is_kept, _Current.loop, _Current.outer = True, None, events._get_running_loop()
+    _Current.is_cached, _Current.loop, _Current.outer = True, None, events._get_running_loop()
     try:
         yield
     finally:
-        _Current.is_kept = False
+        _Current.is_cached = False
         events._set_running_loop(_Current.outer)
         _Current.loop = _Current.outer = None
 
@@ -70,17 +70,17 @@ async def run_on(loop: VirtualLoop, work: Coroutine[Any, Any, _Result]) -> _Resu
 class VirtualLoop:
     """As much of asyncio.AbstractEventLoop as coroutines without sockets and threads need."""
 
-    def __init__(self, later: Later, clock: Clock, broke: Callable[[BaseException], None]) -> None:
-        """`later` lets something happen in the process after seconds; `broke` is told what nobody caught."""
+    def __init__(self, later: Later, clock: Clock, on_error: Callable[[BaseException], None]) -> None:
+        """`later` lets something happen in the process after seconds; `on_error` is told what nobody caught."""
         # To asyncio this is a loop like any other; to a type checker it lacks what has no meaning here.
         self._self: Any = self
         self._later = later
         self._clock = clock
-        self._broke = broke
+        self._on_error = on_error
         self._ready: deque[asyncio.Handle] = deque()
         self._is_running = False
         self._is_wake_due = False
-        self._is_buried = False
+        self._is_shut_down = False
         # In the order in which they began, which a set of tasks would not keep.
         self._tasks: dict[asyncio.Task[Any], None] = {}
 
@@ -113,17 +113,17 @@ class VirtualLoop:
 
     def _run_ready(self) -> None:
         """Only now asyncio is told: most of what happens in a process is no coroutine's business."""
-        is_kept = _Current.is_kept
+        is_cached = _Current.is_cached
         outer_loop, outer = _Current.loop, None
-        if not is_kept:
+        if not is_cached:
             outer = events._get_running_loop()
-        if not is_kept or outer_loop is not self:
+        if not is_cached or outer_loop is not self:
             events._set_running_loop(self._self)
             _Current.loop = self
         try:
             self._drain()
         finally:
-            if not is_kept:
+            if not is_cached:
                 events._set_running_loop(outer)
                 _Current.loop = None
             elif outer_loop is not None and outer_loop is not self and outer_loop._is_running:
@@ -141,10 +141,10 @@ class VirtualLoop:
                 handle._run()
         raise RuntimeError("coroutines keep each other busy without time")
 
-    def bury(self) -> None:
+    def shut_down(self) -> None:
         """End every task; nothing of it has an effect outside, for the process is dead."""
-        self._is_buried = True
-        for _ in range(_BURIAL_ROUNDS_MAX):
+        self._is_shut_down = True
+        for _ in range(_SHUTDOWN_ROUNDS_MAX):
             for task in list(self._tasks):
                 task.cancel()
             self.run(lambda: None)
@@ -157,7 +157,7 @@ class VirtualLoop:
         """Run after what is ready now."""
         handle = asyncio.Handle(callback, args, self._self, context)
         self._ready.append(handle)
-        if not self._is_running and not self._is_wake_due and not self._is_buried:
+        if not self._is_running and not self._is_wake_due and not self._is_shut_down:
             # From outside of the process: nothing that happens in it would come to run this.
             self._is_wake_due = True
             self._later(0.0, self._woken)
@@ -177,7 +177,7 @@ class VirtualLoop:
     ) -> asyncio.TimerHandle:
         """Run when this process's clock shows `when`."""
         handle = asyncio.TimerHandle(when, callback, args, self._self, context)
-        if not self._is_buried:
+        if not self._is_shut_down:
             self._later(max(0.0, when - self.time()), lambda: self._timer_due(handle))
         return handle
 
@@ -213,8 +213,8 @@ class VirtualLoop:
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         """Something raised where nobody could catch it."""
         error = context.get("exception")
-        if not self._is_buried:
-            self._broke(error if isinstance(error, BaseException) else RuntimeError(context["message"]))
+        if not self._is_shut_down:
+            self._on_error(error if isinstance(error, BaseException) else RuntimeError(context["message"]))
 
     def get_debug(self) -> bool:
         """Never: debugging changes what is called when."""
@@ -226,4 +226,4 @@ class VirtualLoop:
 
     def is_closed(self) -> bool:
         """Whether the process is dead."""
-        return self._is_buried
+        return self._is_shut_down

@@ -67,9 +67,11 @@ class Operator:
         self._request(f"split of {group_id} at {first_hash.hex()}", services.ADMIN_SPLIT, request, data_pb2.SplitReply)
 
     def _request(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
-        self._cluster.clients.loop.create_task(self._ask(what, path, request, reply_type), name="operator")
+        self._cluster.clients.loop.create_task(
+            self._send_with_retries(what, path, request, reply_type), name="operator"
+        )
 
-    async def _ask(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
+    async def _send_with_retries(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
         """Until somebody who leads the catalog has said something, a few times."""
         pace, node_id = self._cluster.knobs.pace, self._randomness.choice([*self._cluster.machines])
         for _ in range(_TRIES_MAX):

@@ -202,8 +202,8 @@ class Network:
         stream.is_broken = True
         stalled = len(stream.stalled)
         stream.stalled.clear()
-        under_way = 0 if stalled else stream.sent - stream.delivered
-        stream.kept = stream.delivered + self._randomness.randint(0, under_way)
+        in_flight = 0 if stalled else stream.sent - stream.delivered
+        stream.kept = stream.delivered + self._randomness.randint(0, in_flight)
         world = self._world
         world.at(dialler_delay, lambda: stream.source.post(lambda: self._ended_at_dialler(stream)))
         acceptor_delay = max(acceptor_delay, stream.last_arrival - world.now + 1e-6)
@@ -266,7 +266,7 @@ class Network:
         if stream.source.machine.checks is not target.machine.checks:
             raise self._world.violation(f"{target.node_id} takes messages from {source}, although one has been emptied")
         self._checks.frame_received(source, target, stream.epoch, number)
-        self._world.witness(data)
+        self._world.add_to_digest(data)
         for raw in replication_pb2.PeerFrame.FromString(data).messages:
             message = decode(raw)
             self._world.trace_event("{}>{} g{} {!r}", source, target.node_id, raw.group, message, group=raw.group)

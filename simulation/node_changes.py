@@ -16,7 +16,7 @@ from node.membership.joining import join
 from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS, ZONES, NodeChange
 from simulation.moves import Operator
-from simulation.placement_checks import unrest_of_nodes
+from simulation.placement_checks import pending_node_changes
 from simulation.process import CLUSTER_ID
 from simulation.world import World
 from topology.placement import nodes
@@ -24,7 +24,7 @@ from wire import catalog_pb2 as pb
 from wire import data_pb2, services
 
 # Times of a cluster of pace 1, in seconds.
-_LOOK_S = 0.05
+_POLL_S = 0.05
 _FINISH_BOUND_S = 30.0
 # Added to that bound, for the timers of membership, which are the same at any pace.
 _TIMERS_S = 30.0
@@ -78,17 +78,17 @@ class NodeChanges:
             if number and self._is_stopped:
                 break
             self._cluster.world.trace_event(f"node change {change.value}")
-            await self._make(change)
+            await self._apply_change(change)
             await self._fill_zones()
         await self._until(lambda: "" if self._is_stopped else "faults go on")
         # A request that timed out can still take effect, and leave a zone without a node.
-        while reason := self._unrest():
+        while reason := self._pending_work():
             await self._fill_zones()
             await self._end_outage()
             await self._wait(reason)
-        self._guide_routers()
+        self._reseed_routers()
 
-    async def _make(self, change: NodeChange) -> None:
+    async def _apply_change(self, change: NodeChange) -> None:
         draw = self._draw
         match change:
             case NodeChange.JOIN:
@@ -115,8 +115,8 @@ class NodeChanges:
         cluster, draw = self._cluster, self._draw
         self.joins += 1
         # Long leases are documented to need clocks of equal speed on all hosts.
-        is_elsewhere = not self._knobs.replication.read_lease and draw.random() < 0.5
-        address = f"127.0.{self.joins if is_elsewhere else 0}.1:{7300 + self.joins}"
+        is_other_host = not self._knobs.replication.read_lease and draw.random() < 0.5
+        address = f"127.0.{self.joins if is_other_host else 0}.1:{7300 + self.joins}"
         wanted = pb.Node(az=az, address=address, disk_id=f"disk-{self.joins}")
         self._waiting_for = f"a node cannot join in {az}"
         layout = None
@@ -128,7 +128,7 @@ class NodeChanges:
                     layout = await join(wanted, CLUSTER_ID, seeds, cluster.pipes.open_channel(cluster.clients))
         (node,) = (one for one in layout.nodes if one.disk_id == wanted.disk_id)
         cluster.world.trace_event(f"{node.id} joins in {az} at {address}")
-        machine = cluster.add_machine(node, draw.choice(_OTHER_SPEEDS) if is_elsewhere else 1.0)
+        machine = cluster.add_machine(node, draw.choice(_OTHER_SPEEDS) if is_other_host else 1.0)
         machine.clock.jump(cluster.clock_offset_ms)
         machine.has_power = cluster.routers[ROUTERS[0]].has_power
         store_nodes(machine.store, layout)
@@ -163,26 +163,26 @@ class NodeChanges:
         for node_id in self._draw.sample(founders, len(founders)):
             while not await self._drain(node_id, pb.REMOVE_NODE):
                 await self._pause()
-        await self._until(lambda: self._unrest() or "unknown" if cluster.machines.keys() & founders else "")
+        await self._until(lambda: self._pending_work() or "unknown" if cluster.machines.keys() & founders else "")
         cluster.world.trace_event("all founders are gone, and everything restarts")
         for machine in cluster.machines.values():
             machine.crash(power_loss=True)
         for router in cluster.routers.values():
             router.crash()
-        self._guide_routers()
+        self._reseed_routers()
 
-    def _guide_routers(self) -> None:
+    def _reseed_routers(self) -> None:
         """Restart with --join each router that was away while all the nodes that it knew were replaced."""
         machines = self._cluster.machines
         for router in self._cluster.routers.values():
-            known = {node.id for node in router.remembered_nodes.nodes} or set(self._knobs.nodes)
+            known = {node.id for node in router.saved_nodes.nodes} or set(self._knobs.nodes)
             if known.isdisjoint(machines):
                 router.seeds = [machine.address for machine in machines.values()]
                 router.crash()
 
     async def _fill_zones(self) -> None:
         for az in _FOUNDING_ZONES:
-            self._look()
+            self._poll()
             leaving = {one.id for one in self._catalog.nodes if one.state in (pb.NODE_DRAINING, pb.NODE_LEAVING)}
             leaving.update(self._catalog.former_nodes)
             if not any(one.az == az and one.node_id not in leaving for one in self._cluster.machines.values()):
@@ -199,8 +199,8 @@ class NodeChanges:
         """Ask until the catalog's leader responds. Returns whether it accepted the change."""
         request, name = pb.ChangeNode(node_id=node_id, change=change), pb.NodeChange.Name(change)
         while True:
-            for asked in list(self._cluster.machines):
-                reply = await self._operator.call(asked, services.ADMIN_SET_NODE, request, data_pb2.NodeReply)
+            for target in list(self._cluster.machines):
+                reply = await self._operator.call(target, services.ADMIN_SET_NODE, request, data_pb2.NodeReply)
                 if reply is not None and (reply.accepted or reply.reason):
                     self._cluster.world.trace_event(f"{name} {node_id}: {reply.reason or 'accepted'}")
                     return reply.accepted
@@ -213,12 +213,12 @@ class NodeChanges:
     def _holds(self, node_id: str) -> bool:
         return bool(nodes.held_by(self._catalog, node_id))
 
-    def _unrest(self) -> str:
-        self._look()
+    def _pending_work(self) -> str:
+        self._poll()
         down = [node_id for node_id, machine in self._cluster.machines.items() if machine.process is None]
-        return f"{down[0]} is down" if down else unrest_of_nodes(self._catalog, self._cluster.machines)
+        return f"{down[0]} is down" if down else pending_node_changes(self._catalog, self._cluster.machines)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Note the newest catalog, and switch off removed nodes that know no member that could tell them so."""
         machines = self._cluster.machines
         self._catalog = max(self._catalog, self._cluster.newest_catalog() or self._catalog, key=lambda one: one.version)
@@ -229,8 +229,8 @@ class NodeChanges:
 
     async def _wait(self, reason: str) -> None:
         self._waiting_for = reason
-        await asyncio.sleep(_LOOK_S * self._knobs.pace)
-        self._look()
+        await asyncio.sleep(_POLL_S * self._knobs.pace)
+        self._poll()
 
     async def _until(self, obstacle: Callable[[], str]) -> None:
         while reason := obstacle():

@@ -25,11 +25,11 @@ from simulation.world import World
 _LOSS_PROBABILITY = 0.3
 
 
-class Objects:
+class MemoryObjectStore:
     """Implements services.archive.stores.ObjectStore, and Stores for a cluster without buckets."""
 
     def __init__(self, world: World) -> None:
-        self.away_until_s = 0.0
+        self.unavailable_until_s = 0.0
         self.lossy_until_s = 0.0
         self._world = world
         self._randomness = world.random_stream("objects")
@@ -47,7 +47,7 @@ class Objects:
     def put(self, name: str, data: bytes) -> None:
         with self._request():
             self._world.trace_event(f"the archive stores {name}")
-            self._world.witness(data)
+            self._world.add_to_digest(data)
             self.on_put(name, data)
             self.stored[name] = data
 
@@ -72,7 +72,7 @@ class Objects:
 
     @contextmanager
     def _request(self) -> Iterator[None]:
-        if self._world.now < self.away_until_s:
+        if self._world.now < self.unavailable_until_s:
             raise StoreUnavailable("the archive is away")
         yield
         if self._world.now < self.lossy_until_s and self._randomness.random() < _LOSS_PROBABILITY:

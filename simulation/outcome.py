@@ -17,7 +17,7 @@ from simulation.report import Report
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Outcome:
+class SeedOutcome:
     """One run of one seed."""
 
     seed: int
@@ -40,10 +40,10 @@ class Outcome:
         return orjson.dumps({name: getattr(self, name) for name in self.__slots__}) + b"\n"
 
 
-def outcome_of(report: Report) -> Outcome:
+def outcome_of(report: Report) -> SeedOutcome:
     """The outcome that a report tells of."""
     numbers = {item.name: getattr(report, item.name) for item in fields(report) if item.name != "seed"}
-    return Outcome(
+    return SeedOutcome(
         seed=report.seed,
         violation=report.violation,
         digest=report.digest,
@@ -54,18 +54,18 @@ def outcome_of(report: Report) -> Outcome:
     )
 
 
-def parse_outcome(line: bytes) -> Outcome:
+def parse_outcome(line: bytes) -> SeedOutcome:
     """The outcome that `line` carries. Raises ValueError when it carries none."""
     members: dict[str, Any] = orjson.loads(line)
-    return Outcome(**members)
+    return SeedOutcome(**members)
 
 
-def describe(outcome: Outcome) -> str:
+def describe(outcome: SeedOutcome) -> str:
     """One line for a person."""
-    verdict = "VIOLATION" if outcome.violation else "ok" if outcome.is_good else "UNDECIDED"
+    status = "VIOLATION" if outcome.violation else "ok" if outcome.is_good else "UNDECIDED"
     counts = ", ".join(f"{count} {name}" for name, count in outcome.counts.items())
     faults = " ".join(f"{name}={count}" for name, count in outcome.faults.items())
-    head = f"seed {outcome.seed}: {verdict}; {outcome.virtual_s:.1f} s virtual, {counts}"
+    head = f"seed {outcome.seed}: {status}; {outcome.virtual_s:.1f} s virtual, {counts}"
     return f"{head}; {faults or 'no faults'}; digest {outcome.digest}"
 
 
@@ -84,7 +84,7 @@ class Totals:
         # In how many seeds each occurred.
         self.situations = Counter[str]()
 
-    def add(self, outcome: Outcome) -> None:
+    def add(self, outcome: SeedOutcome) -> None:
         self.seeds += 1
         self.digest = hashlib.blake2b((self.digest + outcome.digest).encode(), digest_size=16).hexdigest()
         self.violations += bool(outcome.violation)

@@ -17,7 +17,7 @@ from typing import Any, cast
 import grpc
 import grpc.aio
 
-from simulation.incarnation import Life
+from simulation.incarnation import Incarnation
 from simulation.network import NOTICED_AT_ONCE_S, NOTICED_LATE_S, Network
 from simulation.world import World
 from wire import services
@@ -28,14 +28,14 @@ StreamHandler = Callable[[AsyncIterator[Any], Any], AsyncIterator[Any]]
 CallHandler = Callable[[Any, Any], Awaitable[Any]]
 _LONG_LATENCY_PROBABILITY = 0.02
 _LONG_LATENCY_S = 0.05
-_NOT_IN_ORDER = 1e-7
+_ORDERING_GAP_S = 1e-7
 
 
 @dataclass(frozen=True, slots=True)
 class Server:
     """What a process answers at its address: handlers by method path."""
 
-    life: Life
+    life: Incarnation
     streams: dict[str, tuple[Decode, StreamHandler]]
     calls: dict[str, tuple[Decode, CallHandler]]
 
@@ -43,7 +43,7 @@ class Server:
 class _Inbox:
     """What arrived at one end of a stream and was not read yet. Belongs to a process and dies with it."""
 
-    def __init__(self, life: Life) -> None:
+    def __init__(self, life: Incarnation) -> None:
         self.life = life
         self.is_ended = False
         self._arrived: deque[bytes] = deque()
@@ -89,7 +89,7 @@ class _Flow:
 
     __slots__ = ("delivered", "inbox", "kept", "last_arrival", "sent", "source", "stalled")
 
-    def __init__(self, source: Life, inbox: _Inbox) -> None:
+    def __init__(self, source: Incarnation, inbox: _Inbox) -> None:
         self.source = source
         self.inbox = inbox
         self.sent = 0
@@ -108,28 +108,28 @@ class _Flow:
 class _Connection:
     """A stream from its first message to its break."""
 
-    def __init__(self, pipes: Pipes, client: Life, server: Server) -> None:
+    def __init__(self, pipes: Pipes, client: Incarnation, server: Server) -> None:
         self.client = client
         self.server = server.life
-        self.there = _Flow(client, _Inbox(server.life))
-        self.back = _Flow(server.life, _Inbox(client))
+        self.outbound = _Flow(client, _Inbox(server.life))
+        self.inbound = _Flow(server.life, _Inbox(client))
         self.is_broken = False
         self.handler: asyncio.Task[None] | None = None
         self.pipes = pipes
 
     async def serve(self, decode: Decode, handler: StreamHandler) -> None:
         """Run the server's handler to its end, on the server's loop."""
-        async for message in handler(_Requests(self.there.inbox, decode), None):
-            self.pipes.send(self, self.back, message.SerializeToString())
-        self.pipes.break_off(self, 0.0, 0.0, in_order=True)
+        async for message in handler(_Requests(self.outbound.inbox, decode), None):
+            self.pipes.send(self, self.inbound, message.SerializeToString())
+        self.pipes.break_stream(self, 0.0, 0.0, in_order=True)
 
     def ended_at_client(self) -> None:
         """The client notices the end."""
-        self.back.inbox.end()
+        self.inbound.inbox.end()
 
     def ended_at_server(self) -> None:
         """The server notices the end: its handler is cancelled."""
-        self.there.inbox.end()
+        self.outbound.inbox.end()
         if self.handler is not None and not self.handler.done():
             self.handler.cancel()
 
@@ -170,14 +170,14 @@ class _Call:
     async def write(self, message: Any) -> None:
         """Send one message. Raises AioRpcError once the end is known."""
         connection = self._connection
-        if connection is None or connection.back.inbox.is_ended:
+        if connection is None or connection.inbound.inbox.is_ended:
             raise rpc_error(grpc.StatusCode.UNAVAILABLE, "connection reset")
-        connection.pipes.send(connection, connection.there, self._encode(message))
+        connection.pipes.send(connection, connection.outbound, self._encode(message))
 
     async def read(self) -> Any:
         """The next message, or EOF where the server ended the stream. Raises AioRpcError after a break."""
         connection = self._connection
-        data = await connection.back.inbox.next() if connection is not None else None
+        data = await connection.inbound.inbox.next() if connection is not None else None
         if data is not None:
             return self._decode(data)
         if connection is not None and connection.handler is not None and connection.handler.done():
@@ -191,14 +191,14 @@ class _Call:
     def cancel(self) -> None:
         """Give the stream up."""
         if self._connection is not None:
-            self._connection.back.inbox.cancel()
+            self._connection.inbound.inbox.cancel()
             self._connection.pipes.cancelled(self._connection)
 
 
 class _Channel:
     """A channel to one address, with as much of grpc.aio.Channel as links and daemons use."""
 
-    def __init__(self, pipes: Pipes, client: Life, address: str) -> None:
+    def __init__(self, pipes: Pipes, client: Incarnation, address: str) -> None:
         self._pipes = pipes
         self._client = client
         self._address = address
@@ -226,11 +226,11 @@ class _Channel:
         """How to call once."""
 
         async def call(request: Any, timeout: float) -> Any:  # noqa: ASYNC109 - the name that grpc.aio gives it
-            answered: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-            self._pipes.call(self._client, self._address, path, request_serializer(request), answered)
+            response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+            self._pipes.call(self._client, self._address, path, request_serializer(request), response)
             try:
                 async with asyncio.timeout(timeout):
-                    return response_deserializer(await answered)
+                    return response_deserializer(await response)
             except TimeoutError as error:
                 raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "no answer") from error
 
@@ -255,14 +255,14 @@ class Pipes:
         """A process listens."""
         self._servers[address] = server
 
-    def died(self, life: Life) -> None:
+    def died(self, life: Incarnation) -> None:
         """Break every stream of a process that died; it listens no more."""
         self._servers = {address: server for address, server in self._servers.items() if server.life is not life}
         for connection in list(self._connections):
             if connection.client is life or connection.server is life:
-                self.break_off(connection, self._notice_delay(), self._notice_delay())
+                self.break_stream(connection, self._notice_delay(), self._notice_delay())
 
-    def open_channel(self, client: Life) -> services.OpenChannel:
+    def open_channel(self, client: Incarnation) -> services.OpenChannel:
         """How a process reaches servers."""
         return lambda address: cast(grpc.aio.Channel, _Channel(self, client, address))
 
@@ -282,7 +282,7 @@ class Pipes:
         slow_until, extra = self._slow.get((source, target), (0.0, 0.0))
         return latency + extra if self._world.now < slow_until else latency
 
-    def connect(self, client: Life, address: str, path: str) -> _Connection | None:
+    def connect(self, client: Incarnation, address: str, path: str) -> _Connection | None:
         """Begin a stream; None when nobody listens."""
         server = self._servers.get(address)
         if server is None:
@@ -296,7 +296,7 @@ class Pipes:
             connection.handler = server.life.loop.create_task(connection.serve(decode, handler))
 
         delay_s = self._latency(client.name, server.life.name)
-        connection.there.last_arrival = self._world.now + delay_s
+        connection.outbound.last_arrival = self._world.now + delay_s
         self._world.at(delay_s, lambda: server.life.post(accept))
         return connection
 
@@ -306,7 +306,7 @@ class Pipes:
             return
         number = flow.sent
         flow.sent += 1
-        arrival = max(self._world.now + self._latency(*flow.pair), flow.last_arrival + _NOT_IN_ORDER)
+        arrival = max(self._world.now + self._latency(*flow.pair), flow.last_arrival + _ORDERING_GAP_S)
         flow.last_arrival = arrival
         self._world.at(arrival - self._world.now, lambda: self._arrive(connection, flow, number, data))
 
@@ -325,10 +325,10 @@ class Pipes:
 
     def cancelled(self, connection: _Connection) -> None:
         """The client gave a stream up; the server hears of it unless nothing gets there."""
-        is_cut = self.is_cut(*connection.there.pair)
-        self.break_off(connection, 0.0, self._notice_delay() if is_cut else self._latency(*connection.there.pair))
+        is_cut = self.is_cut(*connection.outbound.pair)
+        self.break_stream(connection, 0.0, self._notice_delay() if is_cut else self._latency(*connection.outbound.pair))
 
-    def break_off(
+    def break_stream(
         self, connection: _Connection, client_delay_s: float, server_delay_s: float, *, in_order: bool = False
     ) -> None:
         """End a stream: some prefix of what is under way still arrives (all `in_order`), and each end learns of it."""
@@ -336,34 +336,34 @@ class Pipes:
             return
         connection.is_broken = True
         del self._connections[connection]
-        for flow in (connection.there, connection.back):
-            under_way = 0 if flow.stalled else flow.sent - flow.delivered
+        for flow in (connection.outbound, connection.inbound):
+            in_flight = 0 if flow.stalled else flow.sent - flow.delivered
             flow.stalled.clear()
-            flow.kept = flow.delivered + (under_way if in_order else self._randomness.randint(0, under_way))
+            flow.kept = flow.delivered + (in_flight if in_order else self._randomness.randint(0, in_flight))
         if in_order:
-            client_delay_s = max(client_delay_s, connection.back.last_arrival - self._world.now + _NOT_IN_ORDER)
+            client_delay_s = max(client_delay_s, connection.inbound.last_arrival - self._world.now + _ORDERING_GAP_S)
         # Not before it was accepted, or the handler would outlive the stream.
-        server_delay_s = max(server_delay_s, connection.there.last_arrival - self._world.now + _NOT_IN_ORDER)
+        server_delay_s = max(server_delay_s, connection.outbound.last_arrival - self._world.now + _ORDERING_GAP_S)
         self._world.at(client_delay_s, lambda: connection.client.post(connection.ended_at_client))
         self._world.at(server_delay_s, lambda: connection.server.post(connection.ended_at_server))
 
     # ------------------------------------------------------------------ single calls
-    def call(self, client: Life, address: str, path: str, data: bytes, answered: asyncio.Future[bytes]) -> None:
+    def call(self, client: Incarnation, address: str, path: str, data: bytes, response: asyncio.Future[bytes]) -> None:
         """Carry a request there and its answer back; nothing comes back where something is cut."""
         server = self._servers.get(address)
 
         def refuse() -> None:
-            if not answered.done():
-                answered.set_exception(rpc_error(grpc.StatusCode.UNAVAILABLE, "connection refused"))
+            if not response.done():
+                response.set_exception(rpc_error(grpc.StatusCode.UNAVAILABLE, "connection refused"))
 
         if server is None:
             self._world.at(self._latency_s, lambda: client.post(refuse))
             return
         names = client.name, server.life.name
 
-        def answer(reply: bytes) -> None:
-            if not answered.done():
-                answered.set_result(reply)
+        def resolve(reply: bytes) -> None:
+            if not response.done():
+                response.set_result(reply)
 
         async def handle() -> None:
             decode, handler = server.calls[path]
@@ -374,7 +374,7 @@ class Pipes:
                 return
             if not self.is_cut(*reversed(names)):
                 delay_s = self._latency(*reversed(names))
-                self._world.at(delay_s, lambda: client.post(lambda: answer(reply)))
+                self._world.at(delay_s, lambda: client.post(lambda: resolve(reply)))
 
         def begin() -> None:
             server.life.loop.create_task(handle())
@@ -389,7 +389,7 @@ class Pipes:
     def reset(self, one: str, other: str) -> None:
         """Break the streams between two processes as a reset does."""
         for connection in self._between(one, other):
-            self.break_off(connection, self._notice_delay(), self._notice_delay())
+            self.break_stream(connection, self._notice_delay(), self._notice_delay())
 
     def cut(self, source: str, target: str, seconds: float) -> None:
         """Silence one direction; streams notice if it lasts."""
@@ -401,14 +401,14 @@ class Pipes:
     def _keepalive_missed(self, pair: tuple[str, str]) -> None:
         if self.is_cut(*pair):
             for connection in self._between(*pair):
-                self.break_off(connection, self._notice_delay(), self._notice_delay())
+                self.break_stream(connection, self._notice_delay(), self._notice_delay())
 
     def _heal(self, pair: tuple[str, str]) -> None:
         self._cuts[pair] = max(0, self._cuts.get(pair, 0) - 1)
         if self._cuts[pair]:
             return
         for connection in self._between(*pair):
-            for flow in (connection.there, connection.back):
+            for flow in (connection.outbound, connection.inbound):
                 if flow.pair == pair:
                     stalled, flow.stalled = flow.stalled, []
                     for data in stalled:

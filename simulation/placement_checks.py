@@ -54,11 +54,11 @@ class CatalogChecks:
             if node_id in catalog.former_nodes and process is not None and process.is_alive:
                 if held := sorted(process.host.replicas):
                     raise self._world.violation(f"{node_id} was forgotten, but still has replicas of {held}")
-                if left := left_behind(process.machine, process.host):
+                if left := leftover_data(process.machine, process.host):
                     raise self._world.violation(left)
 
 
-def unrest_of_nodes(catalog: catalog_pb2.Catalog, existing: Container[str]) -> str:
+def pending_node_changes(catalog: catalog_pb2.Catalog, existing: Container[str]) -> str:
     """Which node has not reached its final state; empty if all have. `existing` are the nodes that have a machine."""
     for node in catalog.nodes:
         state, held = nodes.state_name(catalog, node), nodes.held_by(catalog, node.id)
@@ -69,7 +69,7 @@ def unrest_of_nodes(catalog: catalog_pb2.Catalog, existing: Container[str]) -> s
     return next((f"{one} was removed, but has not stopped" for one in catalog.former_nodes if one in existing), "")
 
 
-def unstored_nodes(catalog: catalog_pb2.Catalog, machines: Iterable[Machine]) -> str:
+def stale_node_list(catalog: catalog_pb2.Catalog, machines: Iterable[Machine]) -> str:
     """Which machine would restart with other nodes than those in the catalog; empty if none would."""
     listed = [node.id for node in catalog.nodes]
     for machine in machines:
@@ -79,7 +79,7 @@ def unstored_nodes(catalog: catalog_pb2.Catalog, machines: Iterable[Machine]) ->
     return ""
 
 
-def unrest_of_replicas(catalog: catalog_pb2.Catalog, hosts: dict[str, NodeHost]) -> str:
+def pending_replica_changes(catalog: catalog_pb2.Catalog, hosts: dict[str, NodeHost]) -> str:
     """What is not yet where the catalog wants it; empty: every partition has three voters, there and nowhere else."""
     for partition in catalog.partitions:
         if partition.target_replicas:
@@ -96,7 +96,7 @@ def unrest_of_replicas(catalog: catalog_pb2.Catalog, hosts: dict[str, NodeHost])
     return pending_range_work(catalog, hosts)
 
 
-def left_behind(machine: Machine, host: NodeHost) -> str:
+def leftover_data(machine: Machine, host: NodeHost) -> str:
     """What a replica that has gone left on a disk; empty: nothing but its term, its vote and the word that it went."""
     if stray := stray_record(machine.store, host):
         return f"{machine.node_id} holds {stray}"

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 
 from local.base.processes import module_command
-from simulation.outcome import Outcome, parse_outcome
+from simulation.outcome import SeedOutcome, parse_outcome
 
 END_BOUND_S = 5.0
 # What a worker process runs.
@@ -29,7 +29,7 @@ class Worker:
         assert self._process.stdout is not None
         self._input, self.output = self._process.stdin, self._process.stdout
 
-    def give(self, seed: int) -> None:
+    def assign(self, seed: int) -> None:
         """Let it run a seed."""
         self.seed = seed
         try:
@@ -39,13 +39,13 @@ class Worker:
             # It died meanwhile: its output ends, which tells.
             return
 
-    def take(self) -> Outcome:
+    def read_outcome(self) -> SeedOutcome:
         """The outcome of its seed, which is there or about to be."""
         assert self.seed is not None
         line = self.output.readline()
         if not line.endswith(b"\n"):
             status = self._process.wait()
-            return Outcome(seed=self.seed, violation=f"the worker process died with status {status}")
+            return SeedOutcome(seed=self.seed, violation=f"the worker process died with status {status}")
         return parse_outcome(line)
 
     @property
@@ -76,10 +76,10 @@ class Pool:
         for worker in self._workers:
             worker.end()
 
-    def run(self, seeds: Iterator[int], may_begin: Callable[[], bool]) -> Iterator[Outcome]:
+    def run(self, seeds: Iterator[int], may_begin: Callable[[], bool]) -> Iterator[SeedOutcome]:
         """Outcomes in the order of `seeds`; no seed is begun any more once `may_begin` is false."""
         order: list[int] = []
-        done: dict[int, Outcome] = {}
+        done: dict[int, SeedOutcome] = {}
         with selectors.DefaultSelector() as selector:
 
             def begin(worker: Worker) -> None:
@@ -87,7 +87,7 @@ class Pool:
                 if seed is None:
                     return
                 order.append(seed)
-                worker.give(seed)
+                worker.assign(seed)
                 selector.register(worker.output, selectors.EVENT_READ, worker)
 
             for worker in self._workers:
@@ -96,7 +96,7 @@ class Pool:
                 for key, _ in selector.select():
                     worker = key.data
                     selector.unregister(worker.output)
-                    outcome = worker.take()
+                    outcome = worker.read_outcome()
                     done[outcome.seed] = outcome
                     begin(self._replaced(worker) if worker.has_ended else worker)
                 while order and order[0] in done:

@@ -38,7 +38,7 @@ from simulation.checks import Checks
 from simulation.clock import DriftingClock
 from simulation.disks.store import SimulatedStore
 from simulation.encryption.plaintext import WatchedStore
-from simulation.incarnation import Life
+from simulation.incarnation import Incarnation
 from simulation.knobs import ZONES, Encryption, Knobs
 from simulation.network import Network
 from simulation.safety.majorities import log_ends
@@ -65,7 +65,7 @@ class SyncFailed(Exception):
     """The fault FAILED_SYNC: the disk refused a sync."""
 
 
-class Process(Life):
+class Process(Incarnation):
     """One life of a node process; implements node.base.interfaces.Links and node.base.interfaces.Loop."""
 
     def __init__(self, machine: Machine, number: int) -> None:

@@ -14,12 +14,12 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TaskProgressC
 PLAIN_INTERVAL_S = 30.0
 
 
-class Shown(Protocol):
+class ProgressDisplay(Protocol):
     """Either way to show it; a context manager."""
 
-    def __enter__(self) -> Shown: ...
+    def __enter__(self) -> ProgressDisplay: ...
     def __exit__(self, *_: object) -> None: ...
-    def say(self, text: str) -> None:
+    def print(self, text: str) -> None:
         """Print something for good."""
         ...
 
@@ -51,7 +51,7 @@ class Bar:
     def __exit__(self, *_: object) -> None:
         self._progress.stop()
 
-    def say(self, text: str) -> None:
+    def print(self, text: str) -> None:
         """Print above the bar."""
         self._progress.console.print(text, markup=False, highlight=False, soft_wrap=True)
 
@@ -76,7 +76,7 @@ class Lines:
     def __exit__(self, *_: object) -> None:
         """Nothing to end."""
 
-    def say(self, text: str) -> None:
+    def print(self, text: str) -> None:
         """Print a line."""
         self._write(text)
 

@@ -19,7 +19,7 @@ from router.routing.pending import Failure, Pending
 from router.transactions.outcome import Ending, TransactionOutcome
 from router.transactions.parts import regroup
 from simulation.protocol_parts import Partition, Router
-from simulation.transactions import TransactionChecks, held_items
+from simulation.transactions import TransactionChecks, locked_items
 from simulation.world import Violation, World
 from testbed.histories.transactions import Transaction, check_transactions
 from wire import data_pb2, log_pb2
@@ -29,7 +29,7 @@ PARTITIONS = (1, 2, 3)
 TABLE_ID = 7
 KEYS = tuple(f"{letter}{partition}" for letter in "xy" for partition in PARTITIONS)
 STEPS_MAX = 1500
-REST_ROUNDS_MAX = 200
+SETTLE_ROUNDS_MAX = 200
 # By how much the clock goes on at a time, in seconds: in the longer pauses whoever waits acts.
 _PAUSES_S = (0.001, 0.01, 0.1, 0.6, 0.6, 3.0)
 # So long that partitions forget.
@@ -57,7 +57,7 @@ def _elements(record: bytes) -> list[str]:
     return [element["S"] for element in item.get("l", {}).get("L", ())]
 
 
-class _Single(Pending):
+class _SingleOperation(Pending):
     """A read or write of one item."""
 
     __slots__ = ("ended",)
@@ -71,7 +71,7 @@ class _Single(Pending):
         self.ended(failure)
 
 
-class _Asked:
+class _TransactionRequest:
     """A transaction, however often it is sent."""
 
     def __init__(self, call: Transaction, actions: list[data_pb2.Operation], token: data_pb2.TokenClaim | None) -> None:
@@ -92,8 +92,8 @@ class Run:
         self._first_hashes = {number: _hash(number) for number in PARTITIONS}
         self._messages: list[tuple[int, PartitionMessage]] = []
         # Copies of requests that may come at any time.
-        self._strays: list[data_pb2.Operation] = []
-        self._tokens: list[_Asked] = []
+        self._recent_requests: list[data_pb2.Operation] = []
+        self._tokens: list[_TransactionRequest] = []
         self._known: dict[str, list[str]] = {key: [] for key in KEYS}
         self._hot = draw.sample(KEYS, draw.randint(2, 5))
         self._calls_left = draw.randint(4, 40)
@@ -102,17 +102,17 @@ class Run:
         self._events: dict[Callable[[], None], float] = {
             self._begin: draw.choice((0.2, 1.0)),
             self._send_one: 2.0,
-            self._answer_one: 2.0,
+            self._deliver_response: 2.0,
             self._deliver_message: 2.0,
             self._take_turns: 2.0,
             self._commit: 1.5,
             self._confirm: 1.5,
             self._wait: draw.choice((0.1, 0.5)),
-            self._copy: draw.choice((0.0, 0.05, 0.3)),
-            self._lose_answer: draw.choice((0.0, 0.05, 0.2)),
+            self._duplicate_request: draw.choice((0.0, 0.05, 0.3)),
+            self._lose_response: draw.choice((0.0, 0.05, 0.2)),
             self._kill_router: draw.choice((0.0, 0.02, 0.05)),
             self._elect: draw.choice((0.0, 0.02, 0.1)),
-            self._forget: draw.choice((0.0, 0.0, 0.05)),
+            self._wait_long: draw.choice((0.0, 0.0, 0.05)),
             self._split: 0.0 if seed % 2 else draw.choice((0.03, 0.2)),
         }
 
@@ -128,8 +128,8 @@ class Run:
         self._first_hashes[split.child] = split.first_hash
 
     def _new_router(self) -> Router:
-        heard = max(self.draw.sample([one.clock.reading() for one in self.partitions.values()], 2))
-        return Router(self.draw, self._seconds, heard, self._first_hashes)
+        cluster_time = max(self.draw.sample([one.clock.reading() for one in self.partitions.values()], 2))
+        return Router(self.draw, self._seconds, cluster_time, self._first_hashes)
 
     def execute(self) -> None:
         """Run to the end. Raises Violation."""
@@ -145,7 +145,7 @@ class Run:
         for event in self.draw.choices(events, weights, k=STEPS_MAX):
             self._step += 1
             event()
-        self._rest()
+        self._settle()
         final = {key: _elements(self._stored(key)) for key in KEYS}
         wrong = check_transactions(self.calls, final)
         if wrong:
@@ -155,11 +155,11 @@ class Run:
         state = self.partitions[self._new_router().locate(_item_key(key))].state
         return state.get(keyspace.item_key(TABLE_ID, _item_key(key))) or b""
 
-    def _rest(self) -> None:
+    def _settle(self) -> None:
         """Every router is gone, nothing is lost any more: leaders finish what is left."""
         for router in self._routers:
             router.is_alive = False
-        for _ in range(REST_ROUNDS_MAX):
+        for _ in range(SETTLE_ROUNDS_MAX):
             self.world.now += 0.3
             for partition in self.partitions.values():
                 partition.turn()
@@ -169,7 +169,7 @@ class Run:
             for number, message in messages:
                 self.partitions[number].replica.partition_message("n1", message, self.world.now)
             open_rows = [name for one in self.partitions.values() for name in one.state.transactions.unfinished]
-            held = [key for one in self.partitions.values() for key in held_items(one.replica)]
+            held = [key for one in self.partitions.values() for key in locked_items(one.replica)]
             if not open_rows and not held and not any(one.entries for one in self.partitions.values()):
                 return
         names = [name.hex() for name in open_rows]
@@ -183,13 +183,15 @@ class Run:
         self._calls_left -= 1
         router, chance = self.draw.choice(self._routers), self.draw.random()
         if self._tokens and chance < 0.15:
-            self._ask(router, self._tokens[-1] if self.draw.random() < 0.5 else self.draw.choice(self._tokens))
+            self._write_transaction(
+                router, self._tokens[-1] if self.draw.random() < 0.5 else self.draw.choice(self._tokens)
+            )
         elif chance < 0.55:
-            self._ask(router, self._new_transaction())
+            self._write_transaction(router, self._new_transaction())
         elif chance < 0.8:
-            self._read_together(router)
+            self._read_transaction(router)
         else:
-            self._ask_alone(router, self.draw.choice(self._hot), is_write=chance < 0.9)
+            self._send_single(router, self.draw.choice(self._hot), is_write=chance < 0.9)
 
     def _call(self, kind: str, **more: Any) -> Transaction:
         return Transaction(name=f"{kind} {self._step}", invoked_at=self._step, **more)
@@ -210,7 +212,7 @@ class Run:
             return {"condition": "attribute_not_exists(v)"}
         return {"condition": "v = :seen", "values": {":seen": {"S": seen[-1]}}}
 
-    def _new_transaction(self) -> _Asked:
+    def _new_transaction(self) -> _TransactionRequest:
         draw, call, actions = self.draw, self._call("transaction"), []
         for place, key in enumerate(draw.sample(self._hot, min(len(self._hot), draw.randint(1, 3)))):
             condition = self._condition(call, key) if draw.random() < 0.3 else {}
@@ -224,15 +226,15 @@ class Run:
             actions.append(action)
         if draw.random() < 0.4:
             token = data_pb2.TokenClaim(key=call.name.encode(), digest=b"asked")
-            self._tokens.append(_Asked(call, actions, token))
+            self._tokens.append(_TransactionRequest(call, actions, token))
             return self._tokens[-1]
-        return _Asked(call, actions, None)
+        return _TransactionRequest(call, actions, None)
 
-    def _ask(self, router: Router, asked: _Asked) -> None:
-        call = asked.call
+    def _write_transaction(self, router: Router, request: _TransactionRequest) -> None:
+        call = request.call
         if call not in self.calls:
             self.calls.append(call)
-        asked.in_doubt += 1
+        request.in_doubt += 1
 
         def ended(outcome: TransactionOutcome) -> None:
             if not router.is_alive:
@@ -243,22 +245,22 @@ class Run:
             if outcome.ending in (Ending.COMMITTED, Ending.REPEATED):
                 call.returned_at = min(call.returned_at, self._step)
             if outcome.failure is not Failure.UNKNOWN:
-                asked.in_doubt -= 1
-                if not asked.in_doubt and call.returned_at > self._step and call in self.calls:
+                request.in_doubt -= 1
+                if not request.in_doubt and call.returned_at > self._step and call in self.calls:
                     # Refused each time: what it wrote was written by nobody.
                     self.calls.remove(call)
 
-        router.writer.write(_addressed(asked.actions, router), asked.token, ended)
+        router.writer.write(_addressed(request.actions, router), request.token, ended)
 
     def _check_not_moved(self, call: Transaction, failure: Failure | None) -> None:
         if failure is Failure.MOVED:
             raise self.world.violation(f"{call.describe()} fails because a partition has split")
 
-    def _ask_alone(self, router: Router, key: str, *, is_write: bool) -> None:
+    def _send_single(self, router: Router, key: str, *, is_write: bool) -> None:
         call = self._call("update" if is_write else "get", is_single_read=not is_write)
         kind = data_pb2.UPDATE if is_write else data_pb2.GET_STRONG
         operation = self._operation(kind, key)
-        pending = _Single(kind, router.locate(operation.key), TABLE_ID, operation.key)
+        pending = _SingleOperation(kind, router.locate(operation.key), TABLE_ID, operation.key)
         if is_write:
             call.appends[key] = f"e{self._step}"
             self._append(operation, key, call.appends[key], {})
@@ -286,7 +288,7 @@ class Run:
         if len(elements) > len(self._known[key]):
             self._known[key] = elements
 
-    def _read_together(self, router: Router) -> None:
+    def _read_transaction(self, router: Router) -> None:
         call = self._call("get together")
         keys = self.draw.sample(self._hot, min(len(self._hot), self.draw.randint(1, 4)))
 
@@ -309,28 +311,30 @@ class Run:
             pending = router.to_send.pop(self.draw.randrange(len(router.to_send)))
             operation = router.take(pending)
             if pending.is_retryable or pending.is_read:
-                self._strays = [*self._strays[-20:], operation]
-            self.partitions[operation.partition].receive(operation, router.answered)
+                self._recent_requests = [*self._recent_requests[-20:], operation]
+            self.partitions[operation.partition].receive(operation, router.on_response)
 
-    def _copy(self) -> None:
+    def _duplicate_request(self) -> None:
         """A request comes once more, perhaps much later; nobody hears the answer."""
-        if self._strays:
+        if self._recent_requests:
             copy = data_pb2.Operation()
-            copy.CopyFrom(self._strays[-1] if self.draw.random() < 0.5 else self.draw.choice(self._strays))
+            copy.CopyFrom(
+                self._recent_requests[-1] if self.draw.random() < 0.5 else self.draw.choice(self._recent_requests)
+            )
             self.partitions[copy.partition].receive(copy, lambda _number, _result: None)
 
-    def _answer_one(self) -> None:
+    def _deliver_response(self) -> None:
         router = self.draw.choice(self._routers)
         if router.answers:
             pending, result = router.answers.pop(self.draw.randrange(len(router.answers)))
             router.cluster_time = max(router.cluster_time, self.partitions[pending.partition].clock.reading())
-            router.hear(pending, result)
+            router.handle_response(pending, result)
 
-    def _lose_answer(self) -> None:
+    def _lose_response(self) -> None:
         router = self.draw.choice(self._routers)
         if router.answers:
             pending, _ = router.answers.pop()
-            router.hear(pending, None)
+            router.handle_response(pending, None)
 
     def _send(self, _node: str, partition: int, message: PartitionMessage) -> None:
         self._messages.append((partition, message))
@@ -339,9 +343,9 @@ class Run:
         if self._messages:
             place = self.draw.randrange(len(self._messages))
             # Now and then one is lost, and one comes again later.
-            lot = self.draw.random()
-            partition, message = self._messages[place] if lot < 0.1 else self._messages.pop(place)
-            if lot < 0.9:
+            sample = self.draw.random()
+            partition, message = self._messages[place] if sample < 0.1 else self._messages.pop(place)
+            if sample < 0.9:
                 self.partitions[partition].replica.partition_message("n1", message, self.world.now)
 
     def _take_turns(self) -> None:
@@ -359,9 +363,9 @@ class Run:
     def _wait(self) -> None:
         self.world.now += self.draw.choice(_PAUSES_S)
         for router in self._routers:
-            router.time_passes()
+            router.fire_timers()
 
-    def _forget(self) -> None:
+    def _wait_long(self) -> None:
         self.world.now += _LONG_PAUSE_S
         self._wait()
 
@@ -391,7 +395,14 @@ class BusyRun(Run):
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self._hot, self._calls_left = ["y1", "x2"], 100
-        faults = (self._copy, self._lose_answer, self._kill_router, self._elect, self._forget, self._wait)
+        faults = (
+            self._duplicate_request,
+            self._lose_response,
+            self._kill_router,
+            self._elect,
+            self._wait_long,
+            self._wait,
+        )
         self._events |= dict.fromkeys(faults, 0.0) | {self._begin: 0.3, self._split: 0.08, self._send_one: 6.0}
 
     def _send_one(self) -> None:
@@ -400,4 +411,4 @@ class BusyRun(Run):
             pending = self.draw.choice(router.to_send)
             if pending.kind != data_pb2.READ_TOGETHER or pending.partition == 1 or self.draw.random() < 0.03:
                 router.to_send.remove(pending)
-                self.partitions[pending.partition].receive(router.take(pending), router.answered)
+                self.partitions[pending.partition].receive(router.take(pending), router.on_response)

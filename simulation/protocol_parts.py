@@ -47,10 +47,10 @@ _FINAL = frozenset(
         data_pb2.TRANSACTION_CONFLICT,
     )
 )
-Answered = Callable[[int, data_pb2.Result], None]
+OnResponse = Callable[[int, data_pb2.Result], None]
 
 
-class Now:
+class LeaderClock:
     """The time of a run; implements runtime.clock.Clock for one leader."""
 
     def __init__(self, seconds: Callable[[], float], offset_ms: int) -> None:
@@ -65,26 +65,26 @@ class Now:
 class Session(RouterSession):
     """A stream of a router: answers leave at once, one by one."""
 
-    def __init__(self, answered: Answered) -> None:
+    def __init__(self, on_response: OnResponse) -> None:
         super().__init__(lambda _: None)
-        self._answered = answered
+        self._on_response = on_response
 
     def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
         """Without further members."""
-        self._answered(operation_id, data_pb2.Result(status=status, item=item))
+        self._on_response(operation_id, data_pb2.Result(status=status, item=item))
 
     def refuse(self, operation_id: int, status: data_pb2.ResultStatus, leader: str | None = None) -> None:  # noqa: ARG002
         """Nothing happened, or it is not known."""
-        self._answered(operation_id, data_pb2.Result(status=status))
+        self._on_response(operation_id, data_pb2.Result(status=status))
 
     def respond_to_read(self, rows: Rows, operation: data_pb2.Operation, item: bytes | None) -> None:  # noqa: ARG002
         """An item, or that there is none."""
-        self._answered(operation.id, data_pb2.Result(status=data_pb2.OK, item=item or b""))
+        self._on_response(operation.id, data_pb2.Result(status=data_pb2.OK, item=item or b""))
 
     def respond_to_write(self, operation_id: int, decision: Decision) -> None:
         result = data_pb2.Result()
         decision.fill(result)
-        self._answered(operation_id, result)
+        self._on_response(operation_id, result)
 
 
 class Partition:
@@ -137,7 +137,7 @@ class Partition:
     def _lead(self) -> None:
         """A new leadership, by another clock, of what is stored."""
         self.term += 1
-        now = Now(self._seconds, self._draw.choice(WALL_OFFSETS_MS))
+        now = LeaderClock(self._seconds, self._draw.choice(WALL_OFFSETS_MS))
         self.clock = HybridClock(now)
         self.state = PartitionState(self._store, self.group_id, self.clock, self._shared)
         self.state.births = self
@@ -157,9 +157,9 @@ class Partition:
         self.turn()
 
     # ------------------------------------------------------------------ what happens to it
-    def receive(self, operation: data_pb2.Operation, answered: Answered) -> None:
+    def receive(self, operation: data_pb2.Operation, on_response: OnResponse) -> None:
         """A request arrives on a stream."""
-        self.replica.arrive(Session(answered), operation, operation.kind)
+        self.replica.arrive(Session(on_response), operation, operation.kind)
 
     def turn(self) -> None:
         """Judge what has arrived."""
@@ -306,13 +306,13 @@ class Router:
         pending.write_to(frame.operations.add)
         return frame.operations[0]
 
-    def answered(self, number: int, result: data_pb2.Result) -> None:
+    def on_response(self, number: int, result: data_pb2.Result) -> None:
         """An answer is on its way; that to an earlier sending is not taken."""
         pending = self.sent.pop(number, None)
         if pending is not None:
             self.answers.append((pending, result))
 
-    def hear(self, pending: Pending, result: data_pb2.Result | None) -> None:
+    def handle_response(self, pending: Pending, result: data_pb2.Result | None) -> None:
         """An answer arrives, or is lost."""
         if pending.done:
             return
@@ -340,7 +340,7 @@ class Router:
         in_doubt = pending.in_doubt or (pending.sent and not pending.is_read)
         pending.give_up(Failure.UNKNOWN if in_doubt else Failure.NOT_DONE)
 
-    def time_passes(self) -> None:
+    def fire_timers(self) -> None:
         """Timers and deadlines."""
         now = self._seconds()
         due = [callback for at, callback in self._timers if at <= now]

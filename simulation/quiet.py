@@ -32,7 +32,7 @@ def quiet_knobs(replication: ReplicationSettings, proposals_in_flight_max: int =
     )
 
 
-class Asker:
+class FakeRouter:
     """A router's session on one process, with every answer it got in order."""
 
     def __init__(self, process: Process, number: int, process_id: bytes = b"", stream: int = 0) -> None:
@@ -120,11 +120,11 @@ class QuietCluster:
 
     def _is_settled(self, group_id: int) -> bool:
         replicas = [process.host.group(group_id) for process in self._running()]
-        marks = {
+        positions = {
             (replica.applied_index, replica.journal.last_index, replica.leader_id, replica.term) for replica in replicas
         }
-        applied, last, _, _ = next(iter(marks))
-        return len(marks) == 1 and applied == last and sum(replica.is_ready_leader for replica in replicas) == 1
+        applied, last, _, _ = next(iter(positions))
+        return len(positions) == 1 and applied == last and sum(replica.is_ready_leader for replica in replicas) == 1
 
     def leader(self, group_id: int) -> Process:
         """The process whose replica leads in the highest term."""
@@ -155,7 +155,7 @@ class QuietCluster:
                 self.network.silence(node_id, peer)
                 self.network.silence(peer, node_id)
 
-    def asker(self, process: Process, process_id: bytes = b"", stream: int = 0) -> Asker:
+    def fake_router(self, process: Process, process_id: bytes = b"", stream: int = 0) -> FakeRouter:
         """A new router's session on a process; with `process_id` one of the streams of that router's process."""
         self._sessions += 1
-        return Asker(process, self._sessions, process_id, stream)
+        return FakeRouter(process, self._sessions, process_id, stream)

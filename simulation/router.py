@@ -26,10 +26,10 @@ from services.backups.start_recording import OPENING_MS_MAX
 from services.encryption.start_up import apply_settings
 from services.jobs.hidden_tables import ACTIVATION_S_MAX
 from simulation.clock import DriftingClock
-from simulation.incarnation import Life
+from simulation.incarnation import Incarnation
 from simulation.knobs import Encryption, Knobs
 from simulation.loop import VirtualLoop
-from simulation.objects import Objects
+from simulation.objects import MemoryObjectStore
 from simulation.pipes import Pipes
 from simulation.process import RESTART_S
 from simulation.world import World
@@ -40,7 +40,7 @@ from wire.regions_pb2 import RegionAnswer, RegionRequest
 REGION = "us-east-1"
 # Body of a success, or the error; None: the connection broke before an answer.
 Reply = bytes | DynamoError | None
-Answered = Callable[[Reply], None]
+OnResponse = Callable[[Reply], None]
 _Result = TypeVar("_Result")
 _CallRouter = Callable[["RouterProcess", str, RegionRequest], Coroutine[Any, Any, RegionAnswer]]
 _THREAD_S = 0.005
@@ -51,7 +51,9 @@ _START_OF_ENCRYPTION_S = 16.0
 class Request:
     """A request as operations see it; implements router.operations.call.Call."""
 
-    def __init__(self, action: str, body: bytes, answered: Answered, write: ClientWrite | None, region: str) -> None:
+    def __init__(
+        self, action: str, body: bytes, on_response: OnResponse, write: ClientWrite | None, region: str
+    ) -> None:
         self.region = region
         self.target = target_of(action)
         self.body = body
@@ -59,24 +61,24 @@ class Request:
         self.subject = Subject()
         self.catalog_confirmed = False
         self.client_write = write
-        self.is_answered = False
-        self._answered = answered
+        self.has_response = False
+        self._on_response = on_response
 
     caller = UNRESTRICTED
     host = "simulated"
 
     def succeed(self, body: bytes) -> None:
         """Answer with this JSON."""
-        self._answer(body)
+        self._respond(body)
 
     def fail(self, error: DynamoError) -> None:
         """Answer an error."""
-        self._answer(error)
+        self._respond(error)
 
-    def _answer(self, reply: Reply) -> None:
-        if not self.is_answered:
-            self.is_answered = True
-            self._answered(reply)
+    def _respond(self, reply: Reply) -> None:
+        if not self.has_response:
+            self.has_response = True
+            self._on_response(reply)
 
 
 class _Tasks(TaskOwner):
@@ -91,7 +93,7 @@ class _Tasks(TaskOwner):
             return super().start(name, work)
 
 
-class RouterProcess(Life):
+class RouterProcess(Incarnation):
     """One life of a router."""
 
     is_worker = False
@@ -102,7 +104,7 @@ class RouterProcess(Life):
         super().__init__(machine.router_id, world, randomness, machine.clock)
         self.machine = machine
         # Requests without an answer, and whom to tell when the connection breaks.
-        self.open: dict[Request, Answered] = {}
+        self.open: dict[Request, OnResponse] = {}
         self.begin(self._start)
 
     def _start(self) -> None:
@@ -122,20 +124,20 @@ class RouterProcess(Life):
             is_worker=self.is_worker,
             root_key=RootKey(machine.root_key_file, machine.key_randomness.randbytes),
             node_sources=NodeSources(
-                saved=machine.remembered_nodes,
-                save=None if self.is_worker else partial(self._offload, machine.remember_nodes),
+                saved=machine.saved_nodes,
+                save=None if self.is_worker else partial(self._offload, machine.save_nodes),
                 seeds=machine.seeds,
                 open_channel=machine.pipes.open_channel(self),
             ),
         )
-        self.core.operations.on_defect = self._operation_broke
+        self.core.operations.on_defect = self._operation_failed
         regions = self.core.cluster.regions
-        regions._methods = {name: partial(self._served, method) for name, method in regions._methods.items()}
+        regions._methods = {name: partial(self._serve_region_call, method) for name, method in regions._methods.items()}
         self.core.dispatcher.start()
         if machine.settings.security.encryption == "all" and not self.is_worker:
             tasks.start("encryption", apply_settings(self.core.cluster))
 
-    async def _served(self, method: Callable[[RegionCall], Awaitable[bytes]], call: RegionCall) -> bytes:
+    async def _serve_region_call(self, method: Callable[[RegionCall], Awaitable[bytes]], call: RegionCall) -> bytes:
         """Another region would take a method that breaks for an outage, and try again."""
         try:
             return await method(call)
@@ -152,7 +154,7 @@ class RouterProcess(Life):
         await asyncio.sleep(self._randomness.expovariate(1 / _THREAD_S))
         return result
 
-    def _operation_broke(self, call: Call, error: Exception) -> None:
+    def _operation_failed(self, call: Call, error: Exception) -> None:
         """An operation that breaks is answered 500: a client, and so a history, would take that for an outage."""
         raise self._world.violation(f"{self.name}: {call.target!r} broke: {error!r}") from error
 
@@ -160,11 +162,13 @@ class RouterProcess(Life):
         if self.is_alive:
             raise self._world.violation(f"a task of {self.name} failed: {error!r}") from error
 
-    def ask(self, action: str, body: bytes, answered: Answered, write: ClientWrite | None = None) -> None:
+    def handle_request(
+        self, action: str, body: bytes, on_response: OnResponse, write: ClientWrite | None = None
+    ) -> None:
         """A request arrives, and is answered within a bound as long as this router lives and runs."""
         request = Request(action, body, lambda reply: self._reply(request, reply), write, self.machine.region)
-        self.open[request] = answered
-        self._expect(request, self.machine.answer_bound_s)
+        self.open[request] = on_response
+        self._expect_response(request, self.machine.response_bound_s)
         if self.machine.settings.regions.own:
             # On its loop: the operation may begin coroutines, which call other regions as this process.
             self.loop.call_soon(self.core.operations.dispatch, request.target, request)
@@ -172,29 +176,29 @@ class RouterProcess(Life):
             self.core.operations.dispatch(request.target, request)
 
     def _reply(self, request: Request, reply: Reply) -> None:
-        answered = self.open.pop(request, None)
-        if answered is not None and self.is_alive:
-            answered(reply)
+        on_response = self.open.pop(request, None)
+        if on_response is not None and self.is_alive:
+            on_response(reply)
 
-    def _expect(self, request: Request, bound_s: float) -> None:
-        def look() -> None:
-            if not self.is_alive or request.is_answered:
+    def _expect_response(self, request: Request, bound_s: float) -> None:
+        def check() -> None:
+            if not self.is_alive or request.has_response:
                 return
             if self.last_paused_at > self._world.now - bound_s or self.is_paused:
-                self._expect(request, bound_s)
+                self._expect_response(request, bound_s)
                 return
             raise self._world.violation(f"{self.name} has not answered {request.target!r} {request.body!r}")
 
-        self._world.at(bound_s, look)
+        self._world.at(bound_s, check)
 
-    def broke_connections(self) -> None:
+    def close_connections(self) -> None:
         """After death: nobody who waits gets an answer."""
         waiting, self.open = self.open, {}
-        for answered in waiting.values():
-            answered(None)
+        for on_response in waiting.values():
+            on_response(None)
 
 
-async def _call_nobody(_caller: RouterProcess, _address: str, _request: RegionRequest) -> RegionAnswer:
+async def _no_other_regions(_caller: RouterProcess, _address: str, _request: RegionRequest) -> RegionAnswer:
     raise RegionUnreachable("this cluster is alone")
 
 
@@ -209,7 +213,7 @@ class RouterMachine:
         settings: ClusterSettings,
         cluster_id: str,
         pipes: Pipes,
-        objects: Objects,
+        objects: MemoryObjectStore,
         root_key_file: SecretFile,
     ) -> None:
         self.router_id = router_id
@@ -222,27 +226,27 @@ class RouterMachine:
         self.key_randomness = world.random_stream(f"{router_id}/keys")
         self.process: RouterProcess | None = None
         self.region = settings.regions.own or REGION
-        self.call_router: _CallRouter = _call_nobody
+        self.call_router: _CallRouter = _no_other_regions
         # The router's file of nodes, and its --join addresses. A process reads both when it starts.
-        self.remembered_nodes = Catalog()
+        self.saved_nodes = Catalog()
         self.seeds: Sequence[str] = ()
         self.has_power = True
         self.crashes = 0
         self.on_crash: Callable[[], None] = lambda: None
         timeouts = settings.timeouts
         # A read of the catalog and the operation itself, several times over, and the wait for a table.
-        self.answer_bound_s = (5 * timeouts.operation_ms + timeouts.table_activation_ms) / 1000
+        self.response_bound_s = (5 * timeouts.operation_ms + timeouts.table_activation_ms) / 1000
         if knobs.jobs_bound_s:
             # Who begins a recording also waits for the table of jobs, and for all partitions to record.
-            self.answer_bound_s += ACTIVATION_S_MAX + OPENING_MS_MAX / 1000
+            self.response_bound_s += ACTIVATION_S_MAX + OPENING_MS_MAX / 1000
         if knobs.encryption is not Encryption.NONE:
-            self.answer_bound_s += ACTIVATION_S_MAX + _START_OF_ENCRYPTION_S
+            self.response_bound_s += ACTIVATION_S_MAX + _START_OF_ENCRYPTION_S
         self._randomness = world.random_stream(router_id)
         self.clock = DriftingClock(world, self._randomness, knobs.clock_drift)
 
-    def remember_nodes(self, nodes: Catalog) -> None:
+    def save_nodes(self, nodes: Catalog) -> None:
         """Keep the list for the next start."""
-        self.remembered_nodes = nodes
+        self.saved_nodes = nodes
 
     def start(self) -> None:
         """Start the router unless it runs."""
@@ -261,5 +265,5 @@ class RouterMachine:
         self.crashes += 1
         self.pipes.died(process)
         self.on_crash()
-        self.world.at(self._randomness.uniform(0.0, 0.01), process.broke_connections)
+        self.world.at(self._randomness.uniform(0.0, 0.01), process.close_connections)
         self.world.at(self._randomness.uniform(*self._randomness.choice(RESTART_S)), self.start)

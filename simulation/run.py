@@ -33,7 +33,7 @@ from simulation.liveness.majority import progress_bound_s
 from simulation.log_events import captured_logs
 from simulation.regions.run import RegionsRun
 from simulation.report import Report, new_report
-from simulation.scaled_limits import limited
+from simulation.scaled_limits import seed_limits
 from simulation.trace import Trace
 from simulation.workloads.probe import Probe
 from simulation.workloads.running import Workloads
@@ -95,7 +95,7 @@ class Run:
         workloads.finish(self.cluster.pending_work)
         if not self.knobs.faults and self.cluster.clients.last_failure:
             raise world.violation(f"a request failed without any fault: {self.cluster.clients.last_failure}")
-        left = self.cluster.left_behind()
+        left = self.cluster.leftover_data()
         if left:
             raise world.violation(left)
         self.cluster.check_for_plaintext(self.cluster.machines)
@@ -136,7 +136,7 @@ def run_seed(seed: int, trace: Trace | None = None, *, only: str = "", splits: b
     run = _new_run(seed, trace, only, splits)
     nonces = nullcontext() if run.knobs.encryption is Encryption.NONE else unique_nonces(run.world)
     try:
-        with limited(run.knobs), captured_logs(), nonces:
+        with seed_limits(run.knobs), captured_logs(), nonces:
             run.execute()
     except Violation as violation:
         return run.report(str(violation))

@@ -25,7 +25,7 @@ from topology.placement import splits
 
 
 @contextmanager
-def limited(knobs: Knobs) -> Iterator[None]:
+def seed_limits(knobs: Knobs) -> Iterator[None]:
     """Run with small steps of indexes, archive and global tables, a short memory of requests and transactions, and a
     router's timer as slow as the seed's cluster."""
     wanted: dict[tuple[ModuleType, str], object] = {

@@ -81,8 +81,8 @@ class _Connection:
                 router.post(lambda: router.ask(operation, request, replied, named))
 
         self._later(self._latency_s(), arrive_there)
-        patience_s = until_s - answered.get_loop().time()
-        self._later(max(0.0, patience_s), lambda: end(NotAnswered("no answer in time", was_sent=True)))
+        timeout_s = until_s - answered.get_loop().time()
+        self._later(max(0.0, timeout_s), lambda: end(NotAnswered("no answer in time", was_sent=True)))
 
 
 def _answer_of(reply: Reply) -> api_pb2.Answer | NotAnswered:
@@ -133,5 +133,5 @@ class SdkWriter:
         except ServiceError as refused:
             members = {name: orjson.dumps(member) for name, member in refused.members.items()}
             return DynamoError(refused.code, refused.message, status=refused.status, members=members)
-        except TrizoneError as nobody:
-            return DynamoError("ServiceUnavailable", str(nobody), status=503)
+        except TrizoneError as error:
+            return DynamoError("ServiceUnavailable", str(error), status=503)

@@ -29,7 +29,7 @@ from wire import catalog_pb2, data_pb2, services
 T = TypeVar("T")
 
 
-async def _at_once(work: Callable[..., T], /, *arguments: Any) -> T:
+async def _run_inline(work: Callable[..., T], /, *arguments: Any) -> T:
     return work(*arguments)
 
 
@@ -52,7 +52,7 @@ class _CountedUpkeep(EncryptionUpkeep):
     """Counts the steps that continue a rewrite. The first one needs no space, because it also cuts the logs."""
 
     def __init__(self, process: Process, tasks: TaskOwner) -> None:
-        super().__init__(process.host, process.store, _MemoryFiles(process.machine.store), _at_once, tasks)
+        super().__init__(process.host, process.store, _MemoryFiles(process.machine.store), _run_inline, tasks)
         self._process = process
         self._is_unfinished = False
 

@@ -25,7 +25,7 @@ _GROUP_KEY = catalog_pb2.KeyAttribute(name="g", type=catalog_pb2.KEY_S)
 _ITEM_KEY = catalog_pb2.KeyAttribute(name="k", type=catalog_pb2.KEY_S)
 _VALUE = catalog_pb2.KeyAttribute(name="v", type=catalog_pb2.KEY_S)
 
-FROM_START = (
+INITIAL_INDEXES = (
     catalog_pb2.Index(
         index_id=TABLE_ID + 1,
         name="by-value-local",
@@ -45,7 +45,7 @@ FROM_START = (
     ),
 )
 # Entries of this one stay where they are and change.
-ADDED = catalog_pb2.Index(
+ADDED_INDEX = catalog_pb2.Index(
     index_id=TABLE_ID + 4,
     name="by-key",
     kind=catalog_pb2.INDEX_GLOBAL,

@@ -15,8 +15,8 @@ from simulation.world import World
 # From the vote, as its leader applies it, to the first death: before or behind the answer, or amid the ends.
 _STRIKE_AFTER_S = (0.0, 0.0005, 0.01)
 # How often, and how many times at most, somebody looks whether there is a successor.
-_LOOK_S = 0.02
-_LOOKS_MAX = 100
+_POLL_S = 0.02
+_POLLS_MAX = 100
 _RESTART_S = (0.01, 0.5)
 
 
@@ -40,7 +40,7 @@ class TornTransactions:
         self._pace = pace
         self._is_armed = False
         self._is_stopped = False
-        checks.on_yes = self._voted
+        checks.on_yes_vote = self._voted
 
     def stop(self) -> None:
         """Nobody dies from now on."""
@@ -71,18 +71,18 @@ class TornTransactions:
             if leader is not None:
                 leader.machine.crash(power_loss=draw.random() < 0.5, restart_after_s=draw.uniform(*_RESTART_S))
         if deaths > 1:
-            self._look(transaction_id, deaths - 1, _LOOKS_MAX)
+            self._strike_successor(transaction_id, deaths - 1, _POLLS_MAX)
 
-    def _look(self, transaction_id: bytes, deaths: int, looks: int) -> None:
+    def _strike_successor(self, transaction_id: bytes, deaths: int, polls: int) -> None:
         """Strike again when all its partitions are led, while the leaders bring it to its end."""
 
-        def look() -> None:
+        def poll() -> None:
             transaction = self._checks.open.get(transaction_id)
-            if transaction is None or not looks:
+            if transaction is None or not polls:
                 return
             if set(transaction.partitions) <= leaders_of(self._machines).keys() and self._randomness.random() < 0.1:
                 self._strike(transaction_id, deaths)
             else:
-                self._look(transaction_id, deaths, looks - 1)
+                self._strike_successor(transaction_id, deaths, polls - 1)
 
-        self._world.at(_LOOK_S * self._pace, look)
+        self._world.at(_POLL_S * self._pace, poll)

@@ -32,7 +32,7 @@ class Trace:
         """Append a line; times never fall."""
         self.lines.append(TraceLine(at_s, text, group, key))
 
-    def of(self, *, group: int | None = None, key: str | None = None) -> list[TraceLine]:
+    def filter(self, *, group: int | None = None, key: str | None = None) -> list[TraceLine]:
         """The lines about one key, or about one group and all keys of it; faults and the like are always among them."""
         if key is not None:
             return [line for line in self.lines if line.key == key or (line.key is None and line.group is None)]

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 # Items may be locked for so long while everybody who is needed can be reached: the leaders begin to ask after 0.7 s at
 # the latest (node.leader.recovery), and then there are two commits. More in a cluster whose disks and network are slow.
 OPEN_S_MAX = 2.0
-_LOOK_S = 0.1
+_POLL_S = 0.1
 
 
 class _Transaction:
@@ -56,7 +56,7 @@ class TransactionChecks:
         # Those that some partition has locked items for.
         self.open: dict[bytes, _Transaction] = {}
         # Told of each yes that waits for others.
-        self.on_yes: Callable[[bytes], None] = lambda _transaction_id: None
+        self.on_yes_vote: Callable[[bytes], None] = lambda _transaction_id: None
 
     def applied(self, group_id: int, payload: bytes) -> None:
         """Take an entry when the first replica applies it: of each partition all, in their order."""
@@ -90,7 +90,7 @@ class TransactionChecks:
             self._note_end(group_id, name, transaction, answer.time)
         else:
             self.open[vote.id] = transaction
-            self.on_yes(vote.id)
+            self.on_yes_vote(vote.id)
 
     def _ended(self, group_id: int, transaction_id: bytes, time: int, stamped: int) -> None:
         transaction = self._all.get(transaction_id)
@@ -114,7 +114,7 @@ class TransactionChecks:
     def watch(self, machines: Mapping[str, Machine], network: Network, pace: float) -> None:
         """Look again and again whether one is open for too long."""
 
-        def look() -> None:
+        def poll() -> None:
             if self.open:
                 leaders = {
                     group_id: leader
@@ -122,12 +122,12 @@ class TransactionChecks:
                     if _can_commit(leader, group_id, machines, network)
                 }
                 for transaction_id, transaction in list(self.open.items()):
-                    self._look_at(transaction_id, transaction, leaders, network, pace)
-            self._world.at(_LOOK_S * pace, look)
+                    self._check_open_time(transaction_id, transaction, leaders, network, pace)
+            self._world.at(_POLL_S * pace, poll)
 
-        look()
+        poll()
 
-    def _look_at(
+    def _check_open_time(
         self,
         transaction_id: bytes,
         transaction: _Transaction,
@@ -135,20 +135,24 @@ class TransactionChecks:
         network: Network,
         pace: float,
     ) -> None:
-        who = [leaders.get(partition) for partition in transaction.partitions]
-        running = [process for process in who if process is not None]
+        partition_leaders = [leaders.get(partition) for partition in transaction.partitions]
+        running = [process for process in partition_leaders if process is not None]
         names = tuple(process.node_id for process in running)
-        if len(running) < len(who) or names != transaction.reachable_by or not _can_talk(running, network):
+        if (
+            len(running) < len(partition_leaders)
+            or names != transaction.reachable_by
+            or not _can_communicate(running, network)
+        ):
             transaction.open_s = 0.0
             transaction.reachable_by = names
             return
         # Each round trip waits for its stream's backlog: up to half a second behind a lost packet, more on a slow link.
-        if any(network.backlog_s(one, other) > _LOOK_S * pace for one in names for other in names):
+        if any(network.backlog_s(one, other) > _POLL_S * pace for one in names for other in names):
             return
         # So does each commit, even if one node leads all the partitions.
-        if not all(_commits_promptly(leaders[one], one, network, _LOOK_S * pace) for one in transaction.partitions):
+        if not all(_commits_promptly(leaders[one], one, network, _POLL_S * pace) for one in transaction.partitions):
             return
-        transaction.open_s += _LOOK_S * pace
+        transaction.open_s += _POLL_S * pace
         if transaction.open_s > OPEN_S_MAX * pace:
             raise self._world.violation(
                 f"transaction {transaction_id.hex()} is open for {transaction.open_s:.1f} s, though its partitions "
@@ -156,7 +160,7 @@ class TransactionChecks:
             )
 
 
-def held_items(replica: Replica) -> list[str]:
+def locked_items(replica: Replica) -> list[str]:
     """What the leader of a partition keeps locked, in hexadecimal; in the end nothing."""
     leadership = replica.leadership
     guards = leadership._context.guards if leadership is not None else {}
@@ -182,10 +186,10 @@ def _can_commit(leader: Process, group_id: int, machines: Mapping[str, Machine],
     voters, behind = group.membership.voters, group.snapshot_progress()
     present = (machines[voter] for voter in voters if voter in machines and voter not in behind)
     running = [machine.process for machine in present if machine.process is not None]
-    whole = [
+    intact = [
         one for one in running if group_id in one.host.replicas and not one.host.group(group_id).journal.is_rebuilding
     ]
-    return 2 * sum(_can_talk([leader, one], network) for one in whole) > len(voters)
+    return 2 * sum(_can_communicate([leader, one], network) for one in intact) > len(voters)
 
 
 def _commits_promptly(leader: Process, group_id: int, network: Network, backlog_s_max: float) -> bool:
@@ -195,7 +199,7 @@ def _commits_promptly(leader: Process, group_id: int, network: Network, backlog_
     return 2 * sum(backlog_s <= backlog_s_max for backlog_s in backlogs_s) > len(voters)
 
 
-def _can_talk(processes: list[Process], network: Network) -> bool:
+def _can_communicate(processes: list[Process], network: Network) -> bool:
     """Whether none of them sleeps, and each hears the others."""
     names = {process.node_id for process in processes}
     return not any(process.is_paused for process in processes) and all(

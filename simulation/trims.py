@@ -25,7 +25,7 @@ class Trims:
         # The least age at which a record was gone. In true time: timestamps and nodes' clocks may all be wrong.
         self.youngest_ms = math.inf
 
-    def learn_names(self, catalog: catalog_pb2.Catalog | None) -> None:
+    def record_stream_arns(self, catalog: catalog_pb2.Catalog | None) -> None:
         """Consumers know streams by ARN, partitions by id."""
         if catalog is not None and catalog.version > self._catalog_version:
             self._catalog_version = catalog.version
@@ -33,7 +33,7 @@ class Trims:
                 arn = stream_arn(one.region, one.table_name, stream_label(one.created_at_ms))
                 self._stream_ids[arn] = one.stream_id
 
-    def look(self, partition: int, history: History, now_s: float) -> None:
+    def observe(self, partition: int, history: History, now_s: float) -> None:
         """A replica has applied more."""
         for stream_id, stream in history.streams.items():
             stored, seen = stream.stored, self._seen[stream_id, partition]

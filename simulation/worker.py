@@ -13,16 +13,16 @@ import traceback
 
 from runtime import logs
 from simulation.kinds import kind_of
-from simulation.outcome import Outcome, outcome_of
+from simulation.outcome import SeedOutcome, outcome_of
 from simulation.run import run_seed
 
 
-def run(seed: int, *, only: str = "", splits: bool | None = None) -> Outcome:
+def run(seed: int, *, only: str = "", splits: bool | None = None) -> SeedOutcome:
     """Run one seed; a simulation that breaks is a violation as well."""
     try:
         return outcome_of(run_seed(seed, only=only, splits=splits))
     except Exception:
-        return Outcome(seed=seed, violation=f"the simulation broke:\n{traceback.format_exc()}")
+        return SeedOutcome(seed=seed, violation=f"the simulation broke:\n{traceback.format_exc()}")
 
 
 def main() -> None:

@@ -13,7 +13,7 @@ import random
 from array import array
 from collections.abc import Callable
 
-from simulation.loop import kept_between_events
+from simulation.loop import caching_running_loop
 from simulation.trace import Trace
 
 Action = Callable[[], None]
@@ -41,7 +41,7 @@ class World:
         self._times = array("d")
         self._digest = hashlib.blake2b(digest_size=16)
         # Add bytes that travelled or were answered to the digest.
-        self.witness = self._digest.update
+        self.add_to_digest = self._digest.update
 
     @property
     def events(self) -> int:
@@ -59,7 +59,7 @@ class World:
 
     def run_until(self, end: float, is_over: Callable[[], bool] | None = None) -> None:
         """Handle events up to time `end`, or until `is_over` after one of them. Raises Violation."""
-        with kept_between_events():
+        with caching_running_loop():
             self._run_until(end, is_over)
 
     def _run_until(self, end: float, is_over: Callable[[], bool] | None) -> None:
@@ -76,7 +76,7 @@ class World:
                 raise self.violation(f"more than {EVENTS_MAX} events: the cluster is busy with itself")
         self.now = end
 
-    def wait_until_no(self, problem: Callable[[], str], bound_s: float, poll_s: float) -> None:
+    def wait_until_resolved(self, problem: Callable[[], str], bound_s: float, poll_s: float) -> None:
         """Run until `problem` returns nothing. Raises Violation if that takes longer than `bound_s`."""
         end_s = self.now + bound_s
         while reason := problem():

@@ -65,13 +65,15 @@ class CoreRun:
         """Run to the end. Raises Violation."""
         world, cluster = self.world, self.cluster
         cluster.start()
-        world.wait_until_no(lambda: "" if cluster.newest_catalog() else "there is no catalog", _SETUP_BOUND_S, _POLL_S)
+        world.wait_until_resolved(
+            lambda: "" if cluster.newest_catalog() else "there is no catalog", _SETUP_BOUND_S, _POLL_S
+        )
         end_s = world.now + self.knobs.faults_end_s
         self._plan_operator()
         if self.knobs.encryption is not Encryption.NONE:
             world.at(self._rng.uniform(0.0, 0.3 * self.knobs.faults_end_s), partial(encrypt_all, cluster, end_s))
         self.clients.work_until(end_s)
-        self.faults.break_things()
+        self.faults.begin_faults()
         world.run_until(end_s)
         if self.faults.heal_majority():
             self._retry_until_served(progress_bound_s(self.knobs), Action.PUT, "with a majority healed")
@@ -83,9 +85,9 @@ class CoreRun:
         if self._stopped:
             world.trace_event(f"groups that may stop: {sorted(self._stopped)}")
             cluster.checks.situations.add(GROUP_STOPPED)
-        world.wait_until_no(self._pending_work, _HEALING_BOUND_S, _POLL_S)
+        world.wait_until_resolved(self._pending_work, _HEALING_BOUND_S, _POLL_S)
         self._retry_until_served(_HEALING_BOUND_S, Action.READ, "in the end")
-        if not self._stopped and (left := cluster.left_behind()):
+        if not self._stopped and (left := cluster.leftover_data()):
             raise world.violation(left)
         self.clients.check()
 
@@ -117,7 +119,9 @@ class CoreRun:
         """Repeat a call for each key until it succeeds, unless a relative of the key's partition has stopped."""
         excused = self._excused_founders()
         keys = [key for key in KEYS if self.clients.founder_of(key) not in excused]
-        self.world.wait_until_no(partial(self._retry_failing, keys, action, self.world.now, when), bound_s, _POLL_S)
+        self.world.wait_until_resolved(
+            partial(self._retry_failing, keys, action, self.world.now, when), bound_s, _POLL_S
+        )
 
     def _retry_failing(self, keys: list[str], action: Action, since_s: float, when: str) -> str:
         failing = [key for key in keys if not self.clients.has_succeeded(key, action, since_s)]

@@ -10,7 +10,7 @@ from dax.cache.record import RecordStore
 from dax.operations.tables import Tables
 from dynamo.values import Item
 from simulation.clock import DriftingClock
-from simulation.incarnation import Life
+from simulation.incarnation import Incarnation
 from topology.catalog.tables import TableInfo
 from topology.settings.cluster import ClusterSettings
 
@@ -22,7 +22,7 @@ TABLE = "cached"
 class Host:
     """A new process, and its access to the database."""
 
-    life: Life
+    life: Incarnation
     clock: DriftingClock
     record: RecordStore
     tables: Tables

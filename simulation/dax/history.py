@@ -75,7 +75,7 @@ class History:
         return Read(key, node_id, self._world.now, len(self._acknowledged[key]))
 
     def served(self, read: Read, value: str) -> None:
-        self._world.witness(value.encode())
+        self._world.add_to_digest(value.encode())
         self._reads.append((read, value, len(self._versions[read.key])))
 
     def outsider_took_over(self, wait_s: float) -> None:

@@ -10,7 +10,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from simulation.incarnation import Life
+from simulation.incarnation import Incarnation
 from simulation.world import World
 from wire.dax_pb2 import DaxMessage
 
@@ -32,7 +32,7 @@ class Path:
 class LinkEnd:
     """Implements dax.cache.links.Link."""
 
-    def __init__(self, network: DaxNetwork, node_id: str, peer_id: str, life: Life | None) -> None:
+    def __init__(self, network: DaxNetwork, node_id: str, peer_id: str, life: Incarnation | None) -> None:
         self.node_id = node_id
         self.life = life
         self.peer = self
@@ -103,7 +103,7 @@ class DaxNetwork:
         self.paths: defaultdict[tuple[str, str], Path] = defaultdict(Path)
         # In the order in which they were opened.
         self.open_ends: dict[LinkEnd, None] = {}
-        self.listeners: dict[str, tuple[Life, Accept]] = {}
+        self.listeners: dict[str, tuple[Incarnation, Accept]] = {}
         # The probability that closing a link loses messages that were already sent.
         self.loss_at_close = 0.0
         self._latency_s = latency_s
@@ -113,7 +113,7 @@ class DaxNetwork:
         latency_s = 0.4 if now_s < path.slow_until_s else self._latency_s
         return max(0.0, path.cut_until_s - now_s) + latency_s * self.rng.uniform(0.2, 1.8)
 
-    def dial(self, node_id: str, life: Life, peer_id: str) -> LinkEnd:
+    def dial(self, node_id: str, life: Incarnation, peer_id: str) -> LinkEnd:
         """Open a link from a process of `node_id`."""
         peer_life, accept = self.listeners.get(peer_id, (None, None))
         near, far = LinkEnd(self, node_id, peer_id, life), LinkEnd(self, peer_id, node_id, peer_life)

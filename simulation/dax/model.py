@@ -24,7 +24,7 @@ from simulation.clock import DriftingClock
 from simulation.dax.database import TABLE, Host
 from simulation.dax.history import ABSENT
 from simulation.dax.plan import DaxPlan
-from simulation.incarnation import Life
+from simulation.incarnation import Incarnation
 from simulation.router import REGION
 from simulation.world import World
 from topology.catalog.tables import TableInfo
@@ -89,7 +89,7 @@ class ModelDatabase:
 
     def start_process(self, node_id: str) -> Host:
         clock = DriftingClock(self.world, self.rng, self._plan.clock_drift)
-        life = Life(node_id, self.world, self.rng, clock)
+        life = Incarnation(node_id, self.world, self.rng, clock)
         return Host(life, clock, _ModelRecord(self, life), _ModelTables(self, life), _ModelLists(self, life))
 
     def end_process(self, host: Host) -> None:
@@ -121,7 +121,7 @@ class ModelDatabase:
         if self.rng.random() < 0.8:
             self.world.at(self.rng.uniform(0.0, self.rng.choice((0.05, 1.0, LATE_S_MAX))), apply)
 
-    async def request(self, life: Life, effect: Callable[[], _Result], *, is_write: bool = False) -> _Result:
+    async def request(self, life: Incarnation, effect: Callable[[], _Result], *, is_write: bool = False) -> _Result:
         """Run `effect` in the database on behalf of a process. Raises DynamoError."""
         response: asyncio.Future[_Result | DynamoError] = asyncio.get_running_loop().create_future()
 
@@ -164,7 +164,7 @@ def _outcome_of(effect: Callable[[], _Result]) -> _Result | DynamoError:
 @dataclass(frozen=True, slots=True)
 class _Client:
     database: ModelDatabase
-    life: Life
+    life: Incarnation
 
 
 class _ModelRecord(_Client):

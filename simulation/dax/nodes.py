@@ -193,4 +193,4 @@ class CacheCluster:
         """End all coroutines."""
         for process in (*self.processes.values(), *self.suspended):
             process.life.die()
-            process.life.loop.bury()
+            process.life.loop.shut_down()

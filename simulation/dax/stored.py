@@ -18,7 +18,7 @@ from dax.cache.record import StoredRecord
 from dax.operations.router_tables import RouterTables
 from dynamo.records import record_json
 from dynamo.values import Item
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.dax.database import TABLE, Host
 from simulation.dax.history import ABSENT
 from simulation.knobs import ROUTERS, Knobs, draw_knobs, with_extra_loads
@@ -114,7 +114,7 @@ class _CoreProcess(RouterProcess):
         self.core.dispatcher.acknowledges_catalog = False
 
 
-def _has_active_replicas(answer: Answer) -> bool:
+def _has_active_replicas(answer: ClientResponse) -> bool:
     return is_active(answer) and {one["ReplicaStatus"] for one in answer.body["Table"].get("Replicas", ())} == {
         "ACTIVE"
     }
@@ -164,7 +164,9 @@ class StoredDatabase:
             "MultiRegionConsistency": "STRONG" if self._is_strong else "EVENTUAL",
             "ReplicaUpdates": [{"Create": {"RegionName": region.name}} for region in self._regions[1:]],
         }
-        await owner.send_until("UpdateTable", request, lambda answer: answer.is_ok or answer.outcome is Outcome.ERROR)
+        await owner.send_until(
+            "UpdateTable", request, lambda answer: answer.is_ok or answer.outcome is RequestOutcome.ERROR
+        )
         await owner.send_until("DescribeTable", {"TableName": TABLE}, _has_active_replicas)
 
     def start_process(self, node_id: str) -> Host:
@@ -207,8 +209,8 @@ class StoredDatabase:
     def check(self) -> None:
         """Check the cluster and its other tables at the end of the run. Raises Violation."""
         for region in self._regions:
-            region.workers.dismiss()
-        self._workloads.wait_until_no(self.cluster.pending_work)
+            region.workers.stop()
+        self._workloads.wait_until_resolved(self.cluster.pending_work)
         self.cluster.check_for_plaintext(self.cluster.machines)
         self._workloads.check()
 

@@ -16,7 +16,7 @@ from services.encryption.admin_api import rotate_root_key
 from services.jobs.cluster import Cluster as RouterCluster
 from services.kms.key_api import create_key
 from services.kms.port import KmsUnavailable
-from simulation.client import Outcome
+from simulation.client import RequestOutcome
 from simulation.cluster import Cluster
 from simulation.knobs import ROUTERS, Encryption
 from simulation.loop import ProcessDied, run_on
@@ -142,7 +142,7 @@ class KeyChanges:
     async def _update(self, table: pb.Table, specification: dict[str, Any]) -> None:
         request = {"TableName": table.name, "SSESpecification": specification}
         answer = await self._cluster.clients.ask(self._rng.choice(ROUTERS), "UpdateTable", request, _REQUEST_TIMEOUT_S)
-        if answer.outcome is Outcome.ERROR and not answer.code.startswith(_REFUSALS):
+        if answer.outcome is RequestOutcome.ERROR and not answer.code.startswith(_REFUSALS):
             raise self._cluster.world.violation(f"UpdateTable {request} failed with {answer.code}")
         self.key_changes += answer.is_ok
 

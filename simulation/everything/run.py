@@ -114,7 +114,7 @@ class EverythingRun:
         self.check_features()
         self._wait_until_no(self.differences)
         for region in self.regions.values():
-            region.workers.dismiss()
+            region.workers.stop()
         self.world.run_until(self.world.now + _POLL_S)
         self._wait_until_no(lambda: (region.cluster.pending_work() for region in self.regions.values()))
         for region in self.regions.values():
@@ -184,7 +184,7 @@ class EverythingRun:
             raise self.world.violation(f"clients cannot {what}: {error}") from error
 
     def _wait_until_no(self, problems: Callable[[], Iterable[str]]) -> None:
-        self.world.wait_until_no(lambda: next(filter(None, problems()), ""), BOUND_S, _POLL_S)
+        self.world.wait_until_resolved(lambda: next(filter(None, problems()), ""), BOUND_S, _POLL_S)
 
     # ------------------------------------------------------------------ checks
     def check_features(self) -> None:

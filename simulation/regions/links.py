@@ -81,7 +81,7 @@ class Links:
             self._deliver(target, source, caller, lambda: None if ended.done() else ended.set_result(outcome))
 
         sent = request.SerializeToString()
-        self._world.witness(sent)
+        self._world.add_to_digest(sent)
         self.on_sent(request)
         is_lost = self._has("region_lossy", source, target) and self._rng.random() < _LOSS_PROBABILITY
         if is_lost:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from itertools import permutations
 from typing import Any
 
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.knobs import ROUTERS
 from simulation.regions.links import Links
 from simulation.regions.plan import SHORT_LEAVE_WAIT_S, RegionsPlan
@@ -109,8 +109,8 @@ class TableOwner:
         source = self._rng.choice(list(self.replicas))
         self._begin(f"adds {region} in {source}")
         await self._wait(source, source, "ACTIVE")
-        for witness in (region, *self.replicas):
-            await self._wait(witness, region, "")
+        for add_to_digest in (region, *self.replicas):
+            await self._wait(add_to_digest, region, "")
         for earlier in [one for one in self.writers if one.region.name == region]:
             earlier.stop()
             while earlier.busy_workers:
@@ -207,18 +207,21 @@ class TableOwner:
         return "ACTIVE" if status == "UPDATING" else status
 
     async def _describe(self, region: str) -> dict[str, Any]:
-        while (answer := await self._send(region, "DescribeTable")).outcome not in (Outcome.OK, Outcome.ERROR):
+        while (answer := await self._send(region, "DescribeTable")).outcome not in (
+            RequestOutcome.OK,
+            RequestOutcome.ERROR,
+        ):
             pass
         return dict(answer.body.get("Table", {}))
 
-    async def _send(self, region: str, action: str, **request: Any) -> Answer:
+    async def _send(self, region: str, action: str, **request: Any) -> ClientResponse:
         """Pauses behind all but a description."""
         clients, is_describe = self._regions[region].cluster.clients, action == "DescribeTable"
         request["TableName"] = TABLE
         answer = await clients.ask(
             self._rng.choice(ROUTERS), action, request, None if is_describe else _REQUEST_TIMEOUT_S
         )
-        if answer.outcome is Outcome.ERROR and not answer.code.startswith(_REFUSALS):
+        if answer.outcome is RequestOutcome.ERROR and not answer.code.startswith(_REFUSALS):
             raise self._world.violation(f"{region}: {action} {request} was answered {answer.code}")
         if not (is_describe and answer.is_ok):
             await _pause()

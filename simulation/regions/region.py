@@ -28,7 +28,7 @@ class _RegionWorld(World):
 
     def __init__(self, world: World, name: str) -> None:
         self._world, self._name = world, name
-        self.seed, self.trace, self.witness = world.seed, world.trace, world.witness
+        self.seed, self.trace, self.add_to_digest = world.seed, world.trace, world.add_to_digest
         self.randomness = self.random_stream("world")
 
     @property
@@ -70,7 +70,7 @@ class Region:
             machine.clock.jump(clock_offset_ms)
         for router in cluster.routers.values():
             router.clock.jump(clock_offset_ms)
-            router.answer_bound_s += _OTHER_REGIONS_S
+            router.response_bound_s += _OTHER_REGIONS_S
 
     def add_workloads(self, world: World) -> Workloads:
         """Create those of `Knobs.loads`, and workers that can run their jobs. Call this before the workers begin."""

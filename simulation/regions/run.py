@@ -71,7 +71,7 @@ class RegionsRun:
         self.workloads.finish(home.pending_router_work)
         self._converge(self.differences)
         for region in self.regions.values():
-            region.workers.dismiss()
+            region.workers.stop()
         self.world.run_until(self.world.now + _POLL_S)
         self._converge(self._pending_cluster_work)
         for region in self.regions.values():
@@ -119,7 +119,7 @@ class RegionsRun:
             task.result()
 
     def _converge(self, problems: Callable[[], Iterable[str]]) -> None:
-        self.world.wait_until_no(lambda: next(filter(None, problems()), ""), BOUND_S, _POLL_S)
+        self.world.wait_until_resolved(lambda: next(filter(None, problems()), ""), BOUND_S, _POLL_S)
 
     # ------------------------------------------------------------------ the end
     def differences(self) -> Iterator[str]:

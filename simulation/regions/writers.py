@@ -10,7 +10,7 @@ import random
 import string
 from typing import Any
 
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.regions.region import TABLE, Region
 from simulation.workloads.base import WORKERS, concurrently, key_schema, table_shape
 from simulation.workloads.registers import Registers, key_of
@@ -101,11 +101,11 @@ class Writers(Registers):
         calls = [self._call(key, Action.PUT if value else Action.DELETE, value=value) for _, key, value in changes]
         request = {"TransactItems": [{change[0]: self._change(*change)} for change in changes]}
         answer = await self.send(worker, "TransactWriteItems", request)
-        if answer.outcome is not Outcome.FAILED:
+        if answer.outcome is not RequestOutcome.FAILED:
             for call in calls:
                 self._record_write(call, answer, request)
 
-    def check_not_rejected(self, answer: Answer, request: dict[str, Any]) -> None:
+    def check_not_rejected(self, answer: ClientResponse, request: dict[str, Any]) -> None:
         """The table comes and goes."""
         if not answer.code.startswith("ResourceNotFound"):
             super().check_not_rejected(answer, request)

@@ -18,7 +18,7 @@ from runtime.root_key import RootKey
 from services.archive.encryption import EncryptedArchive
 from services.archive.manifest import read_manifest
 from services.archive.stores import StoreUnavailable
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.index_rows import differences_in, schema_of
 from simulation.process import newest_catalog
 from simulation.replay import LogReplay
@@ -37,8 +37,8 @@ _INDEXES = (
 )
 
 
-def _is_definite(answer: Answer) -> bool:
-    return answer.outcome in (Outcome.OK, Outcome.ERROR)
+def _is_definite(answer: ClientResponse) -> bool:
+    return answer.outcome in (RequestOutcome.OK, RequestOutcome.ERROR)
 
 
 class Backups(Transfers):
@@ -118,7 +118,7 @@ class Backups(Transfers):
             # Nobody awaits this task.
             raise self.violation(f"a client broke: {error!r}") from error
 
-    async def _send_until_definite(self, action: str, *refusals: str, **request: Any) -> Answer:
+    async def _send_until_definite(self, action: str, *refusals: str, **request: Any) -> ClientResponse:
         """Ask until it succeeds, or is refused with one of these codes."""
         while not _is_definite(answer := await self.send(self.rng.randrange(2), action, request)):
             await self.pause()

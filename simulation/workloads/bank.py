@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from simulation.client import Outcome
+from simulation.client import RequestOutcome
 from simulation.workloads.base import Workload, concurrently
 
 BANKS = tuple(f"b{number}" for number in range(3))
@@ -38,7 +38,9 @@ class Bank(Workload):
             item = {"k": {"S": bank}, **accounts, "transfers": {"N": "0"}}
             # Only once: a first try that seemed lost may happen when money has moved already.
             request = {"TableName": self.table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
-            await self.send_until("PutItem", request, lambda answer: answer.is_ok or answer.outcome is Outcome.FAILED)
+            await self.send_until(
+                "PutItem", request, lambda answer: answer.is_ok or answer.outcome is RequestOutcome.FAILED
+            )
 
     async def step(self, worker: int, rng: random.Random) -> None:
         """A few requests at once."""
@@ -64,17 +66,17 @@ class Bank(Workload):
         }
         answer = await self.send(worker, "UpdateItem", request)
         match answer.outcome:
-            case Outcome.OK:
+            case RequestOutcome.OK:
                 self._done[bank] += 1
                 self._check_balances(bank, answer.body["Attributes"])
-            case Outcome.FAILED:
+            case RequestOutcome.FAILED:
                 item = answer.body["Item"]
                 self._check_balances(bank, item)
                 if int(item[payer]["N"]) >= amount:
                     raise self.violation(f"a transfer of {amount} from {payer} failed though there is enough: {item}")
-            case Outcome.UNKNOWN:
+            case RequestOutcome.UNKNOWN:
                 self._unknown[bank] += 1
-            case Outcome.ERROR:
+            case RequestOutcome.ERROR:
                 raise self.violation(f"{request} was answered {answer.code}")
 
     async def _read(self, worker: int, bank: str, *, is_strong: bool) -> int | None:

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from simulation.checks import Checks
-from simulation.client import Answer, Clients, Outcome
+from simulation.client import ClientResponse, Clients, RequestOutcome
 from simulation.knobs import ROUTERS, Fault, Knobs
-from simulation.objects import Objects
+from simulation.objects import MemoryObjectStore
 from simulation.process import Machine, Process
 from simulation.world import World
 from testbed.histories.linearizability import Verdict, check_linearizability
@@ -40,7 +40,7 @@ class WorkloadContext:
     clients: Clients
     machines: dict[str, Machine]
     checks: Checks
-    objects: Objects
+    objects: MemoryObjectStore
 
     def processes(self) -> list[Process]:
         """The node processes that run."""
@@ -117,16 +117,18 @@ class Workload:
         return Fault.CLOCK_JUMP not in self.context.knobs.faults
 
     # ------------------------------------------------------------------ requests
-    async def send(self, worker: int, action: str, request: dict[str, Any]) -> Answer:
+    async def send(self, worker: int, action: str, request: dict[str, Any]) -> ClientResponse:
         """One request of a worker, mostly to the router in its zone."""
         router_id = self.clients.choose_router(self.rng, ROUTERS[worker % len(ROUTERS)])
         timeout_s = self.context.knobs.client_timeout_s * (4 if action in _SLOW_ACTIONS else 1)
         answer = await self.clients.ask(router_id, action, request, timeout_s, may_use_sdk=self.uses_sdk)
-        if action in READS and answer.outcome is Outcome.UNKNOWN and "Internal" in answer.code:
+        if action in READS and answer.outcome is RequestOutcome.UNKNOWN and "Internal" in answer.code:
             raise self.context.world.violation(f"a read was answered {answer.code}: {action} {request}")
         return answer
 
-    async def send_until(self, action: str, request: dict[str, Any], is_accepted: Callable[[Answer], bool]) -> Answer:
+    async def send_until(
+        self, action: str, request: dict[str, Any], is_accepted: Callable[[ClientResponse], bool]
+    ) -> ClientResponse:
         """Ask, in turn of all routers, until an answer is enough; the run's own bound ends what never is."""
         while True:
             for router_id in ROUTERS:
@@ -181,7 +183,7 @@ def key_schema(keys: tuple[str, ...]) -> list[dict[str, str]]:
     return [{"AttributeName": name, "KeyType": kind} for name, kind in zip(keys, ("HASH", "RANGE"), strict=False)]
 
 
-def is_active(answer: Answer) -> bool:
+def is_active(answer: ClientResponse) -> bool:
     """Whether DescribeTable shows a table that is ACTIVE, with all its indexes."""
     if not answer.is_ok:
         return False

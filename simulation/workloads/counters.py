@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.workloads.base import Workload, concurrently
 from testbed.histories.records import Action, Call
 
@@ -97,16 +97,16 @@ class Counters(Workload):
         }
         self._record_write(call, await self.send(worker, "UpdateItem", request))
 
-    def _record_write(self, call: Call, answer: Answer) -> None:
-        if answer.outcome is Outcome.ERROR:
+    def _record_write(self, call: Call, answer: ClientResponse) -> None:
+        if answer.outcome is RequestOutcome.ERROR:
             raise self.violation(f"{call} was answered {answer.code}")
-        if answer.outcome is Outcome.REFUSED:
+        if answer.outcome is RequestOutcome.REFUSED:
             return
         if answer.is_ok:
             self._record_observed(call, _number_in(answer.body.get("Attributes")))
             if call.action is Action.SWAP_IF:
                 self._seen[call.key] = str(call.value)
-        elif answer.outcome is Outcome.FAILED:
+        elif answer.outcome is RequestOutcome.FAILED:
             call.failed = True
             self._record_observed(call, _number_in(answer.body.get("Item")))
         self._calls.append(call)

@@ -11,8 +11,8 @@ import random
 from typing import Any
 
 from node.machine.state import PartitionState
-from simulation.client import Answer
-from simulation.index_rows import differences_in, entries_waiting, rows_lacking
+from simulation.client import ClientResponse
+from simulation.index_rows import differences_in, missing_entries, pending_entries
 from simulation.workloads.base import key_schema
 from simulation.workloads.registers import Registers, value_in
 from testbed.histories.records import Action, Call
@@ -110,7 +110,7 @@ class Indexes(Registers):
             "GlobalSecondaryIndexUpdates": [change],
         }
 
-        def is_accepted(answer: Answer) -> bool:
+        def is_accepted(answer: ClientResponse) -> bool:
             return answer.is_ok or done_already in answer.code
 
         await self.send_until("UpdateTable", request, is_accepted)
@@ -160,8 +160,8 @@ class Indexes(Registers):
         if not all(state.is_backfilled(index_id) for state in states.values()):
             return
         self._filled.add(index_id)
-        in_flight = entries_waiting(states.values(), index_id)
-        lacking = [key for key in rows_lacking(index, states, table) if key not in in_flight]
+        in_flight = pending_entries(states.values(), index_id)
+        lacking = [key for key in missing_entries(index, states, table) if key not in in_flight]
         if lacking:
             raise self.violation(f"index {index.name!r} is filled and differs from the items: {lacking[:5]}")
 

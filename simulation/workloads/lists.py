@@ -11,7 +11,7 @@ import random
 from dataclasses import dataclass
 from typing import Any
 
-from simulation.client import Outcome
+from simulation.client import RequestOutcome
 from simulation.workloads.base import Workload, concurrently
 
 LISTS = tuple(f"l{number}" for number in range(3))
@@ -72,9 +72,9 @@ class Lists(Workload):
             "ReturnValues": "ALL_NEW",
         }
         answer = await self.send(worker, "UpdateItem", request)
-        if answer.outcome is Outcome.ERROR:
+        if answer.outcome is RequestOutcome.ERROR:
             raise self.violation(f"{append} was answered {answer.code}")
-        if answer.outcome is Outcome.REFUSED:
+        if answer.outcome is RequestOutcome.REFUSED:
             return
         self._appends.append(append)
         if answer.is_ok:

@@ -10,7 +10,7 @@ import math
 import random
 from typing import Any
 
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.workloads.base import Workload, concurrently
 from testbed.histories.records import Action, Call
 
@@ -143,21 +143,21 @@ class Registers(Workload):
         request = {"TableName": self.table, "Key": key_of(key), "ReturnValues": "ALL_OLD" if sees_old else "NONE"}
         self._record_write(call, await self.send(worker, "DeleteItem", request), request)
 
-    def _record_write(self, call: Call, answer: Answer, request: dict[str, Any]) -> None:
+    def _record_write(self, call: Call, answer: ClientResponse, request: dict[str, Any]) -> None:
         match answer.outcome:
-            case Outcome.OK:
+            case RequestOutcome.OK:
                 call.returned_at = self.clients.now
                 call.observed = value_in(answer.body.get("Attributes"))
                 if call.value is not None:
                     self._last_values[call.key] = call.value
-            case Outcome.FAILED:
+            case RequestOutcome.FAILED:
                 call.returned_at, call.failed = self.clients.now, True
                 call.observed = value_in(answer.body.get("Item"))
-            case Outcome.REFUSED:
+            case RequestOutcome.REFUSED:
                 return
-            case Outcome.UNKNOWN:
+            case RequestOutcome.UNKNOWN:
                 pass
-            case Outcome.ERROR:
+            case RequestOutcome.ERROR:
                 self.check_not_rejected(answer, request)
                 return
         self.calls.append(call)
@@ -168,9 +168,9 @@ class Registers(Workload):
         puts = [{"PutRequest": {"Item": self.item(key, str(call.value))}} for key, call in calls.items()]
         request = {"RequestItems": {self.table: puts}}
         answer = await self.send(worker, "BatchWriteItem", request)
-        if answer.outcome is Outcome.REFUSED:
+        if answer.outcome is RequestOutcome.REFUSED:
             return
-        if answer.outcome is Outcome.ERROR:
+        if answer.outcome is RequestOutcome.ERROR:
             self.check_not_rejected(answer, request)
             return
         left = answer.body.get("UnprocessedItems", {}).get(self.table, puts if not answer.is_ok else [])
@@ -180,9 +180,9 @@ class Registers(Workload):
                 call.returned_at = self.clients.now
             self.calls.append(call)
 
-    def check_not_rejected(self, answer: Answer, request: dict[str, Any]) -> None:
+    def check_not_rejected(self, answer: ClientResponse, request: dict[str, Any]) -> None:
         """A request was refused for good, though the table was there all the time. Raises Violation."""
-        if answer.outcome is Outcome.ERROR:
+        if answer.outcome is RequestOutcome.ERROR:
             raise self.violation(f"{request} was answered {answer.code}")
 
     # ------------------------------------------------------------------ the end

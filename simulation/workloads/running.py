@@ -64,7 +64,7 @@ class Workloads:
 
     def finish(self, pending_cluster_work: Callable[[], str]) -> None:
         """After `stop`: wait until the workloads and the cluster are quiescent, and read the results."""
-        self.wait_until_no(lambda: self._pending_work(pending_cluster_work))
+        self.wait_until_resolved(lambda: self._pending_work(pending_cluster_work))
         bound_s = FINAL_READS_BOUND_S * self._knobs.pace + self._knobs.jobs_bound_s
         self.complete({workload: workload.finish() for workload in self}, bound_s, "read what is there")
 
@@ -89,7 +89,7 @@ class Workloads:
                 raise workload.violation(f"clients could not {what} within {bound_s:.0f} s")
             task.result()
 
-    def wait_until_no(self, pending_work: Callable[[], str]) -> None:
+    def wait_until_resolved(self, pending_work: Callable[[], str]) -> None:
         """Run the world until `pending_work` returns nothing."""
         world, bound_s = self._world, self._knobs.convergence_bound_s
         end_s = world.now + bound_s

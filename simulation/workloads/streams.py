@@ -15,7 +15,7 @@ from functools import partial
 
 from dynamo.streams.names import partition_of
 from runtime.json_type import Json
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.knobs import ROUTERS, Fault
 from simulation.process import newest_catalog
 from simulation.workloads.base import Workload, WorkloadContext, concurrently
@@ -34,15 +34,15 @@ _POLL_S = (0.05, 0.2, 0.2, 0.4, 1.4)
 _SWITCH_S = (0.1, 1.4)
 _LIMITS = (1, 2, 7, 1000, 1000)
 _PROBLEMS_SHOWN = 3
-_OUTCOMES = {Outcome.OK: records.Outcome.OK, Outcome.UNKNOWN: records.Outcome.UNKNOWN}
+_OUTCOMES = {RequestOutcome.OK: records.Outcome.OK, RequestOutcome.UNKNOWN: records.Outcome.UNKNOWN}
 
 
-def reply_of(answer: Answer) -> Reply:
+def reply_of(answer: ClientResponse) -> Reply:
     """A simulated client's answer in the form that the clients in `histories` expect."""
     outcome = _OUTCOMES.get(answer.outcome, records.Outcome.FAILED)
     if answer.code == "TransactionInProgressException":
         outcome = records.Outcome.UNKNOWN
-    return Reply(outcome, answer.body, answer.code if answer.outcome is Outcome.ERROR else "")
+    return Reply(outcome, answer.body, answer.code if answer.outcome is RequestOutcome.ERROR else "")
 
 
 @dataclass(slots=True)

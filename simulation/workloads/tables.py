@@ -11,7 +11,7 @@ import random
 from dataclasses import dataclass
 from typing import Any
 
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.process import newest_catalog
 from simulation.workloads.base import Workload, is_active, key_schema, table_shape
 from testbed.histories.records import Action, Call
@@ -30,7 +30,7 @@ _INDEX = {
 }
 
 
-def _is_active_with_id(answer: Answer, table_id: str) -> bool:
+def _is_active_with_id(answer: ClientResponse, table_id: str) -> bool:
     """Whether DescribeTable shows this very table, ACTIVE."""
     return is_active(answer) and answer.body["Table"]["TableId"] == table_id
 
@@ -83,9 +83,9 @@ class Tables(Workload):
             request["AttributeDefinitions"].append({"AttributeName": "text", "AttributeType": "S"})
             request["GlobalSecondaryIndexes"] = [_INDEX]
         answer = await self.send(worker, "CreateTable", request)
-        if answer.outcome is Outcome.REFUSED:
+        if answer.outcome is RequestOutcome.REFUSED:
             return
-        if answer.outcome is Outcome.UNKNOWN:
+        if answer.outcome is RequestOutcome.UNKNOWN:
             self._owned[worker] = self._new(worker)
             return
         if not answer.is_ok:
@@ -102,9 +102,9 @@ class Tables(Workload):
 
     async def _drop(self, worker: int, owned: _WorkerTable) -> None:
         answer = await self.send(worker, "DeleteTable", {"TableName": owned.name})
-        if answer.outcome is Outcome.REFUSED:
+        if answer.outcome is RequestOutcome.REFUSED:
             return
-        if answer.outcome is Outcome.UNKNOWN:
+        if answer.outcome is RequestOutcome.UNKNOWN:
             self._owned[worker] = self._new(worker)
             return
         self._check_served(owned, answer)
@@ -134,8 +134,8 @@ class Tables(Workload):
         else:
             await self._scan(worker, owned, is_strong=rng.random() < 0.7)
 
-    def _check_served(self, owned: _WorkerTable, answer: Answer) -> None:
-        if answer.outcome is Outcome.ERROR:
+    def _check_served(self, owned: _WorkerTable, answer: ClientResponse) -> None:
+        if answer.outcome is RequestOutcome.ERROR:
             raise self.violation(f"table {owned.name} is ACTIVE and was answered {answer.code}")
 
     def _call(self, owned: _WorkerTable, key: str, action: Action, value: str | None = None) -> Call:
@@ -162,9 +162,9 @@ class Tables(Workload):
         request = {"TableName": owned.name, "Key": {"k": {"S": key}}}
         self._record_write(owned, call, await self.send(worker, "DeleteItem", request), is_known=True)
 
-    def _record_write(self, owned: _WorkerTable, call: Call, answer: Answer, *, is_known: bool) -> None:
+    def _record_write(self, owned: _WorkerTable, call: Call, answer: ClientResponse, *, is_known: bool) -> None:
         self._check_served(owned, answer)
-        if answer.outcome is not Outcome.REFUSED:
+        if answer.outcome is not RequestOutcome.REFUSED:
             if answer.is_ok and is_known:
                 call.returned_at = self.clients.now
             else:
@@ -219,7 +219,9 @@ class Tables(Workload):
             for key in KEYS:
                 request = {"TableName": owned.name, "Key": {"k": {"S": key}}, "ConsistentRead": True}
                 call = self._call(owned, key, Action.READ)
-                answer = await self.send_until("GetItem", request, lambda answer: answer.outcome is not Outcome.REFUSED)
+                answer = await self.send_until(
+                    "GetItem", request, lambda answer: answer.outcome is not RequestOutcome.REFUSED
+                )
                 self._check_served(owned, answer)
                 if answer.is_ok:
                     self._record_read(owned, call, answer.body.get("Item"), is_strong=True)

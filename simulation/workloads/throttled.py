@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from dynamo.errors import DynamoError
 from services.capacity.switch_api import set_throttling
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.knobs import ROUTERS, Fault
 from simulation.loop import run_on
 from simulation.sdk import NAMED_WRITES
@@ -61,7 +61,7 @@ def worst_excess(admissions: list[Admission], rate: float, since: float) -> tupl
     return max(excesses, default=(0.0, since))
 
 
-def is_throttled(answer: Answer) -> bool:
+def is_throttled(answer: ClientResponse) -> bool:
     """Whether the request was refused for lack of capacity."""
     reasons = answer.body.get("CancellationReasons", ())
     return "ThrottlingReasons" in answer.body or any(reason["Code"] == _THROTTLED_ACTION for reason in reasons)
@@ -126,7 +126,7 @@ class Throttled(Indexes):
         self._is_on = state == "on"
 
     # ------------------------------------------------------------------ requests
-    async def send(self, worker: int, action: str, request: dict[str, Any]) -> Answer:
+    async def send(self, worker: int, action: str, request: dict[str, Any]) -> ClientResponse:
         """One request, which is counted if it is throttled or consumes capacity."""
         asked_at = self.clients.now
         answer = await super().send(worker, action, request | {"ReturnConsumedCapacity": "INDEXES"})
@@ -174,7 +174,7 @@ class Throttled(Indexes):
         token = {"ClientRequestToken": f"{self.table}-{calls[0].value}"} if rng.random() < 0.7 else {}
         request = {"TransactItems": puts, **token}
         answer = await self.send(worker, "TransactWriteItems", request)
-        if answer.outcome is Outcome.FAILED:
+        if answer.outcome is RequestOutcome.FAILED:
             return
         for call in calls:
             self._record_write(call, answer, request)
@@ -182,7 +182,7 @@ class Throttled(Indexes):
             repeated = request | {"ReturnConsumedCapacity": "INDEXES"}
             again = await super().send(worker + 1, "TransactWriteItems", repeated)
             self.check_not_rejected(again, request)
-            if again.outcome is Outcome.FAILED:
+            if again.outcome is RequestOutcome.FAILED:
                 raise self.violation(f"{request} had committed, and its retry was cancelled: {again.body}")
 
     # ------------------------------------------------------------------ the end
@@ -243,7 +243,7 @@ class Frozen(Throttled):
             raise self.violation(f"{units:g} units of {kind} were admitted from a frozen budget of {self._budget}")
 
 
-def _consumed(answer: Answer) -> dict[str, float]:
+def _consumed(answer: ClientResponse) -> dict[str, float]:
     """The units of a response, for the table with its local index and for the global index."""
     listed = answer.body["ConsumedCapacity"]
     units = {_TABLE: 0.0, BY_VALUE: 0.0}

@@ -11,7 +11,7 @@ import random
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.index_rows import differences_in
 from simulation.knobs import ROUTERS
 from simulation.process import newest_catalog
@@ -96,7 +96,9 @@ class Transactions(Workload):
             "Item": first.table_and_key["Key"],
             "ConditionExpression": "attribute_not_exists(k)",
         }
-        await self.send_until("PutItem", request, lambda answer: answer.is_ok or answer.outcome is Outcome.FAILED)
+        await self.send_until(
+            "PutItem", request, lambda answer: answer.is_ok or answer.outcome is RequestOutcome.FAILED
+        )
 
     async def step(self, worker: int, rng: random.Random) -> None:
         """A few requests at once."""
@@ -182,46 +184,46 @@ class Transactions(Workload):
         self, worker: int, rng: random.Random, call: Transaction, request: dict[str, Any]
     ) -> None:
         """Through one router or both at once, again while nobody knows, and now and then once more for no reason."""
-        tries: list[tuple[float, Answer]] = []
+        tries: list[tuple[float, ClientResponse]] = []
 
         async def send(number: int) -> None:
             began = self.clients.now
             tries.append((began, await self.send(worker + number, "TransactWriteItems", request)))
 
         await concurrently(send(number) for number in range(rng.choice((1, 1, 2))))
-        while len(tries) < TRIES and all(answer.outcome is Outcome.UNKNOWN for _, answer in tries):
+        while len(tries) < TRIES and all(answer.outcome is RequestOutcome.UNKNOWN for _, answer in tries):
             await send(len(tries))
         self._record_attempts(call, tries, request)
         if not any(answer.is_ok for _, answer in tries) or rng.random() < 0.6:
             return
         again = await self.send(worker + 1, "TransactWriteItems", request)
-        if again.outcome in (Outcome.FAILED, Outcome.ERROR):
+        if again.outcome in (RequestOutcome.FAILED, RequestOutcome.ERROR):
             raise self.violation(f"{call.describe()} was answered, and the same again with its token {again.code}")
         other = {**request, "ReturnItemCollectionMetrics": "SIZE"}
         mismatch = await self.send(worker, "TransactWriteItems", other)
-        if mismatch.is_ok or ("ParameterMismatch" not in mismatch.code and mismatch.outcome is Outcome.ERROR):
+        if mismatch.is_ok or ("ParameterMismatch" not in mismatch.code and mismatch.outcome is RequestOutcome.ERROR):
             raise self.violation(f"{call.describe()}: other parameters with its token were answered {mismatch}")
 
     def _record_attempts(
-        self, call: Transaction, tries: Iterable[tuple[float, Answer]], request: dict[str, Any]
+        self, call: Transaction, tries: Iterable[tuple[float, ClientResponse]], request: dict[str, Any]
     ) -> None:
         """Note what one transaction came to, by all that its client was answered."""
         outcomes = set()
         for began, answer in tries:
             outcomes.add(answer.outcome)
-            if answer.outcome is Outcome.ERROR:
+            if answer.outcome is RequestOutcome.ERROR:
                 raise self.violation(f"{request} was answered {answer.code}")
-            if answer.outcome is Outcome.FAILED:
+            if answer.outcome is RequestOutcome.FAILED:
                 self._record_failed_conditions(began, answer, request)
-        if Outcome.OK in outcomes:
+        if RequestOutcome.OK in outcomes:
             call.returned_at = self.clients.now
             for name, element in call.appends.items():
                 if name in call.reads and name != MOVING_LIST:
                     self._update_known(FIXED_LISTS[name], [*call.reads[name], element])
-        if outcomes & {Outcome.OK, Outcome.UNKNOWN}:
+        if outcomes & {RequestOutcome.OK, RequestOutcome.UNKNOWN}:
             self._calls.append(call)
 
-    def _record_failed_conditions(self, began: float, answer: Answer, request: dict[str, Any]) -> None:
+    def _record_failed_conditions(self, began: float, answer: ClientResponse, request: dict[str, Any]) -> None:
         """Items that did not meet a condition were read, each by itself."""
         for reason, action in zip(answer.body["CancellationReasons"], request["TransactItems"], strict=True):
             ((_, given),) = action.items()
@@ -236,13 +238,13 @@ class Transactions(Workload):
         call = self._call("update")
         update = self._append(call, name, is_conditional=False)["Update"]
         answer = await self.send(worker, "UpdateItem", {**update, "ReturnValues": "ALL_NEW"})
-        if answer.outcome is Outcome.ERROR:
+        if answer.outcome is RequestOutcome.ERROR:
             raise self.violation(f"{update} was answered {answer.code}")
         if answer.is_ok:
             elements = _elements(answer.body["Attributes"])
             call.returned_at, call.reads = self.clients.now, {name: elements[:-1]}
             self._update_known(FIXED_LISTS[name], elements)
-        if answer.outcome is not Outcome.REFUSED:
+        if answer.outcome is not RequestOutcome.REFUSED:
             self._calls.append(call)
 
     # ------------------------------------------------------------------ reads
@@ -304,7 +306,7 @@ class Transactions(Workload):
         call = self._call("get together")
         request = {"TransactItems": [{"Get": place.table_and_key} for place in locations]}
         answer = await self.send(worker, "TransactGetItems", request)
-        if answer.outcome is Outcome.ERROR:
+        if answer.outcome is RequestOutcome.ERROR:
             raise self.violation(f"{request} was answered {answer.code}")
         if not answer.is_ok:
             return False

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.knobs import ROUTERS
 from simulation.workloads.base import Workload, concurrently
 
@@ -59,7 +59,9 @@ class Transfers(Workload):
             table, item = address["TableName"], {**address["Key"], **money}
             # Only once: a first try that seemed lost may happen when money has moved already.
             request = {"TableName": table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
-            await self.send_until("PutItem", request, lambda answer: answer.is_ok or answer.outcome is Outcome.FAILED)
+            await self.send_until(
+                "PutItem", request, lambda answer: answer.is_ok or answer.outcome is RequestOutcome.FAILED
+            )
 
     async def step(self, worker: int, rng: random.Random) -> None:
         """A few requests at once."""
@@ -90,7 +92,7 @@ class Transfers(Workload):
         answer = await self.send(worker, "UpdateItem", request)
         if answer.is_ok:
             self._check_no_debt(answer.body["Attributes"])
-        elif answer.outcome is Outcome.ERROR:
+        elif answer.outcome is RequestOutcome.ERROR:
             raise self.violation(f"{request} was answered {answer.code}")
 
     async def _transfer(self, worker: int, rng: random.Random) -> None:
@@ -124,26 +126,26 @@ class Transfers(Workload):
         answer = await self._send_with_retries(worker, request)
         if answer.is_ok:
             self._done[payer] += 1
-        elif answer.outcome is Outcome.UNKNOWN:
+        elif answer.outcome is RequestOutcome.UNKNOWN:
             self._unknown[payer] += 1
         else:
             self._check_refusal(answer, request, sum(amounts))
 
-    async def _send_with_retries(self, worker: int, request: dict[str, Any]) -> Answer:
+    async def _send_with_retries(self, worker: int, request: dict[str, Any]) -> ClientResponse:
         """With a token it may be sent again, whatever became of it: mostly through the other router."""
         answer = await self.send(worker, "TransactWriteItems", request)
-        is_unknown = answer.outcome is Outcome.UNKNOWN
+        is_unknown = answer.outcome is RequestOutcome.UNKNOWN
         for number in range(1, TRIES if "ClientRequestToken" in request else 1):
             if not is_unknown or answer.is_ok:
                 break
             answer = await self.send(worker + number, "TransactWriteItems", request)
         # Refused later, it may still be that an earlier sending happens.
-        return answer if answer.is_ok or not is_unknown else answer._replace(outcome=Outcome.UNKNOWN)
+        return answer if answer.is_ok or not is_unknown else answer._replace(outcome=RequestOutcome.UNKNOWN)
 
-    def _check_refusal(self, answer: Answer, request: dict[str, Any], amount: int) -> None:
-        if answer.outcome is Outcome.REFUSED:
+    def _check_refusal(self, answer: ClientResponse, request: dict[str, Any], amount: int) -> None:
+        if answer.outcome is RequestOutcome.REFUSED:
             return
-        if answer.outcome is not Outcome.FAILED:
+        if answer.outcome is not RequestOutcome.FAILED:
             raise self.violation(f"{request} was answered {answer.code}")
         for reason in answer.body["CancellationReasons"]:
             if reason["Code"] == "ConditionalCheckFailed":
@@ -159,7 +161,7 @@ class Transfers(Workload):
         paid = dict(self._done)
         request = {"TransactItems": [{"Get": self.table_and_key(account)} for account in accounts]}
         answer = await self.send(worker, "TransactGetItems", request)
-        if answer.outcome is Outcome.ERROR:
+        if answer.outcome is RequestOutcome.ERROR:
             raise self.violation(f"{request} was answered {answer.code}")
         if not answer.is_ok:
             return False

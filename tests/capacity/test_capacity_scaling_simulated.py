@@ -44,7 +44,7 @@ class Bench:
         for machine in self.database.routers.values():
             machine.settings = machine.settings.model_copy(update={"capacity": capacity})
         self.database.start()
-        self.world.run_until(60, lambda: self.world.now > 0.2 and not self.database.unrest())
+        self.world.run_until(60, lambda: self.world.now > 0.2 and not self.database.pending_work())
         for name in self.database.routers:
             self.run(name, self._start(name))
         self.run("r1", self._create())

@@ -284,22 +284,22 @@ class MovingCluster:
         leader = self.leader()
         if leader is None:
             return False
-        asker = Asker(leader)
-        number = asker.ask(data_pb2.PUT, key, value)
+        fake_router = Asker(leader)
+        number = fake_router.ask(data_pb2.PUT, key, value)
         for _ in range(20):
-            answer = asker.answers().get(number)
+            answer = fake_router.answers().get(number)
             if answer is not None:
-                leader.session_closed(asker)
+                leader.session_closed(fake_router)
                 return answer.status == data_pb2.OK
             self.step()
-        leader.session_closed(asker)
+        leader.session_closed(fake_router)
         return False
 
     def read(self, key: str) -> str:
-        asker = Asker(self.wait_leader())
-        number = asker.ask(data_pb2.GET_STRONG, key)
+        fake_router = Asker(self.wait_leader())
+        number = fake_router.ask(data_pb2.GET_STRONG, key)
         self.run(0.5)
-        answer = asker.answers()[number]
+        answer = fake_router.answers()[number]
         assert answer.status == data_pb2.OK
         return answer.item.decode()
 

@@ -135,10 +135,10 @@ def cluster() -> QuietCluster:
     """A table with time to live, every item of which is expired and lies in partition 1."""
     made = QuietCluster(proposals_in_flight_max=2000)
     made.publish(catalog_of(2, [table(catalog_pb2.TABLE_ACTIVE, ENABLED)]))
-    asker = made.asker(made.leader(1))
+    fake_router = made.fake_router(made.leader(1))
     for number in range(EXPIRED_ITEMS):
         key = {"g": {"S": "g"}, "k": {"S": str(number)}}
-        asker.ask(
+        fake_router.ask(
             data_pb2.Operation(
                 kind=data_pb2.PUT,
                 partition=1,
@@ -148,7 +148,7 @@ def cluster() -> QuietCluster:
             )
         )
     made.run(1.0)
-    assert set(asker.statuses.values()) == {data_pb2.OK}
+    assert set(fake_router.statuses.values()) == {data_pb2.OK}
     return made
 
 

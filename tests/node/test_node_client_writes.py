@@ -9,7 +9,7 @@ import orjson
 import pytest
 
 from node.machine import requests
-from simulation.quiet import Asker, QuietCluster
+from simulation.quiet import FakeRouter, QuietCluster
 from simulation.table import TABLE_ID, from_item, to_item
 from wire import data_pb2
 
@@ -27,10 +27,10 @@ def cluster() -> QuietCluster:
     return QuietCluster()
 
 
-def routers(cluster: QuietCluster) -> tuple[Asker, Asker]:
+def routers(cluster: QuietCluster) -> tuple[FakeRouter, FakeRouter]:
     """Sessions of two routers with the leader."""
     leader = cluster.leader(GROUP)
-    return cluster.asker(leader, b"router01", 1), cluster.asker(leader, b"router02", 1)
+    return cluster.fake_router(leader, b"router01", 1), cluster.fake_router(leader, b"router02", 1)
 
 
 def named(cluster: QuietCluster, kind: data_pb2.OperationKind, **fields: object) -> data_pb2.Operation:
@@ -58,12 +58,12 @@ def again(sent: data_pb2.Operation, owner: data_pb2.RequestOwner = CLIENT_AGAIN)
 
 
 def value(cluster: QuietCluster) -> str | None:
-    asker = cluster.asker(cluster.settle(GROUP))
-    (read,) = asker.ask(
+    fake_router = cluster.fake_router(cluster.settle(GROUP))
+    (read,) = fake_router.ask(
         data_pb2.Operation(kind=data_pb2.GET_STRONG, partition=GROUP, table_id=TABLE_ID, key=KEY.encode())
     )
     cluster.run(0.2)
-    return from_item(asker.result(read).item)
+    return from_item(fake_router.result(read).item)
 
 
 @pytest.mark.parametrize("pause_s", [0.0, 0.2], ids=["under way", "applied"])

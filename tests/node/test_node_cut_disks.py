@@ -226,9 +226,9 @@ def test_the_long_stale_log_of_an_intact_voter_does_not_prevent_a_recovery(clust
         machine.daemon.drive = lambda: None
     cluster.run(0.3)
     cluster.isolate("n2")
-    asker = Asker(cluster.host("n2"))
+    fake_router = Asker(cluster.host("n2"))
     for _ in range(8):
-        asker.ask(data_pb2.PUT, HIGH, "never committed")
+        fake_router.ask(data_pb2.PUT, HIGH, "never committed")
         cluster.step()
     cluster.until(lambda: cluster.leader() not in (None, cluster.host("n2")), "another voter leads")
     cluster.hand_to("n1")
@@ -360,9 +360,9 @@ def test_a_child_that_all_its_voters_forgot_continues_with_the_rows_from_before_
 
 def test_an_uncommitted_split_in_a_cut_log_starts_no_child(cluster):
     cluster.isolate("n1")
-    asker = Asker(cluster.host("n1"))
+    fake_router = Asker(cluster.host("n1"))
     for _ in range(6):
-        asker.ask(data_pb2.PUT, HIGH, "never committed")
+        fake_router.ask(data_pb2.PUT, HIGH, "never committed")
         cluster.step()
     start_split(cluster)
     cluster.run(0.05)

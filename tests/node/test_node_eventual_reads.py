@@ -17,13 +17,13 @@ from replication.messages import Kind
 from replication.raft.delayed_commits import DelayedCommits
 from simulation.lone import SETTINGS, Lone
 from simulation.process import Process
-from simulation.quiet import Asker, QuietCluster
-from simulation.table import FROM_START, GROUPS, RING, simulated_catalog
+from simulation.quiet import FakeRouter, QuietCluster
+from simulation.table import GROUPS, INITIAL_INDEXES, RING, simulated_catalog
 from wire import catalog_pb2, data_pb2, log_pb2
 
 pytestmark = pytest.mark.unit
 
-BY_VALUE = FROM_START[2]
+BY_VALUE = INITIAL_INDEXES[2]
 # A few hops and turns: far less than the next heartbeat.
 TURNAROUND_S = 0.004
 
@@ -34,21 +34,21 @@ def cluster() -> QuietCluster:
     cluster = QuietCluster()
     for machine in cluster.machines.values():
         assert machine.process is not None
-        cluster.asker(machine.process)
-    writer = cluster.asker(cluster.leader(1))
+        cluster.fake_router(machine.process)
+    writer = cluster.fake_router(cluster.leader(1))
     write(cluster, writer, "first")
     cluster.run(1.0)
     return cluster
 
 
-def write(cluster: QuietCluster, writer: Asker, key: str, value: str = "v") -> None:
+def write(cluster: QuietCluster, writer: FakeRouter, key: str, value: str = "v") -> None:
     """Put an item and wait for the answer."""
     (number,) = writer.ask(put(item(key, v=value)))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: number in writer.statuses)
     assert writer.statuses[number] == data_pb2.OK
 
 
-def get(cluster: QuietCluster, reader: Asker, key: str) -> bytes:
+def get(cluster: QuietCluster, reader: FakeRouter, key: str) -> bytes:
     """What a plain read finds."""
     (number,) = reader.ask(operation(data_pb2.GET_EVENTUAL, key))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: number in reader.statuses)
@@ -61,7 +61,7 @@ def followers(cluster: QuietCluster, group_id: int = 1) -> list[Process]:
 
 
 def test_followers_hear_of_a_commit_without_waiting_for_a_heartbeat(cluster: QuietCluster) -> None:
-    writer = cluster.asker(cluster.leader(1))
+    writer = cluster.fake_router(cluster.leader(1))
     heard = 0
     for number in range(20):
         write(cluster, writer, f"k{number}")
@@ -72,8 +72,8 @@ def test_followers_hear_of_a_commit_without_waiting_for_a_heartbeat(cluster: Qui
 
 
 def test_a_read_that_comes_before_the_word_of_the_commit_waits_for_it(cluster: QuietCluster) -> None:
-    writer, follower = cluster.asker(cluster.leader(1)), followers(cluster)[0]
-    reader = cluster.asker(follower)
+    writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
+    reader = cluster.fake_router(follower)
     last = follower.host.group(1).journal.last_index
     writer.ask(put(item("k", v="v")))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: follower.host.group(1).journal.last_index > last)
@@ -87,8 +87,8 @@ def test_a_read_that_comes_before_the_word_of_the_commit_waits_for_it(cluster: Q
 
 
 def test_without_a_majority_a_read_shows_what_is_here(cluster: QuietCluster) -> None:
-    writer, follower = cluster.asker(cluster.leader(1)), followers(cluster)[0]
-    reader = cluster.asker(follower)
+    writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
+    reader = cluster.fake_router(follower)
     last = follower.host.group(1).journal.last_index
     writer.ask(put(item("k", v="v")))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: follower.host.group(1).journal.last_index > last)
@@ -106,7 +106,7 @@ BETWEEN_WRITES_S = 0.003
 
 def entries(cluster: QuietCluster, partition: int, start: bytes) -> int:
     """How many entries a plain query of the index finds now."""
-    reader = cluster.asker(cluster.leader(partition))
+    reader = cluster.fake_router(cluster.leader(partition))
     query = data_pb2.Operation(
         kind=data_pb2.RANGE_EVENTUAL,
         partition=partition,
@@ -127,10 +127,10 @@ def test_a_query_of_a_global_index_right_after_the_answer_sees_the_write(
     writes: int, sync_s: float, turnaround_s: float
 ) -> None:
     cluster = QuietCluster()
-    begin(cluster, FROM_START)
+    begin(cluster, INITIAL_INDEXES)
     for machine in cluster.machines.values():
         machine.knobs = replace(machine.knobs, sync_s=sync_s)
-    writer = cluster.asker(cluster.leader(1))
+    writer = cluster.fake_router(cluster.leader(1))
     partitions, seen = set(), 0
     for number in range(20):
         value = f"value {number}"
@@ -150,10 +150,10 @@ def test_a_query_of_a_global_index_right_after_the_answer_sees_the_write(
 
 def test_a_change_that_is_sent_again_is_in_the_log_once() -> None:
     cluster = QuietCluster()
-    begin(cluster, FROM_START)
+    begin(cluster, INITIAL_INDEXES)
     for machine in cluster.machines.values():
         machine.knobs = replace(machine.knobs, sync_s=0.004)
-    writer = cluster.asker(cluster.leader(1))
+    writer = cluster.fake_router(cluster.leader(1))
     numbers = []
     for number in range(30):
         numbers += writer.ask(put(item(f"k{number}", v="v")))
@@ -212,14 +212,14 @@ def delayed_catalog(version: int, delay_ms: int) -> catalog_pb2.Catalog:
 
 def test_delayed_replicas_show_a_write_when_it_is_old_and_acknowledge_it_at_once(cluster: QuietCluster) -> None:
     cluster.publish(delayed_catalog(2, 2000))
-    writer, follower = cluster.asker(cluster.leader(1)), followers(cluster)[0]
+    writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
     began_at = cluster.world.now
     write(cluster, writer, "k")
     assert cluster.world.now - began_at < 0.1, "the answer waits for no follower's readers"
     (strong,) = writer.ask(operation(data_pb2.GET_STRONG, "k"))
     cluster.run(0.1)
     assert writer.result(strong).item
-    reader = cluster.asker(follower)
+    reader = cluster.fake_router(follower)
     cluster.run(1.8)
     assert not get(cluster, reader, "k")
     assert follower.host.group(1).journal.last_index == cluster.leader(1).host.group(1).journal.last_index
@@ -229,25 +229,25 @@ def test_delayed_replicas_show_a_write_when_it_is_old_and_acknowledge_it_at_once
 
 def test_the_end_of_a_delay_shows_everything_at_once(cluster: QuietCluster) -> None:
     cluster.publish(delayed_catalog(2, 60_000))
-    writer, follower = cluster.asker(cluster.leader(1)), followers(cluster)[0]
+    writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
     write(cluster, writer, "k")
     cluster.run(1.0)
-    assert not get(cluster, cluster.asker(follower), "k")
+    assert not get(cluster, cluster.fake_router(follower), "k")
     cluster.publish(delayed_catalog(3, 0))
     cluster.run(0.1)
-    assert get(cluster, cluster.asker(follower), "k")
+    assert get(cluster, cluster.fake_router(follower), "k")
 
 
 def test_a_delayed_replica_that_comes_to_lead_shows_everything(cluster: QuietCluster) -> None:
     cluster.publish(delayed_catalog(2, 60_000))
     leader = cluster.leader(1)
-    write(cluster, cluster.asker(leader), "k")
+    write(cluster, cluster.fake_router(leader), "k")
     cluster.run(0.5)
     cluster.machines[leader.node_id].crash(power_loss=False, restart_after_s=60.0)
     cluster.world.run_until(
         cluster.world.now + 5.0, lambda: any(one.host.group(1).is_ready_leader for one in cluster._running())
     )
-    reader = cluster.asker(cluster.leader(1))
+    reader = cluster.fake_router(cluster.leader(1))
     (strong,) = reader.ask(operation(data_pb2.GET_STRONG, "k"))
     cluster.run(0.2)
     assert reader.result(strong).item

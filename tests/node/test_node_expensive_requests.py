@@ -12,7 +12,7 @@ from node.evaluation.cost import INLINE_WORK_MAX
 from node.leader.leadership import EVALUATION_S_MAX
 from node.reads.range_slices import READ_S_MAX
 from simulation.quiet import QuietCluster
-from simulation.table import FROM_START, TABLE_ID
+from simulation.table import INITIAL_INDEXES, TABLE_ID
 from wire import data_pb2
 from wire.data_pb2 import CONDITION_FAILED, NOT_LEADER, OK, OVERLOADED
 
@@ -54,22 +54,22 @@ class Bench:
         self.cluster = QuietCluster()
         begin(self.cluster, indexes)
         self.leader = self.cluster.leader(1)
-        self.asker = self.cluster.asker(self.leader)
-        self.asker.ask(*map(put, items))
+        self.fake_router = self.cluster.fake_router(self.leader)
+        self.fake_router.ask(*map(put, items))
         self.cluster.run(0.5)
-        assert list(self.asker.statuses.values()) == [OK] * len(items)
+        assert list(self.fake_router.statuses.values()) == [OK] * len(items)
         self.term = self.leader.host.group(1).term
         self.leader.machine.compute_s = THREAD_S
 
     def through_thread(self, asked, steps=1):
         """The result of an operation that takes so many steps in the thread, while the loop answers reads."""
-        number, read = self.asker.ask(asked, operation(data_pb2.GET_STRONG, "absent"))
+        number, read = self.fake_router.ask(asked, operation(data_pb2.GET_STRONG, "absent"))
         self.cluster.run(steps * THREAD_S - 0.1)
-        assert self.asker.statuses[read] == OK
-        assert number not in self.asker.statuses
+        assert self.fake_router.statuses[read] == OK
+        assert number not in self.fake_router.statuses
         self.cluster.run(0.3)
         assert self.leader.host.group(1).term == self.term
-        return self.asker.result(number)
+        return self.fake_router.result(number)
 
     def transaction(self, *actions):
         for number, action in enumerate(actions):
@@ -79,9 +79,9 @@ class Bench:
         return data_pb2.Operation(kind=data_pb2.TRANSACT, partition=1, item=request.SerializeToString())
 
     def counter(self, key):
-        (number,) = self.asker.ask(operation(data_pb2.GET_STRONG, key))
+        (number,) = self.fake_router.ask(operation(data_pb2.GET_STRONG, key))
         self.cluster.run(0.1)
-        return int(orjson.loads(record_json(self.asker.result(number).item))["n"]["N"])
+        return int(orjson.loads(record_json(self.fake_router.result(number).item))["n"]["N"])
 
 
 @pytest.mark.parametrize(("stored", "status"), [(7, OK), (-7, CONDITION_FAILED)])
@@ -92,7 +92,7 @@ def test_a_huge_condition(stored, status):
 
 
 def test_an_update_of_an_item_with_many_values_and_its_indexes():
-    bench = Bench(dense("a"), indexes=FROM_START)
+    bench = Bench(dense("a"), indexes=INITIAL_INDEXES)
     assert bench.through_thread(counting("a"), steps=2).item == b'{"n":{"N":"1"}}'
     feed_all(bench.cluster)
 
@@ -116,9 +116,9 @@ def test_a_transaction_that_takes_longer_than_a_router_waits_is_refused_and_free
 def test_many_moderate_writes_take_many_turns_and_keep_their_order():
     bench = Bench(dense("a", INLINE_WORK_MAX // 4))
     turns = bench.leader.machine.metrics.turns
-    numbers = bench.asker.ask(*[counting("a") for _ in range(25)])
+    numbers = bench.fake_router.ask(*[counting("a") for _ in range(25)])
     bench.cluster.run(0.4)
-    assert [orjson.loads(bench.asker.result(number).item)["n"]["N"] for number in numbers] == [
+    assert [orjson.loads(bench.fake_router.result(number).item)["n"]["N"] for number in numbers] == [
         str(count) for count in range(1, 26)
     ]
     assert bench.leader.machine.metrics.turns - turns >= 25
@@ -130,19 +130,19 @@ def test_a_repeat_stays_behind_the_write_that_is_being_evaluated():
     first, repeat = counting("a"), counting("a")
     first.request_id = repeat.request_id = bytes(16)
     repeat.is_repeat = True
-    numbers = bench.asker.ask(first, repeat)
+    numbers = bench.fake_router.ask(first, repeat)
     bench.cluster.run(0.5)
-    assert [bench.asker.result(number).item for number in numbers] == [b'{"n":{"N":"1"}}'] * 2
+    assert [bench.fake_router.result(number).item for number in numbers] == [b'{"n":{"N":"1"}}'] * 2
     assert bench.counter("a") == 1
 
 
 def test_a_leader_that_steps_down_refuses_the_write_that_it_was_evaluating():
     bench = Bench(dense("a"))
-    (number,) = bench.asker.ask(counting("a"))
+    (number,) = bench.fake_router.ask(counting("a"))
     bench.cluster.run(0.1)
     bench.leader.host.start_transfer(1, None)
     bench.cluster.run(2 * THREAD_S)
-    assert [result.status for result in bench.asker.results if result.id == number] == [NOT_LEADER]
+    assert [result.status for result in bench.fake_router.results if result.id == number] == [NOT_LEADER]
     assert bench.leader.host.replicas[1].in_flight == 0
 
 
@@ -161,6 +161,6 @@ def test_a_small_filter_on_an_item_with_many_values():
 def test_a_filter_that_waited_too_long_for_the_thread_is_refused():
     bench = Bench(dense("a"))
     bench.leader.machine.compute_s = READ_S_MAX + 0.1
-    (number,) = bench.asker.ask(scan(encoded("filter", translate_filter(among(MANY[:1]), None))))
+    (number,) = bench.fake_router.ask(scan(encoded("filter", translate_filter(among(MANY[:1]), None))))
     bench.cluster.run(READ_S_MAX + 0.3)
-    assert bench.asker.statuses[number] == OVERLOADED
+    assert bench.fake_router.statuses[number] == OVERLOADED

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 from indexing_support import begin, feed_all, item, put, rows
 
-from simulation.quiet import Asker, QuietCluster
-from simulation.table import FROM_START, TABLE_ID, simulated_catalog
+from simulation.quiet import FakeRouter, QuietCluster
+from simulation.table import INITIAL_INDEXES, TABLE_ID, simulated_catalog
 from wire import catalog_pb2, data_pb2
 
 pytestmark = pytest.mark.unit
 
-BY_VALUE_ID = FROM_START[2].index_id
+BY_VALUE_ID = INITIAL_INDEXES[2].index_id
 WAIT_MS = 500
 
 
@@ -24,55 +24,55 @@ def catalog(version: int, *, delay_ms: int = 0, wait_ms: int = WAIT_MS) -> catal
 @pytest.fixture
 def cluster() -> QuietCluster:
     made = QuietCluster()
-    begin(made, FROM_START)
+    begin(made, INITIAL_INDEXES)
     return made
 
 
 @pytest.fixture
-def asker(cluster: QuietCluster) -> Asker:
-    return cluster.asker(cluster.leader(1))
+def fake_router(cluster: QuietCluster) -> FakeRouter:
+    return cluster.fake_router(cluster.leader(1))
 
 
-def answered_after_s(cluster: QuietCluster, asker: Asker, number: int) -> float:
+def answered_after_s(cluster: QuietCluster, fake_router: FakeRouter, number: int) -> float:
     began_at = cluster.world.now
-    cluster.world.run_until(began_at + 5.0, lambda: number in asker.statuses)
-    assert asker.statuses[number] == data_pb2.OK
+    cluster.world.run_until(began_at + 5.0, lambda: number in fake_router.statuses)
+    assert fake_router.statuses[number] == data_pb2.OK
     return cluster.world.now - began_at
 
 
-def test_the_answer_comes_when_the_entries_are_there(cluster: QuietCluster, asker: Asker) -> None:
+def test_the_answer_comes_when_the_entries_are_there(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2))
     for number in range(10):
-        (asked,) = asker.ask(put(item(f"k{number}", v=f"value {number}")))
-        answered_after_s(cluster, asker, asked)
+        (asked,) = fake_router.ask(put(item(f"k{number}", v=f"value {number}")))
+        answered_after_s(cluster, fake_router, asked)
         assert sum(rows(cluster.leader(1), BY_VALUE_ID).values()) == number + 1
     feed_all(cluster)
 
 
-def test_a_write_is_answered_all_the_same_when_the_time_is_over(cluster: QuietCluster, asker: Asker) -> None:
+def test_a_write_is_answered_all_the_same_when_the_time_is_over(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2, delay_ms=60_000))
-    (asked,) = asker.ask(put(item("k", v="v")))
-    waited_s = answered_after_s(cluster, asker, asked)
+    (asked,) = fake_router.ask(put(item("k", v="v")))
+    waited_s = answered_after_s(cluster, fake_router, asked)
     assert WAIT_MS / 1000 <= waited_s < WAIT_MS / 1000 + 0.1
     assert sum(rows(cluster.leader(1), BY_VALUE_ID).values()) == 0
 
 
-def test_writes_that_change_no_global_index_do_not_wait(cluster: QuietCluster, asker: Asker) -> None:
+def test_writes_that_change_no_global_index_do_not_wait(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2, delay_ms=60_000))
-    (first,) = asker.ask(put(item("k", v="v")))
-    answered_after_s(cluster, asker, first)
+    (first,) = fake_router.ask(put(item("k", v="v")))
+    answered_after_s(cluster, fake_router, first)
     plain = put(item("other"))
     plain.table_id = TABLE_ID + 100
     for operation in (plain, put(item("without"))):
-        (asked,) = asker.ask(operation)
-        assert answered_after_s(cluster, asker, asked) < 0.1
+        (asked,) = fake_router.ask(operation)
+        assert answered_after_s(cluster, fake_router, asked) < 0.1
 
 
-def test_a_leader_that_is_deposed_answers_what_is_committed(cluster: QuietCluster, asker: Asker) -> None:
+def test_a_leader_that_is_deposed_answers_what_is_committed(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2, delay_ms=60_000, wait_ms=60_000))
-    (asked,) = asker.ask(put(item("k", v="v")))
+    (asked,) = fake_router.ask(put(item("k", v="v")))
     cluster.run(0.2)
-    assert asked not in asker.statuses
+    assert asked not in fake_router.statuses
     cluster.silence(cluster.leader(1).node_id)
-    assert answered_after_s(cluster, asker, asked) < 2.0
+    assert answered_after_s(cluster, fake_router, asked) < 2.0
     cluster.network.heal_all()

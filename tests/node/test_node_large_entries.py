@@ -10,14 +10,14 @@ from dynamo.records import encode_record
 from node.indexing import backfill, pace
 from node.leader import admission, indexes
 from node.leader.leadership import PROPOSAL_BYTES_MAX
-from simulation.quiet import Asker, QuietCluster
-from simulation.table import ADDED, FROM_START, GROUPS, TABLE_ID, TABLE_KEY, simulated_catalog
+from simulation.quiet import FakeRouter, QuietCluster
+from simulation.table import ADDED_INDEX, GROUPS, INITIAL_INDEXES, TABLE_ID, TABLE_KEY, simulated_catalog
 from topology.catalog.tables import definition_of
 from wire import catalog_pb2, data_pb2, log_pb2
 
 pytestmark = pytest.mark.unit
 
-BY_VALUE_ID = FROM_START[-1].index_id
+BY_VALUE_ID = INITIAL_INDEXES[-1].index_id
 OK = data_pb2.OK
 
 
@@ -33,13 +33,13 @@ def fill(cluster: QuietCluster, index_id: int) -> None:
 @pytest.fixture
 def cluster() -> QuietCluster:
     made = QuietCluster(proposals_in_flight_max=2000)
-    begin(made, FROM_START)
+    begin(made, INITIAL_INDEXES)
     return made
 
 
 @pytest.fixture
-def asker(cluster: QuietCluster) -> Asker:
-    return cluster.asker(cluster.leader(1))
+def fake_router(cluster: QuietCluster) -> FakeRouter:
+    return cluster.fake_router(cluster.leader(1))
 
 
 def many_by_value(count: int) -> list[catalog_pb2.Index]:
@@ -57,95 +57,97 @@ def many_by_value(count: int) -> list[catalog_pb2.Index]:
     ]
 
 
-def test_writes_that_are_large_in_the_log_wait_for_those_under_way(cluster: QuietCluster, asker: Asker) -> None:
+def test_writes_that_are_large_in_the_log_wait_for_those_under_way(
+    cluster: QuietCluster, fake_router: FakeRouter
+) -> None:
     begin(cluster, many_by_value(10))
     group = cluster.leader(1).host.group(1)
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.0
-    numbers = asker.ask(*(put(item(f"k{number}", v="v", data="x" * 100_000)) for number in range(100)))
+    numbers = fake_router.ask(*(put(item(f"k{number}", v="v", data="x" * 100_000)) for number in range(100)))
     cluster.run(0.002)
     entries = [entry for entry in group.journal.entries if len(entry[0]) > 100_000]
     in_flight = sum(len(entry[0]) for entry in entries)
     assert admission.PROPOSED_BYTES_MAX <= in_flight <= admission.PROPOSED_BYTES_MAX + 2 * PROPOSAL_BYTES_MAX
     assert max(len(entry[0]) for entry in entries) <= PROPOSAL_BYTES_MAX + 1_200_000
-    assert asker.results == []
+    assert fake_router.results == []
     cluster.run(5.0)
-    statuses = [asker.statuses[number] for number in numbers]
+    statuses = [fake_router.statuses[number] for number in numbers]
     assert set(statuses) <= {OK, data_pb2.OVERLOADED}
     assert statuses.count(OK) >= 5
-    (late,) = asker.ask(put(item("late", v="v")))
+    (late,) = fake_router.ask(put(item("late", v="v")))
     cluster.run(0.1)
-    assert asker.statuses[late] == OK
+    assert fake_router.statuses[late] == OK
 
 
 def test_what_a_write_puts_into_the_log_counts_as_held(
-    cluster: QuietCluster, asker: Asker, monkeypatch: pytest.MonkeyPatch
+    cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     begin(cluster, many_by_value(10))
-    asker.ask(put(item("large", v="v", data="x" * 10_000)))
+    fake_router.ask(put(item("large", v="v", data="x" * 10_000)))
     cluster.run(0.1)
     monkeypatch.setattr(admission, "HELD_BYTES_MAX", 100_000)
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 0.5
-    (first,) = asker.ask(update("large", "SET n = :n", n={"N": "1"}))
+    (first,) = fake_router.ask(update("large", "SET n = :n", n={"N": "1"}))
     cluster.run(0.002)
-    (refused,) = asker.ask(update("large", "SET n = :n", n={"N": "2"}))
+    (refused,) = fake_router.ask(update("large", "SET n = :n", n={"N": "2"}))
     cluster.run(1.0)
-    (again,) = asker.ask(update("large", "SET n = :n", n={"N": "3"}))
+    (again,) = fake_router.ask(update("large", "SET n = :n", n={"N": "3"}))
     cluster.run(0.1)
-    assert [asker.statuses[number] for number in (first, refused, again)] == [OK, data_pb2.OVERLOADED, OK]
+    assert [fake_router.statuses[number] for number in (first, refused, again)] == [OK, data_pb2.OVERLOADED, OK]
 
 
 def test_a_write_that_waits_too_long_for_room_is_refused_and_has_not_happened(
-    cluster: QuietCluster, asker: Asker, monkeypatch: pytest.MonkeyPatch
+    cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(admission, "PROPOSED_BYTES_MAX", 1)
     monkeypatch.setattr(admission, "WAIT_S_MAX", 0.0)
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 0.5
-    (first,) = asker.ask(put(item("a", v="v")))
+    (first,) = fake_router.ask(put(item("a", v="v")))
     cluster.run(0.002)
-    (refused,) = asker.ask(put(item("b", v="v")))
+    (refused,) = fake_router.ask(put(item("b", v="v")))
     cluster.run(1.0)
-    assert [asker.statuses[number] for number in (first, refused)] == [OK, data_pb2.OVERLOADED]
+    assert [fake_router.statuses[number] for number in (first, refused)] == [OK, data_pb2.OVERLOADED]
     feed_all(cluster)
     check(cluster)
     assert sum(rows(cluster.leader(1), BY_VALUE_ID).values()) == 1
 
 
 def test_an_outbox_is_full_by_its_bytes_too(
-    cluster: QuietCluster, asker: Asker, monkeypatch: pytest.MonkeyPatch
+    cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(indexes, "OUTBOX_BYTES_MAX", 1000)
     cluster.publish(simulated_catalog(version=2, index_delay_ms=60_000))
-    (first,) = asker.ask(put(item("a", v="v" * 1000)))
+    (first,) = fake_router.ask(put(item("a", v="v" * 1000)))
     cluster.run(0.05)
-    (refused,) = asker.ask(put(item("b", v="v")))
+    (refused,) = fake_router.ask(put(item("b", v="v")))
     cluster.run(0.05)
-    assert [asker.statuses[number] for number in (first, refused)] == [OK, data_pb2.OVERLOADED]
+    assert [fake_router.statuses[number] for number in (first, refused)] == [OK, data_pb2.OVERLOADED]
     cluster.publish(simulated_catalog(version=3))
     feed_all(cluster)
-    (again,) = asker.ask(put(item("b", v="v")))
+    (again,) = fake_router.ask(put(item("b", v="v")))
     cluster.run(0.05)
-    assert asker.statuses[again] == OK
+    assert fake_router.statuses[again] == OK
 
 
 def test_megabytes_for_indexes_wait_until_those_before_are_delivered_and_small_writes_do_not(
-    cluster: QuietCluster, asker: Asker
+    cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
     begin(cluster, many_by_value(20))
     cluster.publish(simulated_catalog(version=2, index_delay_ms=60_000))
-    (first,) = asker.ask(put(item("a", v="v", data="x" * 250_000)))
+    (first,) = fake_router.ask(put(item("a", v="v", data="x" * 250_000)))
     cluster.run(0.2)
-    large, small = asker.ask(put(item("b", v="v", data="x" * 250_000)), put(item("c", v="v")))
+    large, small = fake_router.ask(put(item("b", v="v", data="x" * 250_000)), put(item("c", v="v")))
     cluster.run(0.2)
-    assert [asker.statuses[number] for number in (first, large, small)] == [OK, data_pb2.OVERLOADED, OK]
+    assert [fake_router.statuses[number] for number in (first, large, small)] == [OK, data_pb2.OVERLOADED, OK]
     cluster.publish(simulated_catalog(version=3))
     feed_all(cluster)
     cluster.run(pace.COOLDOWN_S_MAX)
-    (again,) = asker.ask(put(item("b", v="v", data="x" * 250_000)))
+    (again,) = fake_router.ask(put(item("b", v="v", data="x" * 250_000)))
     cluster.run(0.2)
-    assert asker.statuses[again] == OK
+    assert fake_router.statuses[again] == OK
 
 
 def test_megabytes_for_indexes_wait_for_those_of_other_partitions_that_lead_on_the_node(cluster: QuietCluster) -> None:
@@ -153,36 +155,38 @@ def test_megabytes_for_indexes_wait_for_those_of_other_partitions_that_lead_on_t
     cluster.publish(simulated_catalog(version=2, index_delay_ms=60_000))
     node = cluster.leader(1)
     other = next(group_id for group_id in GROUPS if group_id != 1 and cluster.leader(group_id) is node)
-    asker = cluster.asker(node)
-    (first,) = asker.ask(put(item("a", v="v", data="x" * 250_000)))
+    fake_router = cluster.fake_router(node)
+    (first,) = fake_router.ask(put(item("a", v="v", data="x" * 250_000)))
     cluster.run(0.2)
     elsewhere = put(item("b", v="v", data="x" * 250_000))
     elsewhere.partition = other
-    (large,) = asker.ask(elsewhere)
+    (large,) = fake_router.ask(elsewhere)
     cluster.run(0.2)
-    assert [asker.statuses[number] for number in (first, large)] == [OK, data_pb2.OVERLOADED]
+    assert [fake_router.statuses[number] for number in (first, large)] == [OK, data_pb2.OVERLOADED]
 
 
 def test_a_backfill_waits_while_the_outbox_is_full_by_its_bytes(
-    cluster: QuietCluster, asker: Asker, monkeypatch: pytest.MonkeyPatch
+    cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 2)
     monkeypatch.setattr(indexes, "BACKFILL_OUTBOX_BYTES_MAX", 1)
-    asker.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
+    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
     cluster.run(0.2)
     feed_all(cluster)
     cluster.publish(simulated_catalog(version=2, index_delay_ms=3000))
-    begin(cluster, [ADDED], backfill=True)
+    begin(cluster, [ADDED_INDEX], backfill=True)
     cluster.run(0.3)
     assert backlog(cluster) == 2
     cluster.publish(simulated_catalog(version=3))
-    fill(cluster, ADDED.index_id)
+    fill(cluster, ADDED_INDEX.index_id)
     feed_all(cluster)
-    check(cluster, ADDED)
+    check(cluster, ADDED_INDEX)
 
 
-def test_a_step_of_small_rows_with_large_updates_under_way_stays_small(cluster: QuietCluster, asker: Asker) -> None:
-    asker.ask(*(put(item(f"k{number:03}", v="v")) for number in range(50)))
+def test_a_step_of_small_rows_with_large_updates_under_way_stays_small(
+    cluster: QuietCluster, fake_router: FakeRouter
+) -> None:
+    fake_router.ask(*(put(item(f"k{number:03}", v="v")) for number in range(50)))
     cluster.run(0.2)
     begin(cluster, [everything := many_by_value(1)[0]], backfill=False)
     definition = definition_of(everything, TABLE_KEY)
@@ -195,9 +199,9 @@ def test_a_step_of_small_rows_with_large_updates_under_way_stays_small(cluster: 
 
 
 def test_a_step_that_fails_stops_nobody_and_is_tried_again(
-    cluster: QuietCluster, asker: Asker, monkeypatch: pytest.MonkeyPatch
+    cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asker.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
+    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
     cluster.run(0.2)
     feed_all(cluster)
     tried: list[float] = []
@@ -208,15 +212,15 @@ def test_a_step_that_fails_stops_nobody_and_is_tried_again(
 
     with monkeypatch.context() as patch, capture_logs() as logs:
         patch.setattr(indexes, "next_step", fail)
-        begin(cluster, [ADDED], backfill=True)
-        (served,) = asker.ask(put(item("more", v="v")))
+        begin(cluster, [ADDED_INDEX], backfill=True)
+        (served,) = fake_router.ask(put(item("more", v="v")))
         cluster.run(10.0)
-    assert asker.statuses[served] == OK
+    assert fake_router.statuses[served] == OK
     assert len(cluster.machines) == 3
     assert all(machine.process is not None for machine in cluster.machines.values())
     assert 6 <= len(tried) <= 12, "with growing pauses, on the leaders of two partitions"
     assert sum(line["event"] == "backfill_step_failed" for line in logs) == len(tried)
-    assert not is_full(cluster, ADDED.index_id)
-    fill(cluster, ADDED.index_id)
+    assert not is_full(cluster, ADDED_INDEX.index_id)
+    fill(cluster, ADDED_INDEX.index_id)
     feed_all(cluster)
-    check(cluster, ADDED)
+    check(cluster, ADDED_INDEX)

@@ -27,7 +27,7 @@ def leader_after_check(cluster, daemon, seconds):
 
 
 def connect_a_router(cluster):
-    cluster.asker(cluster.leader(GROUP))
+    cluster.fake_router(cluster.leader(GROUP))
 
 
 def change_the_leader(cluster):

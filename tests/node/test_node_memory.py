@@ -11,7 +11,7 @@ from dynamo.records import encode_record
 from node.base.memory_budget import BASE_BYTES, PAGES_MAX, plan
 from node.sessions import router as sessions
 from runtime.memory import MemoryBudget
-from simulation.quiet import Asker, QuietCluster
+from simulation.quiet import FakeRouter, QuietCluster
 from topology.settings.cluster import MIB, load_settings
 from wire import data_pb2
 
@@ -52,8 +52,8 @@ def cluster() -> QuietCluster:
 
 
 @pytest.fixture
-def asker(cluster: QuietCluster) -> Asker:
-    return cluster.asker(cluster.leader(1))
+def fake_router(cluster: QuietCluster) -> FakeRouter:
+    return cluster.fake_router(cluster.leader(1))
 
 
 def shrink(memory: MemoryBudget, bytes_max: int) -> None:
@@ -66,25 +66,27 @@ def get(key: str, kind: data_pb2.OperationKind = data_pb2.GET_STRONG, number: in
     return asked
 
 
-def fill(cluster: QuietCluster, asker: Asker, count: int) -> None:
+def fill(cluster: QuietCluster, fake_router: FakeRouter, count: int) -> None:
     for number in range(count):
-        asker.ask(put(item(f"k{number}", v="v", data=LARGE)))
+        fake_router.ask(put(item(f"k{number}", v="v", data=LARGE)))
         cluster.run(0.1)
-    assert set(asker.statuses.values()) == {OK}
+    assert set(fake_router.statuses.values()) == {OK}
 
 
-def test_large_writes_beyond_the_memory_are_refused_and_small_ones_go_on(cluster: QuietCluster, asker: Asker) -> None:
+def test_large_writes_beyond_the_memory_are_refused_and_small_ones_go_on(
+    cluster: QuietCluster, fake_router: FakeRouter
+) -> None:
     memory = cluster.leader(1).host.memory
     shrink(memory, 4 * MIB)
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.0
-    large = asker.ask(*(put(item(f"k{number}", v="v", data=LARGE)) for number in range(100)))
-    (small,) = asker.ask(put(item("small", v="v")))
+    large = fake_router.ask(*(put(item(f"k{number}", v="v", data=LARGE)) for number in range(100)))
+    (small,) = fake_router.ask(put(item("small", v="v")))
     cluster.run(5.0)
-    statuses = [asker.statuses[number] for number in large]
+    statuses = [fake_router.statuses[number] for number in large]
     assert set(statuses) == {OK, OVERLOADED}
     assert statuses.count(OVERLOADED) >= 90
-    assert asker.statuses[small] == OK
+    assert fake_router.statuses[small] == OK
     assert memory.peak_bytes <= memory.bytes_max
     assert memory.pushed_back >= 90
     assert memory.used_bytes == 0
@@ -92,52 +94,52 @@ def test_large_writes_beyond_the_memory_are_refused_and_small_ones_go_on(cluster
 
 @pytest.mark.parametrize("kind", [data_pb2.GET_STRONG, data_pb2.GET_EVENTUAL])
 def test_large_items_wait_in_the_store_until_the_router_takes_them(
-    cluster: QuietCluster, asker: Asker, kind: data_pb2.OperationKind
+    cluster: QuietCluster, fake_router: FakeRouter, kind: data_pb2.OperationKind
 ) -> None:
-    fill(cluster, asker, 3)
+    fill(cluster, fake_router, 3)
     memory = cluster.leader(1).host.memory
     memory.peak_bytes = 0
-    numbers = asker.ask(*(get(f"k{number % 3}", kind) for number in range(100)))
+    numbers = fake_router.ask(*(get(f"k{number % 3}", kind) for number in range(100)))
     cluster.run(2.0)
-    assert [asker.statuses[number] for number in numbers] == [OK] * 100
-    assert all(len(asker.result(number).item) > 390_000 for number in numbers)
+    assert [fake_router.statuses[number] for number in numbers] == [OK] * 100
+    assert all(len(fake_router.result(number).item) > 390_000 for number in numbers)
     allowed_bytes = sessions.WAITING_BYTES_MAX + 2 * sessions.FRAME_ITEM_BYTES_MAX
     assert len(numbers) * 390_000 > 3 * allowed_bytes
     assert memory.peak_bytes <= allowed_bytes
     assert memory.used_bytes == 0
 
 
-def test_a_small_answer_overtakes_large_ones(cluster: QuietCluster, asker: Asker) -> None:
-    fill(cluster, asker, 1)
-    asker.ask(put(item("small", v="v")))
+def test_a_small_answer_overtakes_large_ones(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+    fill(cluster, fake_router, 1)
+    fake_router.ask(put(item("small", v="v")))
     cluster.run(0.1)
-    asker.results.clear()
-    large = asker.ask(*[get("k0") for _ in range(100)])
-    (small,) = asker.ask(get("small"))
+    fake_router.results.clear()
+    large = fake_router.ask(*[get("k0") for _ in range(100)])
+    (small,) = fake_router.ask(get("small"))
     cluster.run(2.0)
-    order = [result.id for result in asker.results]
+    order = [result.id for result in fake_router.results]
     assert len(order) == len(large) + 1
     assert order.index(small) < 10
 
 
-def test_a_read_that_waited_finds_the_item_as_it_is_then(cluster: QuietCluster, asker: Asker) -> None:
-    fill(cluster, asker, 1)
-    session = asker._session
+def test_a_read_that_waited_finds_the_item_as_it_is_then(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+    fill(cluster, fake_router, 1)
+    session = fake_router._session
     rows = cluster.leader(1).host.replicas[1].state
     earlier = encode_record(item("k0", v="v", data=LARGE))
-    asker.ask(put(item("k0", v="new")))
+    fake_router.ask(put(item("k0", v="new")))
     cluster.run(0.1)
     for number in range(1000, 1060):
         session.respond_to_read(rows, get("k0", number=number), earlier)
     cluster.run(1.0)
-    assert asker.result(1000).item == earlier
-    assert asker.result(1059).item == encode_record(item("k0", v="new"))
+    assert fake_router.result(1000).item == earlier
+    assert fake_router.result(1059).item == encode_record(item("k0", v="new"))
 
 
-def test_what_waits_for_a_router_that_went_away_is_held_no_more(cluster: QuietCluster, asker: Asker) -> None:
-    fill(cluster, asker, 1)
+def test_what_waits_for_a_router_that_went_away_is_held_no_more(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+    fill(cluster, fake_router, 1)
     host = cluster.leader(1).host
-    session, rows = asker._session, host.replicas[1].state
+    session, rows = fake_router._session, host.replicas[1].state
     record = encode_record(item("k0", v="v", data=LARGE))
     for number in range(1000, 1060):
         session.respond_to_read(rows, get("k0", number=number), record)
@@ -147,15 +149,17 @@ def test_what_waits_for_a_router_that_went_away_is_held_no_more(cluster: QuietCl
     assert host.memory.used_bytes == 0
 
 
-def test_small_writes_do_not_wait_until_logs_have_room_for_large_ones(cluster: QuietCluster, asker: Asker) -> None:
+def test_small_writes_do_not_wait_until_logs_have_room_for_large_ones(
+    cluster: QuietCluster, fake_router: FakeRouter
+) -> None:
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.0
-    large = asker.ask(*(put(item(f"k{number}", v="v", data=LARGE)) for number in range(50)))
+    large = fake_router.ask(*(put(item(f"k{number}", v="v", data=LARGE)) for number in range(50)))
     cluster.run(0.002)
-    small = asker.ask(*(put(item(f"small{number}", v="v")) for number in range(10)))
+    small = fake_router.ask(*(put(item(f"small{number}", v="v")) for number in range(10)))
     cluster.run(5.0)
-    order = [result.id for result in asker.results]
-    assert [asker.statuses[number] for number in small] == [OK] * 10
+    order = [result.id for result in fake_router.results]
+    assert [fake_router.statuses[number] for number in small] == [OK] * 10
     assert sum(order.index(number) < order.index(small[-1]) for number in large) <= 15
     assert cluster.leader(1).host.memory.large_entry_bytes == 0
 

@@ -71,10 +71,10 @@ class Region(Transactions):
         return is_complete(self.ask(PARTITION, merge_of(*writes)))
 
     def in_one_turn(self, *operations: data_pb2.Operation) -> data_pb2.Result:
-        asker = self.cluster.asker(self.cluster.settle(PARTITION))
-        numbers = asker.ask(*operations)
+        fake_router = self.cluster.fake_router(self.cluster.settle(PARTITION))
+        numbers = fake_router.ask(*operations)
         self.cluster.run(0.1)
-        return asker.result(numbers[-1])
+        return fake_router.result(numbers[-1])
 
     @property
     def state(self) -> data_pb2.RecordingState:

@@ -10,7 +10,7 @@ import pytest
 from node.storage.errors import StoreDamaged
 from replication.group import ReplicationSettings
 from replication.membership import ChangeKind, MembershipChange
-from simulation.quiet import Asker, QuietCluster
+from simulation.quiet import FakeRouter, QuietCluster
 from simulation.table import TABLE_ID, from_item, to_item
 from wire import data_pb2, log_pb2
 
@@ -53,8 +53,8 @@ def cluster() -> QuietCluster:
 
 
 @pytest.fixture
-def leader(cluster: QuietCluster) -> Asker:
-    return cluster.asker(cluster.leader(GROUP))
+def leader(cluster: QuietCluster) -> FakeRouter:
+    return cluster.fake_router(cluster.leader(GROUP))
 
 
 def slow_syncs(cluster: QuietCluster) -> None:
@@ -64,7 +64,7 @@ def slow_syncs(cluster: QuietCluster) -> None:
 
 
 def test_a_decision_about_a_write_under_way_waits_for_it_though_the_log_ends_with_other_members(
-    cluster: QuietCluster, leader: Asker
+    cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     slow_syncs(cluster)
     (write,) = leader.ask(put("a"))
@@ -79,7 +79,7 @@ def test_a_decision_about_a_write_under_way_waits_for_it_though_the_log_ends_wit
 
 
 # ---------------------------------------------------------------------------------------------- the plain path
-def test_a_write_is_answered_and_a_strong_read_sees_it(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_write_is_answered_and_a_strong_read_sees_it(cluster: QuietCluster, leader: FakeRouter) -> None:
     (write,) = leader.ask(put("a"))
     cluster.run(0.1)
     (read,) = leader.ask(get())
@@ -88,34 +88,34 @@ def test_a_write_is_answered_and_a_strong_read_sees_it(cluster: QuietCluster, le
     assert from_item(leader.result(read).item) == "a"
 
 
-def test_a_read_of_nothing_is_ok_without_item(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_read_of_nothing_is_ok_without_item(cluster: QuietCluster, leader: FakeRouter) -> None:
     (read,) = leader.ask(get())
     cluster.run(0.1)
     assert (leader.result(read).status, leader.result(read).item) == (OK, b"")
 
 
-def test_every_replica_answers_eventual_reads(cluster: QuietCluster, leader: Asker) -> None:
+def test_every_replica_answers_eventual_reads(cluster: QuietCluster, leader: FakeRouter) -> None:
     leader.ask(put("a"))
     cluster.run(0.3)
     for node_id in cluster.machines:
-        asker = cluster.asker(cluster.process(node_id))
-        (read,) = asker.ask(get(data_pb2.GET_EVENTUAL))
+        fake_router = cluster.fake_router(cluster.process(node_id))
+        (read,) = fake_router.ask(get(data_pb2.GET_EVENTUAL))
         cluster.run(0.01)
-        assert from_item(asker.result(read).item) == "a"
+        assert from_item(fake_router.result(read).item) == "a"
 
 
 @pytest.mark.parametrize(
     "kind", [data_pb2.GET_STRONG, data_pb2.PUT, data_pb2.UPDATE, data_pb2.DELETE], ids=data_pb2.OperationKind.Name
 )
 def test_a_follower_refuses_and_names_the_leader(cluster: QuietCluster, kind: data_pb2.OperationKind) -> None:
-    follower = cluster.asker(cluster.follower(GROUP))
+    follower = cluster.fake_router(cluster.follower(GROUP))
     (number,) = follower.ask(operation(kind, item=to_item(KEY, "a")))
     cluster.run(0.05)
     result = follower.result(number)
     assert (result.status, result.leader) == (NOT_LEADER, cluster.leader(GROUP).node_id)
 
 
-def test_a_partition_that_is_not_here_is_refused(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_partition_that_is_not_here_is_refused(cluster: QuietCluster, leader: FakeRouter) -> None:
     (number,) = leader.ask(operation(data_pb2.GET_STRONG, partition=99))
     cluster.run(0.05)
     assert leader.statuses == {number: data_pb2.WRONG_PARTITION}
@@ -123,7 +123,7 @@ def test_a_partition_that_is_not_here_is_refused(cluster: QuietCluster, leader: 
 
 def test_work_beyond_the_limit_is_refused_and_the_rest_served() -> None:
     cluster = QuietCluster(proposals_in_flight_max=5)
-    leader = cluster.asker(cluster.leader(GROUP))
+    leader = cluster.fake_router(cluster.leader(GROUP))
     numbers = leader.ask(*(put(f"{number}") for number in range(9)))
     cluster.run(0.2)
     assert [leader.statuses[number] for number in numbers] == [OK] * 5 + [data_pb2.OVERLOADED] * 4
@@ -133,7 +133,7 @@ def test_work_beyond_the_limit_is_refused_and_the_rest_served() -> None:
 
 
 # ---------------------------------------------------------------------------------------------- pipelining
-def test_increments_of_one_item_need_no_commit_in_between(cluster: QuietCluster, leader: Asker) -> None:
+def test_increments_of_one_item_need_no_commit_in_between(cluster: QuietCluster, leader: FakeRouter) -> None:
     slow_syncs(cluster)
     numbers = []
     for _turn in range(5):
@@ -146,7 +146,7 @@ def test_increments_of_one_item_need_no_commit_in_between(cluster: QuietCluster,
 
 
 def test_a_failed_condition_that_saw_a_write_under_way_waits_for_that_write(
-    cluster: QuietCluster, leader: Asker
+    cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     slow_syncs(cluster)
     (write,) = leader.ask(put("a"))
@@ -162,7 +162,7 @@ def test_a_failed_condition_that_saw_a_write_under_way_waits_for_that_write(
 
 
 def test_a_failed_condition_is_never_answered_when_what_it_saw_does_not_commit(
-    cluster: QuietCluster, leader: Asker
+    cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     cluster.isolate(cluster.leader(GROUP).node_id, 5.0)
     (write,) = leader.ask(put("a"))
@@ -172,7 +172,9 @@ def test_a_failed_condition_is_never_answered_when_what_it_saw_does_not_commit(
     assert leader.statuses == {write: UNKNOWN, condition: NOT_LEADER}
 
 
-def test_a_condition_on_settled_state_is_answered_without_a_log_entry(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_condition_on_settled_state_is_answered_without_a_log_entry(
+    cluster: QuietCluster, leader: FakeRouter
+) -> None:
     leader.ask(put("a"))
     cluster.run(0.2)
     last = cluster.leader(GROUP).host.group(GROUP).journal.last_index
@@ -183,7 +185,7 @@ def test_a_condition_on_settled_state_is_answered_without_a_log_entry(cluster: Q
 
 
 # ---------------------------------------------------------------------------------------------- lost leadership
-def test_proposed_is_unknown_and_never_proposed_is_not_leader(cluster: QuietCluster, leader: Asker) -> None:
+def test_proposed_is_unknown_and_never_proposed_is_not_leader(cluster: QuietCluster, leader: FakeRouter) -> None:
     old = cluster.leader(GROUP)
     cluster.isolate(old.node_id, 30.0)
     (proposed,) = leader.ask(put("lost"))
@@ -197,7 +199,7 @@ def test_proposed_is_unknown_and_never_proposed_is_not_leader(cluster: QuietClus
 
 
 def test_what_the_new_leader_wrote_replaces_what_the_old_one_could_not_commit(
-    cluster: QuietCluster, leader: Asker
+    cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     old = cluster.leader(GROUP)
     cluster.isolate(old.node_id, 4.0)
@@ -205,20 +207,20 @@ def test_what_the_new_leader_wrote_replaces_what_the_old_one_could_not_commit(
     cluster.run(2.0)
     new = cluster.leader(GROUP)
     assert new is not old
-    successor = cluster.asker(new)
+    successor = cluster.fake_router(new)
     (write,) = successor.ask(put("kept"))
     cluster.run(0.2)
     assert successor.statuses == {write: OK}
     cluster.run(3.0)
     cluster.settle(GROUP)
-    stale = cluster.asker(old)
+    stale = cluster.fake_router(old)
     (read,) = stale.ask(get(data_pb2.GET_EVENTUAL))
     cluster.run(0.1)
     assert from_item(stale.result(read).item) == "kept"
 
 
 def test_with_two_nodes_dead_strong_operations_fail_and_eventual_reads_answer(
-    cluster: QuietCluster, leader: Asker
+    cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     leader.ask(put("a"))
     cluster.run(0.3)
@@ -237,7 +239,7 @@ def test_with_two_nodes_dead_strong_operations_fail_and_eventual_reads_answer(
 
 
 # ---------------------------------------------------------------------------------------------- handing over
-def test_a_hand_over_moves_leadership_and_loses_nothing(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_hand_over_moves_leadership_and_loses_nothing(cluster: QuietCluster, leader: FakeRouter) -> None:
     old = cluster.leader(GROUP)
     target = cluster.follower(GROUP).node_id
     slow_syncs(cluster)
@@ -251,13 +253,15 @@ def test_a_hand_over_moves_leadership_and_loses_nothing(cluster: QuietCluster, l
     assert [leader.statuses[number] for number in before] == [OK] * 3
     assert leader.statuses[held[0]] in (OK, NOT_LEADER)
     done = sum(status == OK for status in leader.statuses.values())
-    successor = cluster.asker(cluster.leader(GROUP))
+    successor = cluster.fake_router(cluster.leader(GROUP))
     (read,) = successor.ask(get())
     cluster.run(2.0)
     assert from_item(successor.result(read).item) == str(done)
 
 
-def test_a_hand_over_that_cannot_happen_is_given_up_and_held_work_goes_on(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_hand_over_that_cannot_happen_is_given_up_and_held_work_goes_on(
+    cluster: QuietCluster, leader: FakeRouter
+) -> None:
     old = cluster.leader(GROUP)
     cluster.machines[cluster.follower(GROUP).node_id].crash(power_loss=False, restart_after_s=100.0)
     dead = next(node_id for node_id, machine in cluster.machines.items() if machine.process is None)
@@ -272,7 +276,7 @@ def test_a_hand_over_that_cannot_happen_is_given_up_and_held_work_goes_on(cluste
 
 
 # ---------------------------------------------------------------------------------------------- tables
-def test_a_dropped_table_is_gone_for_reads_and_writes(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_dropped_table_is_gone_for_reads_and_writes(cluster: QuietCluster, leader: FakeRouter) -> None:
     leader.ask(put("a"))
     cluster.run(0.2)
     host = cluster.leader(GROUP).host
@@ -300,7 +304,7 @@ def test_a_node_that_was_away_catches_up(writes: int, by_snapshot: bool) -> None
     cluster = QuietCluster(replication=settings)
     away = cluster.follower(GROUP).node_id
     cluster.machines[away].crash(power_loss=True, restart_after_s=100.0)
-    leader = cluster.asker(cluster.leader(GROUP))
+    leader = cluster.fake_router(cluster.leader(GROUP))
     for number in range(writes):
         leader.ask(put(f"{number}", key=b"key%d" % number))
         cluster.run(0.02)
@@ -308,24 +312,24 @@ def test_a_node_that_was_away_catches_up(writes: int, by_snapshot: bool) -> None
     cluster.machines[away].start()
     cluster.run(0.5)
     cluster.settle(GROUP)
-    asker = cluster.asker(cluster.process(away))
-    reads = asker.ask(*(operation(data_pb2.GET_EVENTUAL, key=b"key%d" % number) for number in range(writes)))
+    fake_router = cluster.fake_router(cluster.process(away))
+    reads = fake_router.ask(*(operation(data_pb2.GET_EVENTUAL, key=b"key%d" % number) for number in range(writes)))
     cluster.run(0.05)
-    assert [from_item(asker.result(read).item) for read in reads] == [f"{number}" for number in range(writes)]
+    assert [from_item(fake_router.result(read).item) for read in reads] == [f"{number}" for number in range(writes)]
     assert (cluster.checks.snapshots > 0) is by_snapshot
 
 
-def test_acknowledged_writes_survive_a_power_loss_of_every_node(cluster: QuietCluster, leader: Asker) -> None:
+def test_acknowledged_writes_survive_a_power_loss_of_every_node(cluster: QuietCluster, leader: FakeRouter) -> None:
     (write,) = leader.ask(put("a"))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: bool(leader.results))
     assert leader.statuses == {write: OK}
     for machine in cluster.machines.values():
         machine.crash(power_loss=True, restart_after_s=0.1)
     cluster.run(0.2)
-    asker = cluster.asker(cluster.settle(GROUP))
-    (read,) = asker.ask(get())
+    fake_router = cluster.fake_router(cluster.settle(GROUP))
+    (read,) = fake_router.ask(get())
     cluster.run(0.2)
-    assert from_item(asker.result(read).item) == "a"
+    assert from_item(fake_router.result(read).item) == "a"
 
 
 # ---------------------------------------------------------------------------------------------- a disk that fails
@@ -354,8 +358,8 @@ def test_a_store_that_cannot_be_read_stops_the_node_and_answers_nothing(
     monkeypatch.setattr(process.store, "_get", unreadable)
     for read in ("scan", "scan_back"):
         monkeypatch.setattr(process.machine.store, read, unreadable)
-    asker = cluster.asker(process)
-    (number,) = asker.ask(asked)
+    fake_router = cluster.fake_router(process)
+    (number,) = fake_router.ask(asked)
     cluster.run(0.1)
     assert [type(error) for error in stopped][:1] == [StoreDamaged]
-    assert number not in asker.statuses
+    assert number not in fake_router.statuses

@@ -677,7 +677,7 @@ def cluster_operation(kind: data_pb2.OperationKind, **asked: Any) -> data_pb2.Op
 @pytest.fixture
 def cluster() -> QuietCluster:
     cluster = QuietCluster()
-    leader = cluster.asker(cluster.leader(GROUP_OF_CLUSTER))
+    leader = cluster.fake_router(cluster.leader(GROUP_OF_CLUSTER))
     for number in range(ROWS_OF_CLUSTER):
         row = cluster_operation(data_pb2.PUT)
         row.ClearField("range")
@@ -690,16 +690,16 @@ def cluster() -> QuietCluster:
 
 
 def test_a_strong_read_is_the_leaders_and_sees_every_acknowledged_write(cluster: QuietCluster) -> None:
-    leader = cluster.asker(cluster.leader(GROUP_OF_CLUSTER))
+    leader = cluster.fake_router(cluster.leader(GROUP_OF_CLUSTER))
     (number,) = leader.ask(cluster_operation(data_pb2.RANGE_STRONG))
     assert leader.results == [], "not before a quorum confirmed the leader"
     cluster.run(0.1)
     assert numbers_of(leader.result(number)) == list(range(ROWS_OF_CLUSTER))
     follower = cluster.follower(GROUP_OF_CLUSTER)
-    asker = cluster.asker(follower)
-    (refused,) = asker.ask(cluster_operation(data_pb2.RANGE_STRONG))
+    fake_router = cluster.fake_router(follower)
+    (refused,) = fake_router.ask(cluster_operation(data_pb2.RANGE_STRONG))
     cluster.run(0.1)
-    assert (asker.result(refused).status, asker.result(refused).leader) == (
+    assert (fake_router.result(refused).status, fake_router.result(refused).leader) == (
         data_pb2.NOT_LEADER,
         cluster.leader(GROUP_OF_CLUSTER).node_id,
     )
@@ -707,21 +707,21 @@ def test_a_strong_read_is_the_leaders_and_sees_every_acknowledged_write(cluster:
 
 def test_a_leader_without_a_quorum_answers_no_strong_read(cluster: QuietCluster) -> None:
     old = cluster.leader(GROUP_OF_CLUSTER)
-    asker = cluster.asker(old)
+    fake_router = cluster.fake_router(old)
     cluster.isolate(old.node_id, 5.0)
-    (strong, eventual) = asker.ask(
+    (strong, eventual) = fake_router.ask(
         cluster_operation(data_pb2.RANGE_STRONG), cluster_operation(data_pb2.RANGE_EVENTUAL, limit=2)
     )
     cluster.run(3.0)
-    assert asker.statuses == {strong: data_pb2.NOT_LEADER, eventual: data_pb2.OK}
+    assert fake_router.statuses == {strong: data_pb2.NOT_LEADER, eventual: data_pb2.OK}
 
 
 def test_every_replica_answers_eventual_reads(cluster: QuietCluster) -> None:
     for node_id in cluster.machines:
-        asker = cluster.asker(cluster.process(node_id))
-        (number,) = asker.ask(cluster_operation(data_pb2.RANGE_EVENTUAL, backward=True, limit=3))
+        fake_router = cluster.fake_router(cluster.process(node_id))
+        (number,) = fake_router.ask(cluster_operation(data_pb2.RANGE_EVENTUAL, backward=True, limit=3))
         cluster.run(0.01)
-        result = asker.result(number)
+        result = fake_router.result(number)
         assert (numbers_of(result), last_of(result)) == ([39, 38, 37], 37)
 
 
@@ -730,10 +730,10 @@ def test_a_long_page_is_finished_in_later_callbacks_of_the_node(
 ) -> None:
     monkeypatch.setattr(range_slices, "CALLBACK_UNITS", 20)
     leader = cluster.leader(GROUP_OF_CLUSTER)
-    asker = cluster.asker(leader)
-    numbers = asker.ask(*(cluster_operation(kind) for kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL)))
+    fake_router = cluster.fake_router(leader)
+    numbers = fake_router.ask(*(cluster_operation(kind) for kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL)))
     cluster.run(0.5)
-    assert [numbers_of(asker.result(number)) for number in numbers] == [list(range(ROWS_OF_CLUSTER))] * 2
+    assert [numbers_of(fake_router.result(number)) for number in numbers] == [list(range(ROWS_OF_CLUSTER))] * 2
 
 
 def test_a_dropped_table_is_gone_for_range_reads(cluster: QuietCluster) -> None:
@@ -743,10 +743,10 @@ def test_a_dropped_table_is_gone_for_range_reads(cluster: QuietCluster) -> None:
     )
     leader.host.wake(GROUP_OF_CLUSTER)
     cluster.run(0.3)
-    asker = cluster.asker(leader)
-    numbers = asker.ask(*(cluster_operation(kind) for kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL)))
+    fake_router = cluster.fake_router(leader)
+    numbers = fake_router.ask(*(cluster_operation(kind) for kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL)))
     cluster.run(0.1)
-    assert {asker.statuses[number] for number in numbers} == {data_pb2.TABLE_GONE}
+    assert {fake_router.statuses[number] for number in numbers} == {data_pb2.TABLE_GONE}
 
 
 def test_fetched_units_round_each_item_up(shelf: Shelf) -> None:

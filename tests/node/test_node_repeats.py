@@ -10,8 +10,8 @@ import pytest
 from node.machine import requests
 from node.machine.requests import RequestMemory
 from replication.group import ReplicationSettings
-from simulation.quiet import Asker, QuietCluster
-from simulation.table import FROM_START, TABLE_ID, begin_entry, from_item, to_item
+from simulation.quiet import FakeRouter, QuietCluster
+from simulation.table import INITIAL_INDEXES, TABLE_ID, begin_entry, from_item, to_item
 from wire import data_pb2
 
 pytestmark = pytest.mark.unit
@@ -51,15 +51,15 @@ def cluster() -> QuietCluster:
 
 
 @pytest.fixture
-def leader(cluster: QuietCluster) -> Asker:
-    return cluster.asker(cluster.leader(GROUP))
+def leader(cluster: QuietCluster) -> FakeRouter:
+    return cluster.fake_router(cluster.leader(GROUP))
 
 
 def value(cluster: QuietCluster) -> str | None:
-    asker = cluster.asker(cluster.settle(GROUP))
-    (read,) = asker.ask(operation(data_pb2.GET_STRONG))
+    fake_router = cluster.fake_router(cluster.settle(GROUP))
+    (read,) = fake_router.ask(operation(data_pb2.GET_STRONG))
     cluster.run(0.2)
-    return from_item(asker.result(read).item)
+    return from_item(fake_router.result(read).item)
 
 
 def slow_syncs(cluster: QuietCluster) -> None:
@@ -70,7 +70,7 @@ def slow_syncs(cluster: QuietCluster) -> None:
 # ---------------------------------------------------------------------------------------------- another leader
 @pytest.mark.parametrize("leaders", [1, 2], ids=["the next leader", "the one after it"])
 def test_a_write_that_committed_before_its_leader_died_is_answered_by_the_next(
-    cluster: QuietCluster, leader: Asker, leaders: int
+    cluster: QuietCluster, leader: FakeRouter, leaders: int
 ) -> None:
     sent = increment()
     leader.ask(sent)
@@ -82,7 +82,7 @@ def test_a_write_that_committed_before_its_leader_died_is_answered_by_the_next(
         dying.machine.crash(power_loss=True, restart_after_s=0.3)
         cluster.run(1.5)
         cluster.settle(GROUP)
-    successor = cluster.asker(cluster.leader(GROUP))
+    successor = cluster.fake_router(cluster.leader(GROUP))
     (again,) = successor.ask(repeat(sent))
     cluster.run(0.2)
     assert from_item(successor.result(again).item) == "1"
@@ -92,7 +92,7 @@ def test_a_write_that_committed_before_its_leader_died_is_answered_by_the_next(
 @pytest.mark.parametrize("lost", ["never kept", "not read at start"])
 @pytest.mark.interpreted
 def test_without_the_memory_the_write_would_happen_twice(
-    monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster, leader: Asker, lost: str
+    monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster, leader: FakeRouter, lost: str
 ) -> None:
     """What the tests here would see: they can fail."""
     if lost == "never kept":
@@ -106,21 +106,21 @@ def test_without_the_memory_the_write_would_happen_twice(
         # What was written survives: nothing is applied again, so that only what is read at start is known.
         machine.crash(power_loss=False, restart_after_s=0.1)
     cluster.run(1.5)
-    successor = cluster.asker(cluster.settle(GROUP))
+    successor = cluster.fake_router(cluster.settle(GROUP))
     successor.ask(repeat(sent))
     cluster.run(0.2)
     assert value(cluster) == "2"
 
 
 def test_a_write_that_its_leader_could_not_commit_happens_once_by_its_repeat(
-    cluster: QuietCluster, leader: Asker
+    cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     old = cluster.leader(GROUP)
     cluster.isolate(old.node_id, 4.0)
     sent = increment()
     (first,) = leader.ask(sent)
     cluster.run(2.0)
-    successor = cluster.asker(cluster.leader(GROUP))
+    successor = cluster.fake_router(cluster.leader(GROUP))
     (again,) = successor.ask(repeat(sent))
     cluster.run(0.3)
     assert (leader.statuses[first], successor.statuses[again]) == (UNKNOWN, OK)
@@ -128,7 +128,7 @@ def test_a_write_that_its_leader_could_not_commit_happens_once_by_its_repeat(
     assert value(cluster) == "1"
 
 
-def test_a_repeat_to_the_old_leader_commits_nowhere(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_repeat_to_the_old_leader_commits_nowhere(cluster: QuietCluster, leader: FakeRouter) -> None:
     old = cluster.leader(GROUP)
     sent = increment()
     cluster.isolate(old.node_id, 3.0)
@@ -136,7 +136,7 @@ def test_a_repeat_to_the_old_leader_commits_nowhere(cluster: QuietCluster, leade
     cluster.run(0.01)
     (joined,) = leader.ask(repeat(sent))
     cluster.run(1.5)
-    successor = cluster.asker(cluster.leader(GROUP))
+    successor = cluster.fake_router(cluster.leader(GROUP))
     (again,) = successor.ask(repeat(sent))
     cluster.run(3.0)
     assert (leader.statuses[joined], successor.statuses[again]) == (UNKNOWN, OK)
@@ -148,7 +148,7 @@ def test_a_replica_that_got_a_snapshot_and_restarted_remembers(monkeypatch: pyte
     cluster = QuietCluster(replication=settings)
     late = cluster.follower(GROUP).node_id
     cluster.machines[late].crash(power_loss=True, restart_after_s=100.0)
-    leader = cluster.asker(cluster.leader(GROUP))
+    leader = cluster.fake_router(cluster.leader(GROUP))
     sent = increment()
     leader.ask(sent)
     for number in range(80):
@@ -163,20 +163,20 @@ def test_a_replica_that_got_a_snapshot_and_restarted_remembers(monkeypatch: pyte
     cluster.settle(GROUP)
     cluster.leader(GROUP).host.start_transfer(GROUP, late)
     cluster.run(1.0)
-    successor = cluster.asker(cluster.process(late))
+    successor = cluster.fake_router(cluster.process(late))
     (again,) = successor.ask(repeat(sent))
     cluster.run(0.2)
     assert from_item(successor.result(again).item) == "1"
 
 
 # ---------------------------------------------------------------------------------------------- the same leader
-def test_a_repeat_of_what_is_under_way_joins_it(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_repeat_of_what_is_under_way_joins_it(cluster: QuietCluster, leader: FakeRouter) -> None:
     slow_syncs(cluster)
     sent, other = increment(), increment()
     first, second = leader.ask(sent, other)
     cluster.run(0.002)
     assert leader.results == []
-    elsewhere = cluster.asker(cluster.leader(GROUP))
+    elsewhere = cluster.fake_router(cluster.leader(GROUP))
     last = cluster.leader(GROUP).host.group(GROUP).journal.last_index
     (joined,) = elsewhere.ask(repeat(sent))
     cluster.run(1.0)
@@ -186,7 +186,7 @@ def test_a_repeat_of_what_is_under_way_joins_it(cluster: QuietCluster, leader: A
     assert cluster.leader(GROUP).host.replicas[GROUP].in_flight == 0
 
 
-def test_a_repeat_that_comes_in_the_same_turn_joins_too(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_repeat_that_comes_in_the_same_turn_joins_too(cluster: QuietCluster, leader: FakeRouter) -> None:
     sent = increment()
     numbers = leader.ask(sent) + leader.ask(repeat(sent)) + leader.ask(increment())
     cluster.run(0.2)
@@ -194,7 +194,7 @@ def test_a_repeat_that_comes_in_the_same_turn_joins_too(cluster: QuietCluster, l
     assert cluster.leader(GROUP).host.replicas[GROUP].in_flight == 0
 
 
-def test_a_repeat_of_what_is_applied_is_answered_from_memory(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_repeat_of_what_is_applied_is_answered_from_memory(cluster: QuietCluster, leader: FakeRouter) -> None:
     sent = increment()
     leader.ask(sent)
     cluster.run(0.2)
@@ -208,7 +208,7 @@ def test_a_repeat_of_what_is_applied_is_answered_from_memory(cluster: QuietClust
     assert (group.journal.last_index, cluster.leader(GROUP).host.replicas[GROUP].in_flight) == (last, 0)
 
 
-def test_a_condition_that_failed_is_judged_again(cluster: QuietCluster, leader: Asker) -> None:
+def test_a_condition_that_failed_is_judged_again(cluster: QuietCluster, leader: FakeRouter) -> None:
     sent = put_if("attribute_exists", "b")
     (first,) = leader.ask(sent)
     cluster.run(0.2)
@@ -222,12 +222,12 @@ def test_a_condition_that_failed_is_judged_again(cluster: QuietCluster, leader: 
 # ---------------------------------------------------------------------------------------------- what comes late
 @pytest.mark.parametrize("off", [-1, 1], ids=["an earlier leadership", "a later one"])
 def test_a_write_that_is_meant_for_another_leadership_is_refused(
-    cluster: QuietCluster, leader: Asker, off: int
+    cluster: QuietCluster, leader: FakeRouter, off: int
 ) -> None:
     term = cluster.leader(GROUP).host.group(GROUP).term
     cluster.leader(GROUP).host.start_transfer(GROUP, cluster.follower(GROUP).node_id)
     cluster.run(1.0)
-    successor = cluster.asker(cluster.leader(GROUP))
+    successor = cluster.fake_router(cluster.leader(GROUP))
     now = cluster.leader(GROUP).host.group(GROUP).term
     assert now > term
     sent, meant = increment(), increment()
@@ -241,9 +241,9 @@ def test_a_write_that_is_meant_for_another_leadership_is_refused(
 
 def test_what_comes_on_an_older_stream_of_the_same_router_is_not_taken(cluster: QuietCluster) -> None:
     process = cluster.leader(GROUP)
-    old = cluster.asker(process, process_id=b"router01", stream=1)
-    other = cluster.asker(process, process_id=b"router02", stream=1)
-    new = cluster.asker(process, process_id=b"router01", stream=2)
+    old = cluster.fake_router(process, process_id=b"router01", stream=1)
+    other = cluster.fake_router(process, process_id=b"router02", stream=1)
+    new = cluster.fake_router(process, process_id=b"router01", stream=2)
     (late,) = old.ask(increment())
     (kept,) = other.ask(increment())
     (taken,) = new.ask(increment())
@@ -254,7 +254,7 @@ def test_what_comes_on_an_older_stream_of_the_same_router_is_not_taken(cluster: 
 
 
 def test_a_repeat_of_a_forgotten_time_is_not_done_again_and_a_newer_one_is_judged(
-    monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster, leader: Asker
+    monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     monkeypatch.setattr(requests, "REQUESTS_MAX", 8)
     sent = increment()
@@ -289,14 +289,14 @@ def rows(**values: str | None) -> data_pb2.Operation:
 
 
 def values_of(cluster: QuietCluster, *keys: str) -> list[str | None]:
-    asker = cluster.asker(cluster.settle(GROUP))
-    reads = asker.ask(*[operation(data_pb2.GET_STRONG, key=key.encode()) for key in keys])
+    fake_router = cluster.fake_router(cluster.settle(GROUP))
+    reads = fake_router.ask(*[operation(data_pb2.GET_STRONG, key=key.encode()) for key in keys])
     cluster.run(0.1)
-    return [from_item(asker.result(read).item) for read in reads]
+    return [from_item(fake_router.result(read).item) for read in reads]
 
 
 def test_rows_that_share_a_write_are_written_and_deleted_in_the_order_of_arrival(
-    cluster: QuietCluster, leader: Asker
+    cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     leader.ask(rows(g1r0="a", g1r1="a"))
     sent = leader.ask(rows(g1r0=None, g1r1="b", g1r2="b"), put_if("attribute_not_exists", "c"))
@@ -306,7 +306,7 @@ def test_rows_that_share_a_write_are_written_and_deleted_in_the_order_of_arrival
     assert values_of(cluster, "g1r0", "g1r1", "g1r2") == ["c", "b", "b"]
 
 
-def test_rows_that_are_sent_again_are_written_once(cluster: QuietCluster, leader: Asker) -> None:
+def test_rows_that_are_sent_again_are_written_once(cluster: QuietCluster, leader: FakeRouter) -> None:
     first = rows(g1r0="a", g1r1="a")
     leader.ask(first)
     joining = leader.ask(repeat(first))
@@ -320,10 +320,10 @@ def test_rows_that_are_sent_again_are_written_once(cluster: QuietCluster, leader
 
 
 def test_rows_of_a_table_with_an_index_are_refused_together_and_nothing_happens(
-    cluster: QuietCluster, leader: Asker
+    cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     partition = cluster.leader(GROUP).host.replicas[GROUP]
-    partition.propose_own(begin_entry(FROM_START[0]))
+    partition.propose_own(begin_entry(INITIAL_INDEXES[0]))
     cluster.leader(GROUP).host.wake(GROUP)
     cluster.run(0.1)
     (refused,) = leader.ask(rows(g1r0="a", g1r1="a"))

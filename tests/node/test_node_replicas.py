@@ -45,10 +45,10 @@ def left_on(store: MemoryStore) -> list[bytes]:
 
 
 def ask(cluster: MovingCluster, node_id: str, kind: data_pb2.OperationKind, key: str = "k1") -> data_pb2.Result:
-    asker = Asker(cluster.host(node_id))
-    number = asker.ask(kind, key)
+    fake_router = Asker(cluster.host(node_id))
+    number = fake_router.ask(kind, key)
     cluster.run(0.05)
-    return asker.answers()[number]
+    return fake_router.answers()[number]
 
 
 def test_a_replica_moves_with_its_data_and_the_old_one_leaves_nothing(cluster: MovingCluster) -> None:
@@ -108,9 +108,9 @@ def test_a_replica_that_may_know_nothing_answers_no_eventual_read(cluster: Movin
     cluster.until(lambda: GROUP in cluster.host("n4").replicas, "it is opened")
     seen = set()
     for kind in (data_pb2.GET_EVENTUAL, data_pb2.RANGE_EVENTUAL):
-        asker = Asker(cluster.host("n4"))
-        number = asker.ask(kind, "k1")
-        seen.add(asker.answers()[number].status)
+        fake_router = Asker(cluster.host("n4"))
+        number = fake_router.ask(kind, "k1")
+        seen.add(fake_router.answers()[number].status)
     assert seen == {UNAVAILABLE}
     wait_on(cluster, "n1", "n2", "n4")
     assert ask(cluster, "n4", data_pb2.GET_EVENTUAL).item == b"v1"
@@ -121,20 +121,20 @@ def test_what_waits_at_a_replica_that_leaves_is_refused_and_routers_are_told(clu
     fill(cluster)
     cluster.hand_to("n1")
     host = cluster.host("n3")
-    asker = Asker(host)
-    asker.answers()
+    fake_router = Asker(host)
+    fake_router.answers()
     cluster.move("n1", "n2", "n4")
     pages, number = [], 0
     while GROUP in host.replicas:
-        number = asker.ask(data_pb2.GET_STRONG, "k1")
+        number = fake_router.ask(data_pb2.GET_STRONG, "k1")
         pages.append(number)
         cluster.step()
     cluster.run(0.05)
-    answers = asker.answers()
+    answers = fake_router.answers()
     assert set(pages) <= answers.keys(), "nobody waits for ever"
-    assert asker.in_flight == 0
-    assert asker.leaders[-1].partition == GROUP
-    assert asker.leaders[-1].leader == ""
+    assert fake_router.in_flight == 0
+    assert fake_router.leaders[-1].partition == GROUP
+    assert fake_router.leaders[-1].leader == ""
     assert ask(cluster, "n3", data_pb2.PUT).status == WRONG_PARTITION
 
 

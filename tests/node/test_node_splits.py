@@ -66,11 +66,11 @@ def write_until_logs_are_truncated(cluster, *node_ids):
 
 
 def ask(cluster, host, partition, kind, key, value=""):
-    asker = Asker(host)
-    number = asker.ask(kind, key, value, partition)
+    fake_router = Asker(host)
+    number = fake_router.ask(kind, key, value, partition)
     cluster.run(0.2)
-    host.session_closed(asker)
-    return asker.answers()[number]
+    host.session_closed(fake_router)
+    return fake_router.answers()[number]
 
 
 def read_child(cluster):

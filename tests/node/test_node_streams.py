@@ -291,7 +291,7 @@ def test_opening_a_stream_does_not_search_the_store() -> None:
 def test_deletes_of_large_items_are_spread_over_entries_and_fullness_ends_with_the_leadership() -> None:
     cluster = QuietCluster()
     leader = cluster.settle(1)
-    replica, asker, keys = leader.host.replicas[1], cluster.asker(leader), [b"%020d" % n for n in range(9)]
+    replica, fake_router, keys = leader.host.replicas[1], cluster.fake_router(leader), [b"%020d" % n for n in range(9)]
     large = encode_record({"text": {"S": "x" * 399_000}})
     writes = [{"table_id": TABLE, "key": key, "item": large} for key in keys]
     commands = [{"stream_id": STREAM, "open": OPEN}]
@@ -299,7 +299,7 @@ def test_deletes_of_large_items_are_spread_over_entries_and_fullness_ends_with_t
     leader.host.wake(1)
     cluster.run(0.5)
     before = replica.proposals_total
-    asker.ask(*[data_pb2.Operation(kind=data_pb2.DELETE, partition=1, table_id=TABLE, key=key) for key in keys])
+    fake_router.ask(*[data_pb2.Operation(kind=data_pb2.DELETE, partition=1, table_id=TABLE, key=key) for key in keys])
     cluster.run(0.5)
     assert replica.proposals_total - before == 3
     replica.state.history.is_full = True

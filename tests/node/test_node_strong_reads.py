@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from replication.messages import Message
-from simulation.quiet import Asker, QuietCluster
+from simulation.quiet import FakeRouter, QuietCluster
 from simulation.table import GROUPS, NODES, TABLE_ID, from_item, to_item
 from wire import data_pb2
 
@@ -31,8 +31,8 @@ def cluster() -> QuietCluster:
 
 
 @pytest.fixture
-def asker(cluster: QuietCluster) -> Asker:
-    return cluster.asker(cluster.process(LEADER))
+def fake_router(cluster: QuietCluster) -> FakeRouter:
+    return cluster.fake_router(cluster.process(LEADER))
 
 
 def key(group_id: int) -> str:
@@ -58,7 +58,7 @@ def put(group_id: int, value: str) -> data_pb2.Operation:
 
 
 def test_reads_of_all_partitions_share_one_question_and_one_answer(
-    cluster: QuietCluster, asker: Asker, monkeypatch: pytest.MonkeyPatch
+    cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent: Counter[tuple[str, str]] = Counter()
     send = cluster.checks.message_sent
@@ -69,9 +69,9 @@ def test_reads_of_all_partitions_share_one_question_and_one_answer(
 
     monkeypatch.setattr(cluster.checks, "message_sent", message_sent)
     turns = {node_id: cluster.machines[node_id].metrics.turns for node_id in NODES}
-    numbers = asker.ask(*gets(*GROUPS, *GROUPS))
+    numbers = fake_router.ask(*gets(*GROUPS, *GROUPS))
     cluster.run(0.02)
-    assert asker.statuses == dict.fromkeys(numbers, data_pb2.OK)
+    assert fake_router.statuses == dict.fromkeys(numbers, data_pb2.OK)
     questions = {one: count for one, count in sent.items() if one[1].startswith("READ_ROUNDS")}
     assert questions == {(LEADER, "READ_ROUNDS"): 1, ("n2", "READ_ROUNDS_CONFIRMED"): 1}
     assert {node_id: cluster.machines[node_id].metrics.turns - turns[node_id] for node_id in NODES} == {
@@ -81,53 +81,57 @@ def test_reads_of_all_partitions_share_one_question_and_one_answer(
     }
 
 
-def test_reads_beside_writes_of_other_partitions_see_all_that_was_answered(cluster: QuietCluster, asker: Asker) -> None:
+def test_reads_beside_writes_of_other_partitions_see_all_that_was_answered(
+    cluster: QuietCluster, fake_router: FakeRouter
+) -> None:
     first, second = GROUPS
-    asker.ask(put(first, "old"), put(second, "old"))
+    fake_router.ask(put(first, "old"), put(second, "old"))
     cluster.run(0.05)
-    write, read = asker.ask(put(second, "new"), *gets(first))
+    write, read = fake_router.ask(put(second, "new"), *gets(first))
     cluster.run(0.05)
-    assert asker.statuses[write] == data_pb2.OK
-    assert from_item(asker.result(read).item) == "old"
-    read, other = asker.ask(*gets(first, second))
+    assert fake_router.statuses[write] == data_pb2.OK
+    assert from_item(fake_router.result(read).item) == "old"
+    read, other = fake_router.ask(*gets(first, second))
     cluster.run(0.05)
-    assert [from_item(asker.result(number).item) for number in (read, other)] == ["old", "new"]
+    assert [from_item(fake_router.result(number).item) for number in (read, other)] == ["old", "new"]
 
 
-def test_a_leader_that_is_cut_off_answers_no_read(cluster: QuietCluster, asker: Asker) -> None:
+def test_a_leader_that_is_cut_off_answers_no_read(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.isolate(LEADER, 60.0)
-    numbers = asker.ask(*gets(*GROUPS))
+    numbers = fake_router.ask(*gets(*GROUPS))
     cluster.run(0.3)
-    assert asker.statuses == {}
+    assert fake_router.statuses == {}
     cluster.run(3.0)
-    assert asker.statuses == dict.fromkeys(numbers, data_pb2.NOT_LEADER)
+    assert fake_router.statuses == dict.fromkeys(numbers, data_pb2.NOT_LEADER)
 
 
 def test_a_read_whose_question_was_lost_is_answered_after_the_next_heartbeat(
-    cluster: QuietCluster, asker: Asker
+    cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
     """The follower that is asked stands still: the other one confirms."""
     cluster.silence("n2")
-    numbers = asker.ask(*gets(*GROUPS))
+    numbers = fake_router.ask(*gets(*GROUPS))
     cluster.run(0.05)
-    assert asker.statuses == {}
+    assert fake_router.statuses == {}
     cluster.run(0.2)
-    assert asker.statuses == dict.fromkeys(numbers, data_pb2.OK)
+    assert fake_router.statuses == dict.fromkeys(numbers, data_pb2.OK)
 
 
 def test_a_node_at_rest_that_does_not_lead_refuses_at_once(cluster: QuietCluster) -> None:
-    follower = cluster.asker(cluster.process("n2"))
+    follower = cluster.fake_router(cluster.process("n2"))
     numbers = follower.ask(*gets(*GROUPS))
     cluster.run(0.002)
     assert {number: follower.result(number).leader for number in numbers} == dict.fromkeys(numbers, LEADER)
 
 
-def test_reads_wait_for_the_end_of_a_hand_over_as_all_new_work_does(cluster: QuietCluster, asker: Asker) -> None:
+def test_reads_wait_for_the_end_of_a_hand_over_as_all_new_work_does(
+    cluster: QuietCluster, fake_router: FakeRouter
+) -> None:
     cluster.silence("n3")
     cluster.process(LEADER).host.start_transfer(GROUPS[0], "n3")
     cluster.run(0.001)
-    held, other = asker.ask(*gets(*GROUPS))
+    held, other = fake_router.ask(*gets(*GROUPS))
     cluster.run(0.3)
-    assert asker.statuses == {other: data_pb2.OK}
+    assert fake_router.statuses == {other: data_pb2.OK}
     cluster.run(1.0)
-    assert asker.statuses == {other: data_pb2.OK, held: data_pb2.OK}, "it was given up"
+    assert fake_router.statuses == {other: data_pb2.OK, held: data_pb2.OK}, "it was given up"

@@ -7,7 +7,7 @@ import pytest
 from node.monitoring.host_metrics import read_host
 from node.monitoring.transaction_report import open_votes, report
 from replication.transport.grpc import PeerLinks
-from simulation.quiet import Asker, QuietCluster
+from simulation.quiet import FakeRouter, QuietCluster
 from simulation.table import GROUPS, TABLE_ID, TABLE_KEY, key_item, to_item
 from topology.base.transaction_outcome import new_id
 from wire import catalog_pb2, data_pb2
@@ -53,7 +53,7 @@ def test_an_open_transaction_is_shown_until_a_leader_has_ended_it() -> None:
     cluster = QuietCluster()
     with_table(cluster)
     leader = cluster.leader(1)
-    router = Asker(leader, 1)
+    router = FakeRouter(leader, 1)
     router.ask(vote("1-a", "1-b"))
     cluster.run(0.1)
     [conflicting] = router.ask(put("1-a"))
@@ -95,7 +95,7 @@ def test_items_of_deleted_tables_are_left_out() -> None:
 
 def test_followers_speak_of_nothing() -> None:
     cluster = QuietCluster()
-    Asker(cluster.leader(1), 1).ask(vote("1-a"))
+    FakeRouter(cluster.leader(1), 1).ask(vote("1-a"))
     cluster.run(0.1)
     leaders = [cluster.leader(group) for group in GROUPS]
     silent = [cluster.process(name) for name in cluster.machines if cluster.process(name) not in leaders]
@@ -108,7 +108,7 @@ def test_followers_speak_of_nothing() -> None:
 def test_without_a_catalog_the_bytes_of_a_key_are_told() -> None:
     cluster = QuietCluster()
     leader = cluster.leader(1)
-    Asker(leader, 1).ask(vote("1-a"))
+    FakeRouter(leader, 1).ask(vote("1-a"))
     cluster.run(0.1)
     [place] = report(leader.host, "cluster").open[0].first_items
     assert (place.table, place.key_json, place.key) == ("", b"", put("1-a").key)

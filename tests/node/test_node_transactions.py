@@ -121,15 +121,15 @@ def test_the_next_leaders_know_what_is_locked_and_end_it(bench: Transactions, po
     for machine in cluster.machines.values():
         machine.crash(power_loss=power_loss, restart_after_s=0.01)
     # Before they are ready to lead nobody judges, and soon after that they would ask each other.
-    asker = None
-    while asker is None:
+    fake_router = None
+    while fake_router is None:
         cluster.run(0.01)
         ready = [one.process for one in cluster.machines.values() if one.process is not None]
         ready = [process for process in ready if process.host.replicas[1].leadership is not None]
-        asker = cluster.asker(ready[0]) if ready else None
-    (number,) = asker.ask(put(X, "single"))
+        fake_router = cluster.fake_router(ready[0]) if ready else None
+    (number,) = fake_router.ask(put(X, "single"))
     cluster.run(0.05)
-    assert asker.statuses[number] == CONFLICT
+    assert fake_router.statuses[number] == CONFLICT
     bench.commit(name, votes)
     assert (bench.value(X), bench.value(Y)) == ("new", "new")
 

@@ -59,7 +59,7 @@ def led_by_one(level: int) -> tuple[QuietCluster, Listener]:
 
 def write(cluster: QuietCluster, value: str) -> None:
     """One write in every group, sent together, until all are answered."""
-    asker = cluster.asker(cluster.process(LEADER))
+    fake_router = cluster.fake_router(cluster.process(LEADER))
     puts = [
         data_pb2.Operation(
             kind=data_pb2.PUT,
@@ -71,9 +71,9 @@ def write(cluster: QuietCluster, value: str) -> None:
         )
         for group_id in GROUPS
     ]
-    numbers = asker.ask(*puts)
+    numbers = fake_router.ask(*puts)
     cluster.run(SLOW_S)
-    assert asker.statuses == dict.fromkeys(numbers, data_pb2.OK)
+    assert fake_router.statuses == dict.fromkeys(numbers, data_pb2.OK)
 
 
 def test_the_groups_of_a_node_share_appends_and_answers() -> None:

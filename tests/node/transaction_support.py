@@ -7,7 +7,7 @@ from itertools import count
 
 import orjson
 
-from simulation.quiet import Asker, QuietCluster
+from simulation.quiet import FakeRouter, QuietCluster
 from simulation.table import GROUPS, RING, TABLE_ID, TABLE_KEY, from_item, key_item, to_item
 from topology.base.ring import HASH_BYTES
 from topology.base.transaction_outcome import commit_time, new_id
@@ -56,11 +56,11 @@ class Transactions:
 
     def ask(self, partition: int, operation: data_pb2.Operation) -> data_pb2.Result:
         """The answer of the partition's leader."""
-        asker: Asker = self.cluster.asker(self.cluster.settle(partition))
+        fake_router: FakeRouter = self.cluster.fake_router(self.cluster.settle(partition))
         operation.partition = partition
-        (number,) = asker.ask(operation)
-        self.cluster.world.run_until(self.cluster.world.now + SOON_S, lambda: number in asker.statuses)
-        return asker.result(number)
+        (number,) = fake_router.ask(operation)
+        self.cluster.world.run_until(self.cluster.world.now + SOON_S, lambda: number in fake_router.statuses)
+        return fake_router.result(number)
 
     def vote(
         self,

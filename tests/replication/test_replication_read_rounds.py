@@ -89,8 +89,8 @@ def test_one_message_asks_for_all_groups_and_one_answer_confirms_them() -> None:
     leading.read(1, 2, 3)
     ((target, question),) = leading.take().items()
     following.shared.on_request("n1", question)
-    ((asker, answer),) = following.take().items()
-    assert (question.kind, answer.kind, asker) == (Kind.READ_ROUNDS, Kind.READ_ROUNDS_CONFIRMED, "n1")
+    ((fake_router, answer),) = following.take().items()
+    assert (question.kind, answer.kind, fake_router) == (Kind.READ_ROUNDS, Kind.READ_ROUNDS_CONFIRMED, "n1")
     assert leading.confirm(target, answer.chunk) == []
     assert leading.reads == {group_id: [leading.lones[group_id].replica.commit_index] for group_id in (1, 2, 3)}
 

@@ -29,23 +29,23 @@ def cluster() -> QuietCluster:
 
 def write(cluster: QuietCluster, first: int, count: int) -> list[int]:
     """Put items one after the other through the leader; returns the statuses."""
-    asker = cluster.asker(cluster.leader(GROUP))
+    fake_router = cluster.fake_router(cluster.leader(GROUP))
     numbers: list[int] = []
     for number in range(first, first + count):
         put = data_pb2.Operation(
             kind=data_pb2.PUT, partition=GROUP, table_id=TABLE, key=b"k%d" % number, item=b'{"n":{"N":"%d"}}' % number
         )
-        numbers += asker.ask(put)
+        numbers += fake_router.ask(put)
         cluster.run(0.02)
     cluster.run(0.5)
-    return [asker.statuses.get(number, -1) for number in numbers]
+    return [fake_router.statuses.get(number, -1) for number in numbers]
 
 
 def read(cluster: QuietCluster, process: Process, kind: data_pb2.OperationKind) -> data_pb2.Result:
-    asker = cluster.asker(process)
-    (number,) = asker.ask(data_pb2.Operation(kind=kind, partition=GROUP, table_id=TABLE, key=b"k1"))
+    fake_router = cluster.fake_router(process)
+    (number,) = fake_router.ask(data_pb2.Operation(kind=kind, partition=GROUP, table_id=TABLE, key=b"k1"))
     cluster.run(0.2)
-    return asker.result(number)
+    return fake_router.result(number)
 
 
 def replica(cluster: QuietCluster, machine: Machine, group_id: int = GROUP) -> RaftReplica:

@@ -71,15 +71,15 @@ def cluster() -> QuietCluster:
 
 def put(cluster: QuietCluster, first: int, count: int) -> None:
     """Put items one after the other through the leader; all are acknowledged."""
-    asker = cluster.asker(cluster.leader(GROUP))
+    fake_router = cluster.fake_router(cluster.leader(GROUP))
     for number in range(first, first + count):
-        (asked,) = asker.ask(
+        (asked,) = fake_router.ask(
             data_pb2.Operation(
                 kind=data_pb2.PUT, partition=GROUP, table_id=TABLE, key=b"k%d" % number, item=b'{"n":{"N":"1"}}'
             )
         )
         cluster.run(0.1)
-        assert asker.statuses[asked] == data_pb2.OK
+        assert fake_router.statuses[asked] == data_pb2.OK
 
 
 def items_on(cluster: QuietCluster, node_id: str) -> set[int]:

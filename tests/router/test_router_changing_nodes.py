@@ -18,7 +18,7 @@ from router.routing.dispatcher import Dispatcher
 from router.routing.pending import Failure, Pending
 from runtime.tasks import TaskOwner
 from simulation.clock import DriftingClock
-from simulation.incarnation import Life
+from simulation.incarnation import Incarnation
 from simulation.world import World
 from topology.settings.cluster import load_settings
 from wire import data_pb2 as pb
@@ -136,7 +136,7 @@ class Bench:
     def __init__(self) -> None:
         self._world = World(1)
         self._clock = DriftingClock(self._world, random.Random(1), 0.0)
-        self.life = Life("r1", self._world, random.Random(1), self._clock)
+        self.life = Incarnation("r1", self._world, random.Random(1), self._clock)
         # By address.
         self.nodes: dict[str, Node] = {}
         self.asked: list[str] = []

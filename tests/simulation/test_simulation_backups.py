@@ -12,7 +12,7 @@ import pytest
 from simulation.log_events import captured_logs
 from simulation.replay import LogReplay
 from simulation.run import Run, run_seed
-from simulation.scaled_limits import limited
+from simulation.scaled_limits import seed_limits
 from simulation.workloads.backups import Backups
 from simulation.world import Violation
 from wire import data_pb2, log_pb2
@@ -49,7 +49,7 @@ def test_a_seed_gives_the_same_run_in_another_process() -> None:
 def ended() -> Iterator[Run]:
     run = Run(1, only="backups")
     try:
-        with limited(run.knobs), captured_logs():
+        with seed_limits(run.knobs), captured_logs():
             run.execute()
         yield run
     finally:

@@ -85,7 +85,7 @@ def lose_an_answer(patch: Patch) -> None:
 
     def reply(self: Any, request: Any, answer: Any) -> None:
         if self._randomness.random() < 0.02:
-            request.is_answered = False
+            request.has_response = False
             return
         original(self, request, answer)
 

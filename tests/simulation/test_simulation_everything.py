@@ -14,7 +14,7 @@ from dynamo import expiry
 from services.triggers.batches import Lane
 from simulation.everything.run import HOME, REPLICA, EverythingRun
 from simulation.log_events import captured_logs
-from simulation.scaled_limits import limited
+from simulation.scaled_limits import seed_limits
 from simulation.table import key_item
 from simulation.workloads.transfers import ACCOUNTS
 from simulation.world import Violation
@@ -31,7 +31,7 @@ SEED = 7
 def shared_run() -> Iterator[EverythingRun]:
     run = EverythingRun(SEED, splits=False)
     try:
-        with limited(run.knobs), captured_logs():
+        with seed_limits(run.knobs), captured_logs():
             run.execute()
         run.table.patience_s = 0
         yield run
@@ -127,7 +127,7 @@ def test_defects_in_triggers_and_expiry_are_found_by_the_same_seed(monkeypatch: 
     run = EverythingRun(SEED, splits=False)
     run.table.patience_s = 15
     try:
-        with limited(run.knobs), captured_logs(), pytest.raises(Violation) as raised:
+        with seed_limits(run.knobs), captured_logs(), pytest.raises(Violation) as raised:
             run.execute()
     finally:
         run.end()

@@ -13,7 +13,7 @@ import pytest
 
 from node.monitoring.transaction_report import open_votes
 from replication.group import ReplicationSettings
-from simulation.client import Answer, Outcome
+from simulation.client import ClientResponse, RequestOutcome
 from simulation.cluster import Cluster
 from simulation.quiet import quiet_knobs
 from simulation.workloads.base import table_shape
@@ -47,9 +47,9 @@ class Bench:
         self.world.run_until(self.world.now + BOUND_S, is_over)
         assert is_over()
 
-    def begin(self, router_id: str, action: str, request: dict[str, Any]) -> list[Answer]:
+    def begin(self, router_id: str, action: str, request: dict[str, Any]) -> list[ClientResponse]:
         """The answer will be in the list."""
-        answers: list[Answer] = []
+        answers: list[ClientResponse] = []
 
         async def ask() -> None:
             answers.append(await self.cluster.clients.ask(router_id, action, request, BOUND_S))
@@ -57,7 +57,7 @@ class Bench:
         self.cluster.clients.begin(lambda: self._tasks.append(asyncio.get_running_loop().create_task(ask())))
         return answers
 
-    def ask(self, action: str, **request: Any) -> Answer:
+    def ask(self, action: str, **request: Any) -> ClientResponse:
         answers = self.begin("r2", action, request)
         self.run_until(lambda: bool(answers))
         return answers[0]
@@ -130,7 +130,7 @@ def test_another_transaction_is_cancelled_and_the_same_token_is_in_progress(benc
     # The leaders find that everybody had said yes.
     bench.run_until(lambda: not bench.locked)
     again = bench.ask("TransactWriteItems", **TRANSFER, ReturnConsumedCapacity="NONE")
-    assert (again.outcome, again.body) == (Outcome.OK, {})
+    assert (again.outcome, again.body) == (RequestOutcome.OK, {})
     assert bench.ask("GetItem", TableName="Bills", Key=key("a"), ConsistentRead=True).body["Item"]["paid"] == {
         "BOOL": True
     }

@@ -14,7 +14,7 @@ from node.membership.duties import MembershipDuties
 from simulation import run
 from simulation.knobs import Fault, NodeChange, draw_knobs, with_node_changes
 from simulation.log_events import captured_logs
-from simulation.scaled_limits import limited
+from simulation.scaled_limits import seed_limits
 from simulation.world import World
 from topology.placement import nodes
 from topology.settings.cluster import MembershipSettings
@@ -41,7 +41,7 @@ def test_a_cluster_restarts_after_all_founders_were_replaced(monkeypatch: pytest
     monkeypatch.setattr(run, "draw_knobs", lambda randomness: replace(draw_knobs(randomness), **changes))
     one = run.Run(1)
     try:
-        with limited(one.knobs), captured_logs():
+        with seed_limits(one.knobs), captured_logs():
             one.execute()
     finally:
         one.end()

@@ -20,7 +20,7 @@ from rich.console import Console
 from local.base.processes import usable_cores
 from simulation import __main__, pool
 from simulation.kinds import ROTATION
-from simulation.outcome import Outcome, Totals, parse_outcome
+from simulation.outcome import SeedOutcome, Totals, parse_outcome
 from simulation.pool import Pool
 from simulation.progress import Bar, Lines
 from simulation.run import run_seed
@@ -71,7 +71,9 @@ def always() -> bool:
 
 
 def test_an_outcome_survives_its_line() -> None:
-    outcome = Outcome(seed=7, violation='a "quote"\nand a line', digest="ab", counts={"events": 3}, faults={"kill": 1})
+    outcome = SeedOutcome(
+        seed=7, violation='a "quote"\nand a line', digest="ab", counts={"events": 3}, faults={"kill": 1}
+    )
     line = outcome.line()
     assert line.count(b"\n") == 1
     assert parse_outcome(line) == outcome
@@ -203,7 +205,7 @@ def test_options_that_make_no_sense_are_refused(arguments: list[str]) -> None:
 def test_progress_is_a_bar_on_a_terminal_and_a_line_now_and_then_elsewhere() -> None:
     screen = io.StringIO()
     with Bar(Console(file=screen, force_terminal=True, width=100), 10, None) as bar:
-        bar.say("seed 3: VIOLATION [x]")
+        bar.print("seed 3: VIOLATION [x]")
         bar.advance(4, 1, 2.0)
     assert "seed 3: VIOLATION [x]" in screen.getvalue()
     assert "4/10" in screen.getvalue()
@@ -217,7 +219,7 @@ def test_progress_is_a_bar_on_a_terminal_and_a_line_now_and_then_elsewhere() -> 
 def test_totals_add_up_what_outcomes_count() -> None:
     totals = Totals()
     for seed in (1, 2):
-        totals.add(Outcome(seed=seed, virtual_s=2.5, counts={"events": 3}, faults={"kill": seed}))
-    totals.add(Outcome(seed=3, violation="broken"))
+        totals.add(SeedOutcome(seed=seed, virtual_s=2.5, counts={"events": 3}, faults={"kill": seed}))
+    totals.add(SeedOutcome(seed=3, violation="broken"))
     assert (totals.seeds, totals.violations, totals.good) == (3, 1, 2)
     assert str(totals) == "5 s virtual, 6 events; faults: kill=3"

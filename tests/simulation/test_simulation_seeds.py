@@ -15,7 +15,7 @@ from simulation.knobs import Load, draw_knobs
 from simulation.log_events import captured_logs
 from simulation.report import Report
 from simulation.run import Run, run_seed
-from simulation.scaled_limits import limited
+from simulation.scaled_limits import seed_limits
 from simulation.trace import Trace
 from simulation.workloads.registers import Registers
 from simulation.world import World
@@ -47,7 +47,7 @@ def test_no_two_workloads_write_the_same_value() -> None:
     print("seed", seed)
     run = Run(seed)
     try:
-        with limited(run.knobs), captured_logs():
+        with seed_limits(run.knobs), captured_logs():
             run.execute()
     finally:
         run.cluster.end()
@@ -74,7 +74,7 @@ def test_a_cluster_is_not_at_rest_while_a_router_still_holds_an_operation() -> N
         asked.append(asyncio.get_running_loop().create_task(clients.ask("r1", "DescribeTable", request, 0.01)))
 
     try:
-        with limited(run.knobs), captured_logs():
+        with seed_limits(run.knobs), captured_logs():
             run.execute()
             assert not run.cluster.pending_work()
             for node_id in run.cluster.machines:
@@ -106,7 +106,7 @@ def test_a_story_can_be_narrowed_to_one_key_or_one_group_and_keeps_what_concerns
             keys_of.setdefault(line.group, set()).add(line.key)
     group, keys = next((group, keys) for group, keys in keys_of.items() if len(keys) > 1)
     key = min(keys)
-    of_key, of_group = trace.of(key=key), trace.of(group=group)
+    of_key, of_group = trace.filter(key=key), trace.filter(group=group)
     assert {line.key for line in of_key} == {None, key}
     assert {line.group for line in of_group} == {None, group}
     assert {line.key for line in of_group} > {None, key}

@@ -192,7 +192,7 @@ class Bench:
 
     async def replicated(self) -> None:
         """Wait until eventually consistent reads see all writes."""
-        while self.database.unrest():  # noqa: ASYNC110 - the simulated nodes have no signal for it
+        while self.database.pending_work():  # noqa: ASYNC110 - the simulated nodes have no signal for it
             await asyncio.sleep(0.02)
 
     async def dax(self, operation: str, caller: Caller = UNRESTRICTED, region: str = REGION, **request: Any) -> Json:
@@ -242,7 +242,7 @@ def on_bench(**settings: Any) -> Callable[[Callable[..., Coroutine]], Callable[.
             world = World(1)
             database = Cluster(world, replace(quiet_knobs(ReplicationSettings()), timer_interval_s=0.05))
             database.start()
-            world.run_until(_TEST_S_MAX, lambda: world.now > 0.2 and not database.unrest())
+            world.run_until(_TEST_S_MAX, lambda: world.now > 0.2 and not database.pending_work())
 
             async def main() -> None:
                 bench = Bench(database, **settings)

@@ -68,7 +68,7 @@ class World:
             self.loop.run(action)
         if self._errors:
             raise self._errors[0]
-        self.loop.bury()
+        self.loop.shut_down()
         result: T = task.result()
         return result
 
