@@ -114,8 +114,8 @@ class _CoreProcess(RouterProcess):
         self.core.dispatcher.acknowledges_catalog = False
 
 
-def _has_active_replicas(answer: ClientResponse) -> bool:
-    return is_active(answer) and {one["ReplicaStatus"] for one in answer.body["Table"].get("Replicas", ())} == {
+def _has_active_replicas(response: ClientResponse) -> bool:
+    return is_active(response) and {one["ReplicaStatus"] for one in response.body["Table"].get("Replicas", ())} == {
         "ACTIVE"
     }
 
@@ -165,7 +165,7 @@ class StoredDatabase:
             "ReplicaUpdates": [{"Create": {"RegionName": region.name}} for region in self._regions[1:]],
         }
         await owner.send_until(
-            "UpdateTable", request, lambda answer: answer.is_ok or answer.outcome is RequestOutcome.ERROR
+            "UpdateTable", request, lambda response: response.is_ok or response.outcome is RequestOutcome.ERROR
         )
         await owner.send_until("DescribeTable", {"TableName": TABLE}, _has_active_replicas)
 

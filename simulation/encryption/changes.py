@@ -141,10 +141,10 @@ class KeyChanges:
 
     async def _update(self, table: pb.Table, specification: dict[str, Any]) -> None:
         request = {"TableName": table.name, "SSESpecification": specification}
-        answer = await self._cluster.clients.ask(self._rng.choice(ROUTERS), "UpdateTable", request, _REQUEST_TIMEOUT_S)
-        if answer.outcome is RequestOutcome.ERROR and not answer.code.startswith(_REFUSALS):
-            raise self._cluster.world.violation(f"UpdateTable {request} failed with {answer.code}")
-        self.key_changes += answer.is_ok
+        updated = await self._cluster.clients.ask(self._rng.choice(ROUTERS), "UpdateTable", request, _REQUEST_TIMEOUT_S)
+        if updated.outcome is RequestOutcome.ERROR and not updated.code.startswith(_REFUSALS):
+            raise self._cluster.world.violation(f"UpdateTable {request} failed with {updated.code}")
+        self.key_changes += updated.is_ok
 
     async def _call(self, handler: Callable[[RouterCluster], Awaitable[Json]]) -> Json:
         """Run a handler of the KMS or the admin port on a router. Returns its response, or nothing if it failed."""

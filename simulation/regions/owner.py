@@ -207,22 +207,22 @@ class TableOwner:
         return "ACTIVE" if status == "UPDATING" else status
 
     async def _describe(self, region: str) -> dict[str, Any]:
-        while (answer := await self._send(region, "DescribeTable")).outcome not in (
+        while (response := await self._send(region, "DescribeTable")).outcome not in (
             RequestOutcome.OK,
             RequestOutcome.ERROR,
         ):
             pass
-        return dict(answer.body.get("Table", {}))
+        return dict(response.body.get("Table", {}))
 
     async def _send(self, region: str, action: str, **request: Any) -> ClientResponse:
         """Pauses behind all but a description."""
         clients, is_describe = self._regions[region].cluster.clients, action == "DescribeTable"
         request["TableName"] = TABLE
-        answer = await clients.ask(
+        response = await clients.ask(
             self._rng.choice(ROUTERS), action, request, None if is_describe else _REQUEST_TIMEOUT_S
         )
-        if answer.outcome is RequestOutcome.ERROR and not answer.code.startswith(_REFUSALS):
-            raise self._world.violation(f"{region}: {action} {request} was answered {answer.code}")
-        if not (is_describe and answer.is_ok):
+        if response.outcome is RequestOutcome.ERROR and not response.code.startswith(_REFUSALS):
+            raise self._world.violation(f"{region}: {action} {request} was answered {response.code}")
+        if not (is_describe and response.is_ok):
             await _pause()
-        return answer
+        return response

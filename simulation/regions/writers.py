@@ -89,8 +89,8 @@ class Writers(Registers):
 
     async def _set(self, worker: int, kind: str, key: str, value: str) -> bool:
         call, request = self._call(key, Action.PUT, value=value), self._change(kind, key, value)
-        self._record_write(call, answer := await self.send(worker, f"{kind}Item", request), request)
-        return answer.is_ok
+        self._record_write(call, response := await self.send(worker, f"{kind}Item", request), request)
+        return response.is_ok
 
     async def _transact(self, worker: int, put: str, updated: str, deleted: str) -> None:
         changes = (
@@ -100,15 +100,15 @@ class Writers(Registers):
         )
         calls = [self._call(key, Action.PUT if value else Action.DELETE, value=value) for _, key, value in changes]
         request = {"TransactItems": [{change[0]: self._change(*change)} for change in changes]}
-        answer = await self.send(worker, "TransactWriteItems", request)
-        if answer.outcome is not RequestOutcome.FAILED:
+        response = await self.send(worker, "TransactWriteItems", request)
+        if response.outcome is not RequestOutcome.FAILED:
             for call in calls:
-                self._record_write(call, answer, request)
+                self._record_write(call, response, request)
 
-    def check_not_rejected(self, answer: ClientResponse, request: dict[str, Any]) -> None:
+    def check_not_rejected(self, response: ClientResponse, request: dict[str, Any]) -> None:
         """The table comes and goes."""
-        if not answer.code.startswith("ResourceNotFound"):
-            super().check_not_rejected(answer, request)
+        if not response.code.startswith("ResourceNotFound"):
+            super().check_not_rejected(response, request)
 
     async def write_and_read(self) -> None:
         """Return when a write and a strong read have succeeded."""

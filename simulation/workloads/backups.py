@@ -37,8 +37,8 @@ _INDEXES = (
 )
 
 
-def _is_definite(answer: ClientResponse) -> bool:
-    return answer.outcome in (RequestOutcome.OK, RequestOutcome.ERROR)
+def _is_definite(response: ClientResponse) -> bool:
+    return response.outcome in (RequestOutcome.OK, RequestOutcome.ERROR)
 
 
 class Backups(Transfers):
@@ -120,18 +120,18 @@ class Backups(Transfers):
 
     async def _send_until_definite(self, action: str, *refusals: str, **request: Any) -> ClientResponse:
         """Ask until it succeeds, or is refused with one of these codes."""
-        while not _is_definite(answer := await self.send(self.rng.randrange(2), action, request)):
+        while not _is_definite(response := await self.send(self.rng.randrange(2), action, request)):
             await self.pause()
-        if not answer.is_ok and not answer.code.startswith(refusals):
-            raise self.violation(f"{action} {request} was answered {answer.code}")
-        return answer
+        if not response.is_ok and not response.code.startswith(refusals):
+            raise self.violation(f"{action} {request} was answered {response.code}")
+        return response
 
     async def _back_up(self) -> None:
         notes, paid = set(self._acknowledged), dict(self._done)
-        answer = await self._send_until_definite(
+        response = await self._send_until_definite(
             "CreateBackup", TableName=self.table, BackupName=self._new_name("backup")
         )
-        arn = answer.body["BackupDetails"]["BackupArn"]
+        arn = response.body["BackupDetails"]["BackupArn"]
         await self._restore_backup(arn, notes, paid)
         if self.rng.random() < 0.5:
             await self._send_until_definite("DeleteBackup", "BackupNotFound", "BackupInUse", BackupArn=arn)
@@ -149,8 +149,8 @@ class Backups(Transfers):
         await self._restore("RestoreTableFromBackup", moment_ms, BackupArn=arn)
 
     async def _backup_time_ms(self, arn: str) -> int | None:
-        answer = await self._send_until_definite("DescribeBackup", BackupArn=arn)
-        if answer.body["BackupDescription"]["BackupDetails"]["BackupStatus"] == "CREATING":
+        response = await self._send_until_definite("DescribeBackup", BackupArn=arn)
+        if response.body["BackupDescription"]["BackupDetails"]["BackupStatus"] == "CREATING":
             return None
         root_key = RootKey(next(iter(self.context.machines.values())).root_key_file)
         try:
@@ -161,8 +161,8 @@ class Backups(Transfers):
     async def _window_ms(self) -> tuple[int, int]:
         """The earliest and the latest time. Who asks first switches recovery on."""
         while True:
-            answer = await self._send_until_definite("DescribeContinuousBackups", TableName=self.table)
-            window = answer.body["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
+            response = await self._send_until_definite("DescribeContinuousBackups", TableName=self.table)
+            window = response.body["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
             if "EarliestRestorableDateTime" in window:
                 break
             wanted = {"PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": True}}
@@ -188,10 +188,10 @@ class Backups(Transfers):
         name = self._new_name("restored")
         # An earlier try may have made the table; and the latest time is another one at each router.
         refusals = "TableAlreadyExists", "TableInUse", "InvalidRestoreTime"
-        answer = await self._send_until_definite(action, *refusals, TargetTableName=name, **request)
-        if "damage" in answer.code:
-            raise self.violation(f"the archive loses nothing here, but {action} was answered {answer.code}")
-        if answer.code.startswith(refusals[-1]):
+        response = await self._send_until_definite(action, *refusals, TargetTableName=name, **request)
+        if "damage" in response.code:
+            raise self.violation(f"the archive loses nothing here, but {action} was answered {response.code}")
+        if response.code.startswith(refusals[-1]):
             return
         while (
             status := (await self._send_until_definite("DescribeTable", TableName=name)).body["Table"]["TableStatus"]

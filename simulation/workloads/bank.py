@@ -39,7 +39,7 @@ class Bank(Workload):
             # Only once: a first try that seemed lost may happen when money has moved already.
             request = {"TableName": self.table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
             await self.send_until(
-                "PutItem", request, lambda answer: answer.is_ok or answer.outcome is RequestOutcome.FAILED
+                "PutItem", request, lambda response: response.is_ok or response.outcome is RequestOutcome.FAILED
             )
 
     async def step(self, worker: int, rng: random.Random) -> None:
@@ -64,29 +64,29 @@ class Bank(Workload):
             "ReturnValues": "ALL_NEW",
             "ReturnValuesOnConditionCheckFailure": "ALL_OLD",
         }
-        answer = await self.send(worker, "UpdateItem", request)
-        match answer.outcome:
+        response = await self.send(worker, "UpdateItem", request)
+        match response.outcome:
             case RequestOutcome.OK:
                 self._done[bank] += 1
-                self._check_balances(bank, answer.body["Attributes"])
+                self._check_balances(bank, response.body["Attributes"])
             case RequestOutcome.FAILED:
-                item = answer.body["Item"]
+                item = response.body["Item"]
                 self._check_balances(bank, item)
                 if int(item[payer]["N"]) >= amount:
                     raise self.violation(f"a transfer of {amount} from {payer} failed though there is enough: {item}")
             case RequestOutcome.UNKNOWN:
                 self._unknown[bank] += 1
             case RequestOutcome.ERROR:
-                raise self.violation(f"{request} was answered {answer.code}")
+                raise self.violation(f"{request} was answered {response.code}")
 
     async def _read(self, worker: int, bank: str, *, is_strong: bool) -> int | None:
         """The number of transfers that the item counts; None when there is no answer."""
         done_before = self._done[bank]
         request = {"TableName": self.table, "Key": {"k": {"S": bank}}, "ConsistentRead": is_strong}
-        answer = await self.send(worker, "GetItem", request)
-        if not answer.is_ok:
+        response = await self.send(worker, "GetItem", request)
+        if not response.is_ok:
             return None
-        item = answer.body.get("Item")
+        item = response.body.get("Item")
         if item is None:
             if is_strong:
                 raise self.violation(f"bank {bank} is gone")

@@ -121,10 +121,10 @@ class Workload:
         """One request of a worker, mostly to the router in its zone."""
         router_id = self.clients.choose_router(self.rng, ROUTERS[worker % len(ROUTERS)])
         timeout_s = self.context.knobs.client_timeout_s * (4 if action in _SLOW_ACTIONS else 1)
-        answer = await self.clients.ask(router_id, action, request, timeout_s, may_use_sdk=self.uses_sdk)
-        if action in READS and answer.outcome is RequestOutcome.UNKNOWN and "Internal" in answer.code:
-            raise self.context.world.violation(f"a read was answered {answer.code}: {action} {request}")
-        return answer
+        response = await self.clients.ask(router_id, action, request, timeout_s, may_use_sdk=self.uses_sdk)
+        if action in READS and response.outcome is RequestOutcome.UNKNOWN and "Internal" in response.code:
+            raise self.context.world.violation(f"a read was answered {response.code}: {action} {request}")
+        return response
 
     async def send_until(
         self, action: str, request: dict[str, Any], is_accepted: Callable[[ClientResponse], bool]
@@ -132,9 +132,9 @@ class Workload:
         """Ask, in turn of all routers, until an answer is enough; the run's own bound ends what never is."""
         while True:
             for router_id in ROUTERS:
-                answer = await self.clients.ask(router_id, action, request)
-                if is_accepted(answer):
-                    return answer
+                response = await self.clients.ask(router_id, action, request)
+                if is_accepted(response):
+                    return response
             await _SLEEP(_RETRY_S * self.context.knobs.pace)
 
     async def send_until_ok(self, router_id: str, action: str, request: dict[str, Any]) -> None:
@@ -149,7 +149,7 @@ class Workload:
     async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
         """Create a table with text keys, and wait until it is ACTIVE."""
         request = {"TableName": name, **table_shape(keys), **more}
-        await self.send_until("CreateTable", request, lambda answer: answer.is_ok or "InUse" in answer.code)
+        await self.send_until("CreateTable", request, lambda response: response.is_ok or "InUse" in response.code)
         await self.send_until("DescribeTable", {"TableName": name}, is_active)
 
     # ------------------------------------------------------------------ judging
@@ -183,11 +183,11 @@ def key_schema(keys: tuple[str, ...]) -> list[dict[str, str]]:
     return [{"AttributeName": name, "KeyType": kind} for name, kind in zip(keys, ("HASH", "RANGE"), strict=False)]
 
 
-def is_active(answer: ClientResponse) -> bool:
+def is_active(response: ClientResponse) -> bool:
     """Whether DescribeTable shows a table that is ACTIVE, with all its indexes."""
-    if not answer.is_ok:
+    if not response.is_ok:
         return False
-    table = answer.body["Table"]
+    table = response.body["Table"]
     indexes = table.get("GlobalSecondaryIndexes", ())
     return table["TableStatus"] == "ACTIVE" and all(index["IndexStatus"] == "ACTIVE" for index in indexes)
 

@@ -33,7 +33,7 @@ class Counters(Workload):
         super().__init__(*arguments)
         self._calls: list[Call] = []
         self._eventual: list[Call] = []
-        self._seen: dict[str, str] = {}
+        self._last_seen: dict[str, str] = {}
 
     async def setup(self) -> None:
         await self.make_table(self.table, ("k",))
@@ -57,16 +57,16 @@ class Counters(Workload):
     async def _read(self, worker: int, key: str, *, is_strong: bool) -> bool:
         call = self._call(key, Action.READ, is_strong=is_strong)
         request = {"TableName": self.table, "Key": {"k": {"S": key}}, "ConsistentRead": is_strong}
-        answer = await self.send(worker, "GetItem", request)
-        if answer.is_ok:
-            self._record_observed(call, _number_in(answer.body.get("Item")))
+        response = await self.send(worker, "GetItem", request)
+        if response.is_ok:
+            self._record_observed(call, _number_in(response.body.get("Item")))
             (self._calls if is_strong else self._eventual).append(call)
-        return answer.is_ok
+        return response.is_ok
 
     def _record_observed(self, call: Call, number: str | None) -> None:
         call.returned_at, call.observed = self.clients.now, number
         if number is not None:
-            self._seen[call.key] = number
+            self._last_seen[call.key] = number
 
     async def _add(self, worker: int, key: str) -> None:
         call = self._call(key, Action.ADD)
@@ -81,7 +81,7 @@ class Counters(Workload):
 
     async def _compare_and_increment(self, worker: int, key: str) -> None:
         """To the next number, if it is what was seen: an item that is not there counts as zero."""
-        seen = self._seen.get(key)
+        seen = self._last_seen.get(key)
         values = {":next": {"N": str(int(seen or "0") + 1)}}
         condition = "attribute_not_exists(n)"
         if seen is not None:
@@ -97,18 +97,18 @@ class Counters(Workload):
         }
         self._record_write(call, await self.send(worker, "UpdateItem", request))
 
-    def _record_write(self, call: Call, answer: ClientResponse) -> None:
-        if answer.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{call} was answered {answer.code}")
-        if answer.outcome is RequestOutcome.REFUSED:
+    def _record_write(self, call: Call, response: ClientResponse) -> None:
+        if response.outcome is RequestOutcome.ERROR:
+            raise self.violation(f"{call} was answered {response.code}")
+        if response.outcome is RequestOutcome.REFUSED:
             return
-        if answer.is_ok:
-            self._record_observed(call, _number_in(answer.body.get("Attributes")))
+        if response.is_ok:
+            self._record_observed(call, _number_in(response.body.get("Attributes")))
             if call.action is Action.SWAP_IF:
-                self._seen[call.key] = str(call.value)
-        elif answer.outcome is RequestOutcome.FAILED:
+                self._last_seen[call.key] = str(call.value)
+        elif response.outcome is RequestOutcome.FAILED:
             call.failed = True
-            self._record_observed(call, _number_in(answer.body.get("Item")))
+            self._record_observed(call, _number_in(response.body.get("Item")))
         self._calls.append(call)
 
     # ------------------------------------------------------------------ the end
@@ -124,7 +124,7 @@ class Counters(Workload):
         for read in self._eventual:
             if read.observed is None:
                 continue
-            asked = [
+            attempted = [
                 call
                 for call in self._calls
                 if call.key == read.key
@@ -132,5 +132,5 @@ class Counters(Workload):
                 and not call.failed
                 and call.invoked_at <= read.returned_at
             ]
-            if int(read.observed) > len(asked):
-                raise self.violation(f"an eventual read shows more than {len(asked)} additions: {read}")
+            if int(read.observed) > len(attempted):
+                raise self.violation(f"an eventual read shows more than {len(attempted)} additions: {read}")

@@ -36,7 +36,7 @@ class RecordingFunction:
 
     def __init__(self, context: WorkloadContext) -> None:
         self.records: list[Json] = []
-        self._scene = context
+        self._context = context
         self._rng = rng = context.world.random_stream("function")
         self._policy = DeliveryPolicy(
             batch_size=rng.choice((3, 100)), lanes=rng.choice((1, 3)), bisects=rng.random() < 0.5
@@ -44,7 +44,7 @@ class RecordingFunction:
 
     async def attach(self, stream_arn: str) -> None:
         """Add the job that CreateEventSourceMapping would add. No fault has begun yet, so the router is running."""
-        router = self._scene.clients.routers[ROUTERS[0]].process
+        router = self._context.clients.routers[ROUTERS[0]].process
         assert router is not None
         spec = specs.DEFAULTS | {"EventSourceArn": stream_arn, "StartingPosition": "TRIM_HORIZON"}
         while True:
@@ -77,4 +77,4 @@ class RecordingFunction:
 
     async def report(self, discarded: Discarded) -> None:
         """See Receiver. The policy has no limits, so nothing may be discarded."""
-        raise self._scene.world.violation(f"the trigger discarded records: {discarded}")
+        raise self._context.world.violation(f"the trigger discarded records: {discarded}")

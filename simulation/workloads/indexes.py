@@ -110,8 +110,8 @@ class Indexes(Registers):
             "GlobalSecondaryIndexUpdates": [change],
         }
 
-        def is_accepted(answer: ClientResponse) -> bool:
-            return answer.is_ok or done_already in answer.code
+        def is_accepted(response: ClientResponse) -> bool:
+            return response.is_ok or done_already in response.code
 
         await self.send_until("UpdateTable", request, is_accepted)
 
@@ -133,9 +133,9 @@ class Indexes(Registers):
             "ExpressionAttributeValues": {":v": {"S": value}},
         }
         began = self.clients.now
-        answer = await self.send(worker, "Query", request)
-        self.check_not_rejected(answer, request)
-        for item in answer.body.get("Items", ()):
+        response = await self.send(worker, "Query", request)
+        self.check_not_rejected(response, request)
+        for item in response.body.get("Items", ()):
             call = Call(key=item["k"]["S"], action=Action.READ, invoked_at=began, is_strong=False)
             call.returned_at, call.observed = self.clients.now, value_in(item)
             self.eventual.append(call)
@@ -213,12 +213,12 @@ class Indexes(Registers):
         await super().finish()
         request: dict[str, Any] = {"TableName": self.table, "IndexName": BY_VALUE}
         while True:
-            answer = await self.send_until("Scan", request, lambda answer: answer.is_ok)
-            for item in answer.body["Items"]:
+            response = await self.send_until("Scan", request, lambda response: response.is_ok)
+            for item in response.body["Items"]:
                 self._found_at_end[item["k"]["S"]] = item["v"]["S"]
-            if "LastEvaluatedKey" not in answer.body:
+            if "LastEvaluatedKey" not in response.body:
                 return
-            request["ExclusiveStartKey"] = answer.body["LastEvaluatedKey"]
+            request["ExclusiveStartKey"] = response.body["LastEvaluatedKey"]
 
     def check(self) -> None:
         """Every row of every index is what the items say, and no other. All replicas are equal: one is enough."""

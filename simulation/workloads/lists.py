@@ -71,24 +71,24 @@ class Lists(Workload):
             "ExpressionAttributeValues": {":none": {"L": []}, ":new": {"L": [{"S": append.element}]}},
             "ReturnValues": "ALL_NEW",
         }
-        answer = await self.send(worker, "UpdateItem", request)
-        if answer.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{append} was answered {answer.code}")
-        if answer.outcome is RequestOutcome.REFUSED:
+        response = await self.send(worker, "UpdateItem", request)
+        if response.outcome is RequestOutcome.ERROR:
+            raise self.violation(f"{append} was answered {response.code}")
+        if response.outcome is RequestOutcome.REFUSED:
             return
         self._appends.append(append)
-        if answer.is_ok:
+        if response.is_ok:
             append.returned_at = self.clients.now
-            elements = _elements_in(answer.body["Attributes"])
+            elements = _elements_in(response.body["Attributes"])
             self._reads.append(_Read(key, elements, append.invoked_at, append.returned_at, is_strong=True))
 
     async def _read(self, worker: int, key: str, *, is_strong: bool) -> list[str] | None:
         began = self.clients.now
         request = {"TableName": self.table, "Key": {"k": {"S": key}}, "ConsistentRead": is_strong}
-        answer = await self.send(worker, "GetItem", request)
-        if not answer.is_ok:
+        response = await self.send(worker, "GetItem", request)
+        if not response.is_ok:
             return None
-        elements = _elements_in(answer.body.get("Item", {}))
+        elements = _elements_in(response.body.get("Item", {}))
         self._reads.append(_Read(key, elements, began, self.clients.now, is_strong))
         return elements
 
@@ -130,13 +130,13 @@ class Lists(Workload):
         if any(invoked[element] > read.returned_at for element in read.elements):
             raise self.violation(f"{read} shows what was appended later")
         if read.is_strong:
-            answered = {
+            acknowledged = {
                 append.element
                 for append in self._appends
                 if append.key == read.key and append.returned_at < read.invoked_at
             }
-            if not answered <= set(read.elements):
-                raise self.violation(f"{read} is not linearizable: it lacks {answered - set(read.elements)}")
+            if not acknowledged <= set(read.elements):
+                raise self.violation(f"{read} is not linearizable: it lacks {acknowledged - set(read.elements)}")
 
 
 def _elements_in(attributes: dict[str, Any]) -> list[str]:

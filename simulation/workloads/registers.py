@@ -79,12 +79,12 @@ class Registers(Workload):
     async def _get(self, worker: int, key: str, *, is_strong: bool) -> bool:
         call = self._call(key, Action.READ)
         request = {"TableName": self.table, "Key": key_of(key), "ConsistentRead": is_strong}
-        answer = await self.send(worker, "GetItem", request)
-        if answer.is_ok:
-            self._record_read(call, value_in(answer.body.get("Item")), is_strong=is_strong)
+        response = await self.send(worker, "GetItem", request)
+        if response.is_ok:
+            self._record_read(call, value_in(response.body.get("Item")), is_strong=is_strong)
         else:
-            self.check_not_rejected(answer, request)
-        return answer.is_ok
+            self.check_not_rejected(response, request)
+        return response.is_ok
 
     async def _query(self, worker: int, group: str, *, is_strong: bool) -> None:
         """All registers of a collection in one page: a read of each of them."""
@@ -95,11 +95,11 @@ class Registers(Workload):
             "ExpressionAttributeValues": {":g": {"S": group}},
             "ConsistentRead": is_strong,
         }
-        answer = await self.send(worker, "Query", request)
-        if not answer.is_ok:
-            self.check_not_rejected(answer, request)
+        response = await self.send(worker, "Query", request)
+        if not response.is_ok:
+            self.check_not_rejected(response, request)
             return
-        found = {item["k"]["S"]: item for item in answer.body["Items"]}
+        found = {item["k"]["S"]: item for item in response.body["Items"]}
         for call in calls:
             self._record_read(call, value_in(found.get(call.key)), is_strong=is_strong)
 
@@ -143,22 +143,22 @@ class Registers(Workload):
         request = {"TableName": self.table, "Key": key_of(key), "ReturnValues": "ALL_OLD" if sees_old else "NONE"}
         self._record_write(call, await self.send(worker, "DeleteItem", request), request)
 
-    def _record_write(self, call: Call, answer: ClientResponse, request: dict[str, Any]) -> None:
-        match answer.outcome:
+    def _record_write(self, call: Call, response: ClientResponse, request: dict[str, Any]) -> None:
+        match response.outcome:
             case RequestOutcome.OK:
                 call.returned_at = self.clients.now
-                call.observed = value_in(answer.body.get("Attributes"))
+                call.observed = value_in(response.body.get("Attributes"))
                 if call.value is not None:
                     self._last_values[call.key] = call.value
             case RequestOutcome.FAILED:
                 call.returned_at, call.failed = self.clients.now, True
-                call.observed = value_in(answer.body.get("Item"))
+                call.observed = value_in(response.body.get("Item"))
             case RequestOutcome.REFUSED:
                 return
             case RequestOutcome.UNKNOWN:
                 pass
             case RequestOutcome.ERROR:
-                self.check_not_rejected(answer, request)
+                self.check_not_rejected(response, request)
                 return
         self.calls.append(call)
 
@@ -167,23 +167,23 @@ class Registers(Workload):
         calls = {key: self._call(key, Action.PUT, value=self.next_value()) for key in keys}
         puts = [{"PutRequest": {"Item": self.item(key, str(call.value))}} for key, call in calls.items()]
         request = {"RequestItems": {self.table: puts}}
-        answer = await self.send(worker, "BatchWriteItem", request)
-        if answer.outcome is RequestOutcome.REFUSED:
+        response = await self.send(worker, "BatchWriteItem", request)
+        if response.outcome is RequestOutcome.REFUSED:
             return
-        if answer.outcome is RequestOutcome.ERROR:
-            self.check_not_rejected(answer, request)
+        if response.outcome is RequestOutcome.ERROR:
+            self.check_not_rejected(response, request)
             return
-        left = answer.body.get("UnprocessedItems", {}).get(self.table, puts if not answer.is_ok else [])
+        left = response.body.get("UnprocessedItems", {}).get(self.table, puts if not response.is_ok else [])
         unknown = {put["PutRequest"]["Item"]["k"]["S"] for put in left}
         for key, call in calls.items():
             if key not in unknown:
                 call.returned_at = self.clients.now
             self.calls.append(call)
 
-    def check_not_rejected(self, answer: ClientResponse, request: dict[str, Any]) -> None:
+    def check_not_rejected(self, response: ClientResponse, request: dict[str, Any]) -> None:
         """A request was refused for good, though the table was there all the time. Raises Violation."""
-        if answer.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{request} was answered {answer.code}")
+        if response.outcome is RequestOutcome.ERROR:
+            raise self.violation(f"{request} was answered {response.code}")
 
     # ------------------------------------------------------------------ the end
     async def finish(self) -> None:

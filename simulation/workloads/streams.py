@@ -37,12 +37,12 @@ _PROBLEMS_SHOWN = 3
 _OUTCOMES = {RequestOutcome.OK: records.Outcome.OK, RequestOutcome.UNKNOWN: records.Outcome.UNKNOWN}
 
 
-def reply_of(answer: ClientResponse) -> Reply:
+def reply_of(response: ClientResponse) -> Reply:
     """A simulated client's answer in the form that the clients in `histories` expect."""
-    outcome = _OUTCOMES.get(answer.outcome, records.Outcome.FAILED)
-    if answer.code == "TransactionInProgressException":
+    outcome = _OUTCOMES.get(response.outcome, records.Outcome.FAILED)
+    if response.code == "TransactionInProgressException":
         outcome = records.Outcome.UNKNOWN
-    return Reply(outcome, answer.body, answer.code if answer.outcome is RequestOutcome.ERROR else "")
+    return Reply(outcome, response.body, response.code if response.outcome is RequestOutcome.ERROR else "")
 
 
 @dataclass(slots=True)
@@ -92,7 +92,7 @@ class Streams(Workload):
         await concurrently(
             [self.make_table(STEADY, ("k",), StreamSpecification=wanted), self.make_table(SWITCHED, ("k",))]
         )
-        table = (await self.send_until("DescribeTable", {"TableName": STEADY}, lambda answer: answer.is_ok)).body[
+        table = (await self.send_until("DescribeTable", {"TableName": STEADY}, lambda response: response.is_ok)).body[
             "Table"
         ]
         arn = table["LatestStreamArn"]
@@ -134,11 +134,11 @@ class Streams(Workload):
             await self.send(0, "UpdateTable", {"TableName": SWITCHED, "StreamSpecification": wanted})
 
     async def _describe(self, followed: FollowedStream) -> list[Json] | None:
-        asked_at = self.clients.now
+        sent_at = self.clients.now
         shards = await followed.consumer.describe()
         if shards is not None and followed.consumer.status == "ENABLED":
             followed.enabled_from = min(followed.enabled_from, self.clients.now)
-            followed.enabled_until = max(followed.enabled_until, asked_at)
+            followed.enabled_until = max(followed.enabled_until, sent_at)
         elif shards is not None and followed.consumer.status == "DISABLED":
             followed.disabled_from = min(followed.disabled_from, self.clients.now)
         return shards
@@ -160,8 +160,8 @@ class Streams(Workload):
         for shard in [one["ShardId"] for one in shards if partition_of(one["ShardId"]) in new]:
             request = {"StreamArn": consumer.arn, "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON"}
             for router_id in ROUTERS:
-                answer = await self.clients.ask(router_id, "GetShardIterator", request)
-                if answer.code == "ResourceNotFoundException" and not self._may_trim:
+                response = await self.clients.ask(router_id, "GetShardIterator", request)
+                if response.code == "ResourceNotFoundException" and not self._may_trim:
                     consumer.problems.append(f"{router_id} denies {shard}")
 
     def pending_work(self) -> str:
@@ -176,7 +176,7 @@ class Streams(Workload):
         await concurrently(map(self._read_rest, [*self.consumers, self._late]))
         for key in self.writers[STEADY].keys:
             request = {"TableName": STEADY, "Key": key, "ConsistentRead": True}
-            item = (await self.send_until("GetItem", request, lambda answer: answer.is_ok)).body.get("Item")
+            item = (await self.send_until("GetItem", request, lambda response: response.is_ok)).body.get("Item")
             self._items[item_text(key)] = item and item_text(item)
 
     async def _read_rest(self, consumer: StreamConsumer) -> None:

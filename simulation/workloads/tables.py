@@ -30,9 +30,9 @@ _INDEX = {
 }
 
 
-def _is_active_with_id(answer: ClientResponse, table_id: str) -> bool:
+def _is_active_with_id(response: ClientResponse, table_id: str) -> bool:
     """Whether DescribeTable shows this very table, ACTIVE."""
-    return is_active(answer) and answer.body["Table"]["TableId"] == table_id
+    return is_active(response) and response.body["Table"]["TableId"] == table_id
 
 
 @dataclass(slots=True)
@@ -82,15 +82,15 @@ class Tables(Workload):
         if rng.random() < 0.3:
             request["AttributeDefinitions"].append({"AttributeName": "text", "AttributeType": "S"})
             request["GlobalSecondaryIndexes"] = [_INDEX]
-        answer = await self.send(worker, "CreateTable", request)
-        if answer.outcome is RequestOutcome.REFUSED:
+        response = await self.send(worker, "CreateTable", request)
+        if response.outcome is RequestOutcome.REFUSED:
             return
-        if answer.outcome is RequestOutcome.UNKNOWN:
+        if response.outcome is RequestOutcome.UNKNOWN:
             self._owned[worker] = self._new(worker)
             return
-        if not answer.is_ok:
-            raise self.violation(f"table {owned.name} is not there, and was not made: {answer.code}")
-        table_id = answer.body["TableDescription"]["TableId"]
+        if not response.is_ok:
+            raise self.violation(f"table {owned.name} is not there, and was not made: {response.code}")
+        table_id = response.body["TableDescription"]["TableId"]
         # A router may not have heard of the drop of the table that had this name before: DescribeTable shows that one.
         while not _is_active_with_id(await self.send(worker, "DescribeTable", {"TableName": owned.name}), table_id):
             if not self.is_working:
@@ -101,17 +101,17 @@ class Tables(Workload):
         owned.steps_left = rng.randint(STEPS_MIN, STEPS_MAX)
 
     async def _drop(self, worker: int, owned: _WorkerTable) -> None:
-        answer = await self.send(worker, "DeleteTable", {"TableName": owned.name})
-        if answer.outcome is RequestOutcome.REFUSED:
+        response = await self.send(worker, "DeleteTable", {"TableName": owned.name})
+        if response.outcome is RequestOutcome.REFUSED:
             return
-        if answer.outcome is RequestOutcome.UNKNOWN:
+        if response.outcome is RequestOutcome.UNKNOWN:
             self._owned[worker] = self._new(worker)
             return
-        self._check_served(owned, answer)
+        self._check_served(owned, response)
         owned.is_active = False
         while True:
-            answer = await self.send(worker, "DescribeTable", {"TableName": owned.name})
-            if _NOT_FOUND in answer.code:
+            response = await self.send(worker, "DescribeTable", {"TableName": owned.name})
+            if _NOT_FOUND in response.code:
                 if owned.has_open_writes:
                     self._owned[worker] = self._new(worker)
                 return
@@ -134,9 +134,9 @@ class Tables(Workload):
         else:
             await self._scan(worker, owned, is_strong=rng.random() < 0.7)
 
-    def _check_served(self, owned: _WorkerTable, answer: ClientResponse) -> None:
-        if answer.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"table {owned.name} is ACTIVE and was answered {answer.code}")
+    def _check_served(self, owned: _WorkerTable, response: ClientResponse) -> None:
+        if response.outcome is RequestOutcome.ERROR:
+            raise self.violation(f"table {owned.name} is ACTIVE and was answered {response.code}")
 
     def _call(self, owned: _WorkerTable, key: str, action: Action, value: str | None = None) -> Call:
         name = f"{owned.name}/{owned.generation}/{key}"
@@ -148,24 +148,24 @@ class Tables(Workload):
         items = {key: {"k": {"S": key}, "text": {"S": text}} for key in keys}
         calls = {key: self._call(owned, key, Action.PUT, text) for key in keys}
         if len(keys) == 1:
-            answer = await self.send(worker, "PutItem", {"TableName": owned.name, "Item": items[keys[0]]})
+            response = await self.send(worker, "PutItem", {"TableName": owned.name, "Item": items[keys[0]]})
         else:
             puts = [{"PutRequest": {"Item": item}} for item in items.values()]
-            answer = await self.send(worker, "BatchWriteItem", {"RequestItems": {owned.name: puts}})
-        left = answer.body.get("UnprocessedItems", {}).get(owned.name, [])
+            response = await self.send(worker, "BatchWriteItem", {"RequestItems": {owned.name: puts}})
+        left = response.body.get("UnprocessedItems", {}).get(owned.name, [])
         unknown = {put["PutRequest"]["Item"]["k"]["S"] for put in left}
         for key in keys:
-            self._record_write(owned, calls[key], answer, is_known=key not in unknown)
+            self._record_write(owned, calls[key], response, is_known=key not in unknown)
 
     async def _delete(self, worker: int, owned: _WorkerTable, key: str) -> None:
         call = self._call(owned, key, Action.DELETE)
         request = {"TableName": owned.name, "Key": {"k": {"S": key}}}
         self._record_write(owned, call, await self.send(worker, "DeleteItem", request), is_known=True)
 
-    def _record_write(self, owned: _WorkerTable, call: Call, answer: ClientResponse, *, is_known: bool) -> None:
-        self._check_served(owned, answer)
-        if answer.outcome is not RequestOutcome.REFUSED:
-            if answer.is_ok and is_known:
+    def _record_write(self, owned: _WorkerTable, call: Call, response: ClientResponse, *, is_known: bool) -> None:
+        self._check_served(owned, response)
+        if response.outcome is not RequestOutcome.REFUSED:
+            if response.is_ok and is_known:
                 call.returned_at = self.clients.now
             else:
                 owned.has_open_writes = True
@@ -174,17 +174,17 @@ class Tables(Workload):
     async def _get(self, worker: int, owned: _WorkerTable, key: str, *, is_strong: bool) -> None:
         call = self._call(owned, key, Action.READ)
         request = {"TableName": owned.name, "Key": {"k": {"S": key}}, "ConsistentRead": is_strong}
-        answer = await self.send(worker, "GetItem", request)
-        self._check_served(owned, answer)
-        if answer.is_ok:
-            self._record_read(owned, call, answer.body.get("Item"), is_strong=is_strong)
+        response = await self.send(worker, "GetItem", request)
+        self._check_served(owned, response)
+        if response.is_ok:
+            self._record_read(owned, call, response.body.get("Item"), is_strong=is_strong)
 
     async def _scan(self, worker: int, owned: _WorkerTable, *, is_strong: bool) -> None:
         calls = [(key, self._call(owned, key, Action.READ)) for key in KEYS]
-        answer = await self.send(worker, "Scan", {"TableName": owned.name, "ConsistentRead": is_strong})
-        self._check_served(owned, answer)
-        if answer.is_ok:
-            found = {item["k"]["S"]: item for item in answer.body["Items"]}
+        response = await self.send(worker, "Scan", {"TableName": owned.name, "ConsistentRead": is_strong})
+        self._check_served(owned, response)
+        if response.is_ok:
+            found = {item["k"]["S"]: item for item in response.body["Items"]}
             for key, call in calls:
                 self._record_read(owned, call, found.get(key), is_strong=is_strong)
 
@@ -219,12 +219,12 @@ class Tables(Workload):
             for key in KEYS:
                 request = {"TableName": owned.name, "Key": {"k": {"S": key}}, "ConsistentRead": True}
                 call = self._call(owned, key, Action.READ)
-                answer = await self.send_until(
-                    "GetItem", request, lambda answer: answer.outcome is not RequestOutcome.REFUSED
+                response = await self.send_until(
+                    "GetItem", request, lambda response: response.outcome is not RequestOutcome.REFUSED
                 )
-                self._check_served(owned, answer)
-                if answer.is_ok:
-                    self._record_read(owned, call, answer.body.get("Item"), is_strong=True)
+                self._check_served(owned, response)
+                if response.is_ok:
+                    self._record_read(owned, call, response.body.get("Item"), is_strong=True)
             await self._scan(worker, owned, is_strong=False)
 
     def check(self) -> None:

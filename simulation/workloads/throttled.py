@@ -38,7 +38,7 @@ _TABLE = "the table"
 class Admission(NamedTuple):
     """What one successful request consumed from one bucket."""
 
-    asked_at: float
+    sent_at: float
     returned_at: float
     units: float
     # False if the SDK may have repeated it, because routers do not throttle repeats.
@@ -54,17 +54,17 @@ def worst_excess(admissions: list[Admission], rate: float, since: float) -> tupl
     ends = [one.returned_at for one in admissions]
     totals = [0.0, *accumulate(one.units for one in admissions)]
     excesses = (
-        (totals[bisect_left(ends, one.asked_at)] - rate * (one.returned_at - since), one.returned_at)
+        (totals[bisect_left(ends, one.sent_at)] - rate * (one.returned_at - since), one.returned_at)
         for one in admissions
         if one.was_checked
     )
     return max(excesses, default=(0.0, since))
 
 
-def is_throttled(answer: ClientResponse) -> bool:
+def is_throttled(response: ClientResponse) -> bool:
     """Whether the request was refused for lack of capacity."""
-    reasons = answer.body.get("CancellationReasons", ())
-    return "ThrottlingReasons" in answer.body or any(reason["Code"] == _THROTTLED_ACTION for reason in reasons)
+    reasons = response.body.get("CancellationReasons", ())
+    return "ThrottlingReasons" in response.body or any(reason["Code"] == _THROTTLED_ACTION for reason in reasons)
 
 
 class Throttled(Indexes):
@@ -128,20 +128,20 @@ class Throttled(Indexes):
     # ------------------------------------------------------------------ requests
     async def send(self, worker: int, action: str, request: dict[str, Any]) -> ClientResponse:
         """One request, which is counted if it is throttled or consumes capacity."""
-        asked_at = self.clients.now
-        answer = await super().send(worker, action, request | {"ReturnConsumedCapacity": "INDEXES"})
-        if is_throttled(answer):
+        sent_at = self.clients.now
+        response = await super().send(worker, action, request | {"ReturnConsumedCapacity": "INDEXES"})
+        if is_throttled(response):
             self.counts["throttled"] += 1
             if action == "PutItem":
                 self._throttled_values.append(request["Item"]["v"]["S"])
-        elif answer.is_ok and self._is_on:
+        elif response.is_ok and self._is_on:
             self.counts["admitted"] += 1
             was_checked = not (self.uses_sdk and self.context.knobs.uses_sdk and action in NAMED_WRITES)
             kind = "reads" if action in READS else "writes"
-            for resource, units in _consumed(answer).items():
-                admission = Admission(asked_at, self.clients.now, units, was_checked)
+            for resource, units in _consumed(response).items():
+                admission = Admission(sent_at, self.clients.now, units, was_checked)
                 self._admissions.setdefault((resource, kind), []).append(admission)
-        return answer
+        return response
 
     async def _request(self, worker: int, rng: random.Random) -> None:
         chance = rng.random()
@@ -173,12 +173,12 @@ class Throttled(Indexes):
         puts = [{"Put": {"TableName": self.table, "Item": self.item(call.key, str(call.value))}} for call in calls]
         token = {"ClientRequestToken": f"{self.table}-{calls[0].value}"} if rng.random() < 0.7 else {}
         request = {"TransactItems": puts, **token}
-        answer = await self.send(worker, "TransactWriteItems", request)
-        if answer.outcome is RequestOutcome.FAILED:
+        response = await self.send(worker, "TransactWriteItems", request)
+        if response.outcome is RequestOutcome.FAILED:
             return
         for call in calls:
-            self._record_write(call, answer, request)
-        if answer.is_ok and token and self.tokens_stay_valid:
+            self._record_write(call, response, request)
+        if response.is_ok and token and self.tokens_stay_valid:
             repeated = request | {"ReturnConsumedCapacity": "INDEXES"}
             again = await super().send(worker + 1, "TransactWriteItems", repeated)
             self.check_not_rejected(again, request)
@@ -243,9 +243,9 @@ class Frozen(Throttled):
             raise self.violation(f"{units:g} units of {kind} were admitted from a frozen budget of {self._budget}")
 
 
-def _consumed(answer: ClientResponse) -> dict[str, float]:
+def _consumed(response: ClientResponse) -> dict[str, float]:
     """The units of a response, for the table with its local index and for the global index."""
-    listed = answer.body["ConsumedCapacity"]
+    listed = response.body["ConsumedCapacity"]
     units = {_TABLE: 0.0, BY_VALUE: 0.0}
     for one in listed if isinstance(listed, list) else [listed]:
         of_index = one.get("GlobalSecondaryIndexes", {}).get(BY_VALUE, {}).get("CapacityUnits", 0.0)

@@ -44,7 +44,7 @@ FIXED_LISTS = {key: ItemLocation(PLAIN, key) for key in ("h0", "h1", "h2")} | {
 MOVING_LIST = "wanderer"
 MOVING_LOCATIONS = (ItemLocation(PLAIN, "s0"), ItemLocation(INDEXED, "g2r0"), ItemLocation(PLAIN, "s1"))
 ALL_LOCATIONS = (*FIXED_LISTS.values(), *MOVING_LOCATIONS)
-_NAMES = {**{place: name for name, place in FIXED_LISTS.items()}, **dict.fromkeys(MOVING_LOCATIONS, MOVING_LIST)}
+_NAMES = {**{location: name for name, location in FIXED_LISTS.items()}, **dict.fromkeys(MOVING_LOCATIONS, MOVING_LIST)}
 
 
 def _elements(item: dict[str, Any]) -> list[str]:
@@ -54,7 +54,7 @@ def _elements(item: dict[str, Any]) -> list[str]:
 class _KnownList(NamedTuple):
     """The longest state of a list that anybody was shown."""
 
-    place: ItemLocation
+    location: ItemLocation
     elements: list[str]
 
     def condition(self) -> tuple[str, dict[str, Any]]:
@@ -73,7 +73,8 @@ class Transactions(Workload):
         super().__init__(*arguments)
         self._calls: list[Transaction] = []
         self._known = {
-            name: _KnownList(place, []) for name, place in (*FIXED_LISTS.items(), (MOVING_LIST, MOVING_LOCATIONS[0]))
+            name: _KnownList(location, [])
+            for name, location in (*FIXED_LISTS.items(), (MOVING_LIST, MOVING_LOCATIONS[0]))
         }
         self._number = 0
         self._final: dict[str, list[str]] = {}
@@ -97,7 +98,7 @@ class Transactions(Workload):
             "ConditionExpression": "attribute_not_exists(k)",
         }
         await self.send_until(
-            "PutItem", request, lambda answer: answer.is_ok or answer.outcome is RequestOutcome.FAILED
+            "PutItem", request, lambda response: response.is_ok or response.outcome is RequestOutcome.FAILED
         )
 
     async def step(self, worker: int, rng: random.Random) -> None:
@@ -142,8 +143,8 @@ class Transactions(Workload):
             request["ClientRequestToken"] = call.name
             await self._send_with_token(worker, rng, call, request)
         else:
-            answer = await self.send(worker, "TransactWriteItems", request)
-            self._record_attempts(call, [(call.invoked_at, answer)], request)
+            response = await self.send(worker, "TransactWriteItems", request)
+            self._record_attempts(call, [(call.invoked_at, response)], request)
 
     def _append(self, call: Transaction, name: str, *, is_conditional: bool) -> dict[str, Any]:
         element = call.appends[name] = f"t{self._number}"
@@ -166,13 +167,13 @@ class Transactions(Workload):
         """Delete the item of the list that wanders, and put it elsewhere with one element more."""
         known = self._known[MOVING_LIST]
         condition, values = known.condition()
-        target = rng.choice([place for place in MOVING_LOCATIONS if place != known.place])
+        target = rng.choice([location for location in MOVING_LOCATIONS if location != known.location])
         call.reads[MOVING_LIST] = known.elements
         element = call.appends[MOVING_LIST] = f"t{self._number}"
         elements = [{"S": one} for one in (*known.elements, element)]
         # An item that is not there has no value either.
         delete = {
-            **known.place.table_and_key,
+            **known.location.table_and_key,
             "ConditionExpression": f"attribute_exists(k) AND {condition}",
             **_values_parameter(values),
         }
@@ -191,10 +192,10 @@ class Transactions(Workload):
             tries.append((began, await self.send(worker + number, "TransactWriteItems", request)))
 
         await concurrently(send(number) for number in range(rng.choice((1, 1, 2))))
-        while len(tries) < TRIES and all(answer.outcome is RequestOutcome.UNKNOWN for _, answer in tries):
+        while len(tries) < TRIES and all(response.outcome is RequestOutcome.UNKNOWN for _, response in tries):
             await send(len(tries))
         self._record_attempts(call, tries, request)
-        if not any(answer.is_ok for _, answer in tries) or rng.random() < 0.6:
+        if not any(response.is_ok for _, response in tries) or rng.random() < 0.6:
             return
         again = await self.send(worker + 1, "TransactWriteItems", request)
         if again.outcome in (RequestOutcome.FAILED, RequestOutcome.ERROR):
@@ -209,12 +210,12 @@ class Transactions(Workload):
     ) -> None:
         """Note what one transaction came to, by all that its client was answered."""
         outcomes = set()
-        for began, answer in tries:
-            outcomes.add(answer.outcome)
-            if answer.outcome is RequestOutcome.ERROR:
-                raise self.violation(f"{request} was answered {answer.code}")
-            if answer.outcome is RequestOutcome.FAILED:
-                self._record_failed_conditions(began, answer, request)
+        for began, response in tries:
+            outcomes.add(response.outcome)
+            if response.outcome is RequestOutcome.ERROR:
+                raise self.violation(f"{request} was answered {response.code}")
+            if response.outcome is RequestOutcome.FAILED:
+                self._record_failed_conditions(began, response, request)
         if RequestOutcome.OK in outcomes:
             call.returned_at = self.clients.now
             for name, element in call.appends.items():
@@ -223,12 +224,12 @@ class Transactions(Workload):
         if outcomes & {RequestOutcome.OK, RequestOutcome.UNKNOWN}:
             self._calls.append(call)
 
-    def _record_failed_conditions(self, began: float, answer: ClientResponse, request: dict[str, Any]) -> None:
+    def _record_failed_conditions(self, began: float, response: ClientResponse, request: dict[str, Any]) -> None:
         """Items that did not meet a condition were read, each by itself."""
-        for reason, action in zip(answer.body["CancellationReasons"], request["TransactItems"], strict=True):
+        for reason, action in zip(response.body["CancellationReasons"], request["TransactItems"], strict=True):
             ((_, given),) = action.items()
             if reason["Code"] not in ("None", "ConditionalCheckFailed", "TransactionConflict"):
-                raise self.violation(f"{request} was cancelled: {answer.body}")
+                raise self.violation(f"{request} was cancelled: {response.body}")
             if reason["Code"] == "ConditionalCheckFailed" and "ReturnValuesOnConditionCheckFailure" in given:
                 read = self._call("failed condition", is_single_read=True)
                 read.invoked_at = began
@@ -237,40 +238,40 @@ class Transactions(Workload):
     async def _update_item(self, worker: int, name: str) -> None:
         call = self._call("update")
         update = self._append(call, name, is_conditional=False)["Update"]
-        answer = await self.send(worker, "UpdateItem", {**update, "ReturnValues": "ALL_NEW"})
-        if answer.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{update} was answered {answer.code}")
-        if answer.is_ok:
-            elements = _elements(answer.body["Attributes"])
+        response = await self.send(worker, "UpdateItem", {**update, "ReturnValues": "ALL_NEW"})
+        if response.outcome is RequestOutcome.ERROR:
+            raise self.violation(f"{update} was answered {response.code}")
+        if response.is_ok:
+            elements = _elements(response.body["Attributes"])
             call.returned_at, call.reads = self.clients.now, {name: elements[:-1]}
             self._update_known(FIXED_LISTS[name], elements)
-        if answer.outcome is not RequestOutcome.REFUSED:
+        if response.outcome is not RequestOutcome.REFUSED:
             self._calls.append(call)
 
     # ------------------------------------------------------------------ reads
-    def _update_known(self, place: ItemLocation, elements: list[str]) -> None:
-        if len(elements) >= len(self._known[_NAMES[place]].elements):
-            self._known[_NAMES[place]] = _KnownList(place, elements)
+    def _update_known(self, location: ItemLocation, elements: list[str]) -> None:
+        if len(elements) >= len(self._known[_NAMES[location]].elements):
+            self._known[_NAMES[location]] = _KnownList(location, elements)
 
-    def _record_read(self, call: Transaction, place: ItemLocation, item: dict[str, Any] | None) -> None:
+    def _record_read(self, call: Transaction, location: ItemLocation, item: dict[str, Any] | None) -> None:
         """Note the read of one item; a station without an item says nothing about the list that wanders."""
-        if item is None and place in MOVING_LOCATIONS:
+        if item is None and location in MOVING_LOCATIONS:
             return
         elements = _elements(item or {})
-        call.returned_at, call.reads = self.clients.now, {_NAMES[place]: elements}
-        call.item = f"{place.table}/{place.key}"
-        self._update_known(place, elements)
+        call.returned_at, call.reads = self.clients.now, {_NAMES[location]: elements}
+        call.item = f"{location.table}/{location.key}"
+        self._update_known(location, elements)
         self._calls.append(call)
 
-    async def _get_item(self, worker: int, place: ItemLocation, *, is_strong: bool) -> None:
+    async def _get_item(self, worker: int, location: ItemLocation, *, is_strong: bool) -> None:
         call = self._call("get", is_single_read=True, is_eventual=not is_strong)
-        answer = await self.send(worker, "GetItem", {**place.table_and_key, "ConsistentRead": is_strong})
-        if answer.is_ok:
-            self._record_read(call, place, answer.body.get("Item"))
+        response = await self.send(worker, "GetItem", {**location.table_and_key, "ConsistentRead": is_strong})
+        if response.is_ok:
+            self._record_read(call, location, response.body.get("Item"))
 
     async def _query(self, worker: int, *, is_strong: bool) -> None:
         """A collection in one page: each item is read by itself."""
-        locations = [place for place in FIXED_LISTS.values() if place.key[:2] == "g0"]
+        locations = [location for location in FIXED_LISTS.values() if location.key[:2] == "g0"]
         calls = [self._call("query", is_single_read=True, is_eventual=not is_strong) for _ in locations]
         request = {
             "TableName": INDEXED,
@@ -278,14 +279,14 @@ class Transactions(Workload):
             "ExpressionAttributeValues": {":g": {"S": "g0"}},
             "ConsistentRead": is_strong,
         }
-        answer = await self.send(worker, "Query", request)
-        if answer.is_ok:
-            found = {item["k"]["S"]: item for item in answer.body["Items"]}
-            for call, place in zip(calls, locations, strict=True):
-                self._record_read(call, place, found.get(place.key))
+        response = await self.send(worker, "Query", request)
+        if response.is_ok:
+            found = {item["k"]["S"]: item for item in response.body["Items"]}
+            for call, location in zip(calls, locations, strict=True):
+                self._record_read(call, location, found.get(location.key))
 
     async def _query_index(self, worker: int, rng: random.Random) -> None:
-        known = self._known[rng.choice([name for name, place in FIXED_LISTS.items() if place.table == INDEXED])]
+        known = self._known[rng.choice([name for name, location in FIXED_LISTS.items() if location.table == INDEXED])]
         if not known.elements:
             return
         call = self._call("index", is_single_read=True, is_eventual=True)
@@ -295,8 +296,8 @@ class Transactions(Workload):
             "KeyConditionExpression": "v = :v",
             "ExpressionAttributeValues": {":v": {"S": known.elements[-1]}},
         }
-        answer = await self.send(worker, "Query", request)
-        for item in answer.body.get("Items", ()):
+        response = await self.send(worker, "Query", request)
+        for item in response.body.get("Items", ()):
             # One transaction writes the same value to several items.
             call = self._call("index", is_single_read=True, is_eventual=True)
             self._record_read(call, ItemLocation(INDEXED, item["k"]["S"]), item)
@@ -304,21 +305,21 @@ class Transactions(Workload):
     async def _transact_get(self, worker: int, locations: list[ItemLocation]) -> bool:
         """One moment of several items; the wanderer is at one station, if all were asked for."""
         call = self._call("get together")
-        request = {"TransactItems": [{"Get": place.table_and_key} for place in locations]}
-        answer = await self.send(worker, "TransactGetItems", request)
-        if answer.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{request} was answered {answer.code}")
-        if not answer.is_ok:
+        request = {"TransactItems": [{"Get": location.table_and_key} for location in locations]}
+        response = await self.send(worker, "TransactGetItems", request)
+        if response.outcome is RequestOutcome.ERROR:
+            raise self.violation(f"{request} was answered {response.code}")
+        if not response.is_ok:
             return False
-        found = dict(zip(locations, (one.get("Item") for one in answer.body["Responses"]), strict=True))
-        found_at = [place for place in MOVING_LOCATIONS if found.get(place) is not None]
+        found = dict(zip(locations, (one.get("Item") for one in response.body["Responses"]), strict=True))
+        found_at = [location for location in MOVING_LOCATIONS if found.get(location) is not None]
         if len(found_at) > 1 or (not found_at and set(MOVING_LOCATIONS) <= found.keys()):
             raise self.violation(f"{call.describe()}: the list that wanders is at {found_at}")
         call.returned_at = self.clients.now
-        for place, item in found.items():
-            if item is not None or place not in MOVING_LOCATIONS:
-                elements = call.reads[_NAMES[place]] = _elements(item or {})
-                self._update_known(place, elements)
+        for location, item in found.items():
+            if item is not None or location not in MOVING_LOCATIONS:
+                elements = call.reads[_NAMES[location]] = _elements(item or {})
+                self._update_known(location, elements)
         self._calls.append(call)
         return True
 
@@ -343,7 +344,9 @@ class Transactions(Workload):
         for router_id in ROUTERS:
             closing = {"UpdateExpression": "SET closer = :by", "ExpressionAttributeValues": {":by": {"S": router_id}}}
             request = {
-                "TransactItems": [{"Update": {**place.table_and_key, **closing}} for place in FIXED_LISTS.values()]
+                "TransactItems": [
+                    {"Update": {**location.table_and_key, **closing}} for location in FIXED_LISTS.values()
+                ]
             }
             await self.send_until_ok(router_id, "TransactWriteItems", request)
         while not await self._transact_get(0, list(ALL_LOCATIONS)):

@@ -60,7 +60,7 @@ class Transfers(Workload):
             # Only once: a first try that seemed lost may happen when money has moved already.
             request = {"TableName": table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
             await self.send_until(
-                "PutItem", request, lambda answer: answer.is_ok or answer.outcome is RequestOutcome.FAILED
+                "PutItem", request, lambda response: response.is_ok or response.outcome is RequestOutcome.FAILED
             )
 
     async def step(self, worker: int, rng: random.Random) -> None:
@@ -89,11 +89,11 @@ class Transfers(Workload):
             "ExpressionAttributeValues": {":n": {"N": str(amount)}},
             "ReturnValues": "ALL_NEW",
         }
-        answer = await self.send(worker, "UpdateItem", request)
-        if answer.is_ok:
-            self._check_no_debt(answer.body["Attributes"])
-        elif answer.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{request} was answered {answer.code}")
+        response = await self.send(worker, "UpdateItem", request)
+        if response.is_ok:
+            self._check_no_debt(response.body["Attributes"])
+        elif response.outcome is RequestOutcome.ERROR:
+            raise self.violation(f"{request} was answered {response.code}")
 
     async def _transfer(self, worker: int, rng: random.Random) -> None:
         """From one account to one or two others, perhaps only if a further one is there."""
@@ -123,49 +123,49 @@ class Transfers(Workload):
         if self.tokens_stay_valid and rng.random() < 0.6:
             self._number += 1
             request["ClientRequestToken"] = f"transfer-{self._number}"
-        answer = await self._send_with_retries(worker, request)
-        if answer.is_ok:
+        response = await self._send_with_retries(worker, request)
+        if response.is_ok:
             self._done[payer] += 1
-        elif answer.outcome is RequestOutcome.UNKNOWN:
+        elif response.outcome is RequestOutcome.UNKNOWN:
             self._unknown[payer] += 1
         else:
-            self._check_refusal(answer, request, sum(amounts))
+            self._check_refusal(response, request, sum(amounts))
 
     async def _send_with_retries(self, worker: int, request: dict[str, Any]) -> ClientResponse:
         """With a token it may be sent again, whatever became of it: mostly through the other router."""
-        answer = await self.send(worker, "TransactWriteItems", request)
-        is_unknown = answer.outcome is RequestOutcome.UNKNOWN
+        response = await self.send(worker, "TransactWriteItems", request)
+        is_unknown = response.outcome is RequestOutcome.UNKNOWN
         for number in range(1, TRIES if "ClientRequestToken" in request else 1):
-            if not is_unknown or answer.is_ok:
+            if not is_unknown or response.is_ok:
                 break
-            answer = await self.send(worker + number, "TransactWriteItems", request)
+            response = await self.send(worker + number, "TransactWriteItems", request)
         # Refused later, it may still be that an earlier sending happens.
-        return answer if answer.is_ok or not is_unknown else answer._replace(outcome=RequestOutcome.UNKNOWN)
+        return response if response.is_ok or not is_unknown else response._replace(outcome=RequestOutcome.UNKNOWN)
 
-    def _check_refusal(self, answer: ClientResponse, request: dict[str, Any], amount: int) -> None:
-        if answer.outcome is RequestOutcome.REFUSED:
+    def _check_refusal(self, response: ClientResponse, request: dict[str, Any], amount: int) -> None:
+        if response.outcome is RequestOutcome.REFUSED:
             return
-        if answer.outcome is not RequestOutcome.FAILED:
-            raise self.violation(f"{request} was answered {answer.code}")
-        for reason in answer.body["CancellationReasons"]:
+        if response.outcome is not RequestOutcome.FAILED:
+            raise self.violation(f"{request} was answered {response.code}")
+        for reason in response.body["CancellationReasons"]:
             if reason["Code"] == "ConditionalCheckFailed":
                 item = reason.get("Item")
                 if item is None or int(item["cash"]["N"]) >= amount:
-                    raise self.violation(f"a transfer of {amount} failed though there is enough: {answer.body}")
+                    raise self.violation(f"a transfer of {amount} failed though there is enough: {response.body}")
             elif reason["Code"] not in self.harmless_reasons:
-                raise self.violation(f"{request} was cancelled: {answer.body}")
+                raise self.violation(f"{request} was cancelled: {response.body}")
 
     # ------------------------------------------------------------------ reads
     async def _read_all(self, worker: int, accounts: list[Account]) -> bool:
         """One moment of all accounts."""
         paid = dict(self._done)
         request = {"TransactItems": [{"Get": self.table_and_key(account)} for account in accounts]}
-        answer = await self.send(worker, "TransactGetItems", request)
-        if answer.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{request} was answered {answer.code}")
-        if not answer.is_ok:
+        response = await self.send(worker, "TransactGetItems", request)
+        if response.outcome is RequestOutcome.ERROR:
+            raise self.violation(f"{request} was answered {response.code}")
+        if not response.is_ok:
             return False
-        items = [one.get("Item") for one in answer.body["Responses"]]
+        items = [one.get("Item") for one in response.body["Responses"]]
         if None in items:
             raise self.violation(f"an account is gone: {items}")
         total = sum(map(balance_of, items))
@@ -178,12 +178,12 @@ class Transfers(Workload):
 
     async def _read_one(self, worker: int, account: Account, *, is_strong: bool) -> None:
         paid = self._done[account]
-        answer = await self.send(worker, "GetItem", {**self.table_and_key(account), "ConsistentRead": is_strong})
-        item = answer.body.get("Item") if answer.is_ok else None
+        response = await self.send(worker, "GetItem", {**self.table_and_key(account), "ConsistentRead": is_strong})
+        item = response.body.get("Item") if response.is_ok else None
         if item is not None:
             self._check_no_debt(item)
             self._check_paid(account, item, paid if is_strong else 0)
-        elif answer.is_ok and is_strong:
+        elif response.is_ok and is_strong:
             raise self.violation(f"account {account} is gone")
 
     def _check_no_debt(self, item: dict[str, Any]) -> None:
@@ -206,10 +206,10 @@ class Transfers(Workload):
         while not await self._read_all(0, list(ACCOUNTS)):
             pass
         for account in ACCOUNTS:
-            answer = await self.send_until(
+            response = await self.send_until(
                 "GetItem", {**self.table_and_key(account), "ConsistentRead": True}, lambda one: one.is_ok
             )
-            paid, least = int(answer.body["Item"]["paid"]["N"]), self._done[account]
+            paid, least = int(response.body["Item"]["paid"]["N"]), self._done[account]
             most = least + self._unknown[account]
             if not least <= paid <= most:
                 raise self.violation(f"{account} has paid {paid} times, not {least} to {most}")
