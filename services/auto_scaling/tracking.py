@@ -1,7 +1,6 @@
 """Target tracking: computes the capacity that recent demand requires, and when it can next change. Pure.
 
-Invariant: a decision needs a period that began after the last activity. If several processes evaluate the same periods,
-only one of them acts.
+Invariant: a decision needs a period that began after the last activity, so only one process acts on the same periods.
 """
 
 from __future__ import annotations

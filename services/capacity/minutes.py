@@ -15,8 +15,7 @@ HOUR_MS: Final = 3_600_000
 
 _K = TypeVar("_K")
 
-# Rankings are by partition key, or by full key (`item_`, only where there is a sort key). Reads and writes are weighted
-# by units, and throttling by events.
+# Rankings are by partition key, or by full key (`item_`, if there is a sort key). They count units or throttled events.
 Ranking = Literal["reads", "writes", "item_reads", "item_writes", "throttled", "item_throttled"]
 
 

@@ -1,7 +1,6 @@
-"""Encodes tallies as stored records, and sums the records of all processes. Pure.
+"""Encodes tallies as stored records, each well below the item size limit, and sums those of all processes. Pure.
 
-A tally is stored as two records, so that reading the numbers does not fetch the keys. Invariant: a record is well below
-the item size limit.
+A tally is stored as two records, so that reading the numbers does not fetch the keys.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """One process's in-memory counts for recent minutes, by table and global index. Pure.
 
-Invariant: all tallies together stay within a memory budget, however many keys and tables there are and however long
-saving fails.
+Invariant: the tallies stay within a memory budget, whatever the number of keys and tables, even if saving fails.
 """
 
 from __future__ import annotations
@@ -197,9 +196,7 @@ class Tallies:
         self.size_bytes = sum(tally.size_bytes for tally in self._tallies.values())
 
     def _shed(self, goal_bytes: int) -> None:
-        """Free memory down to `goal_bytes` by dropping saved tallies, then cooler keys, all keys, and the oldest
-        minutes.
-        """
+        """Shrink to `goal_bytes` by dropping saved tallies, then cooler keys, all keys, and the oldest minutes."""
         self.discard(lambda tally: tally.is_saved)
         sketches = [sketch for tally in self._tallies.values() for sketch in tally.sketches.values()]
         for keys_max in (KEYS_MIN, 0):

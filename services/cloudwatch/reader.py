@@ -53,9 +53,7 @@ class MetricReader:
         return self._minutes_read >= MINUTES_PER_PAGE_MAX
 
     async def periods(self, wanted: Json, unit: str | None, window: Window) -> Series:
-        """Return the samples by period for `wanted`, a CloudWatch Metric. As in CloudWatch, all dimensions must
-        match.
-        """
+        """Return a CloudWatch Metric's samples by period. As in CloudWatch, all dimensions must match."""
         dimensions = {one["Name"]: one["Value"] for one in wanted.get("Dimensions", ())}
         further = [f" {name}={dimensions[name]}" for name in dimensions.keys() - {*RESOURCE_DIMENSIONS, "Operation"}]
         operation = "".join([dimensions.get("Operation", ""), *further])

@@ -1,7 +1,6 @@
 """CloudWatch's operations on the rules of contributor insights.
 
-Invariant: a report starts no earlier than the minute in which its rule was created, and contains no key that the caller
-could not read from the table.
+Invariant: a report omits the minutes before its rule was created, and keys that the caller may not read.
 """
 
 from __future__ import annotations

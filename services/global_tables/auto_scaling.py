@@ -24,9 +24,7 @@ async def describe_auto_scaling(cluster: Cluster, call: Call, request: Json) -> 
 
 
 async def update_auto_scaling(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Change the replicas' auto scaling. Raises ResourceNotFoundException, ResourceInUseException,
-    ValidationException.
-    """
+    """Change the replicas' auto scaling settings. Raises DynamoError."""
 
     def plan(table: TableInfo) -> TableChange:
         group = group_of(_global(table))

@@ -94,8 +94,7 @@ async def send_membership(
     """Send `group` to a peer and return its view, or None if it has no such replica. Raises DynamoError."""
     news = pb.MemberNews(table_name=name, receiver_id=peer.id, group=group, table=table)
     source, body = own_member(group).region, news.SerializeToString()
-    # Skip the link's injected delay during a hand-over. A delay above `regions.leave_wait_ms` would look like an
-    # outage.
+    # Skip the injected delay during a hand-over: a delay above `regions.leave_wait_ms` would look like an outage.
     answer = await cluster.regions.call(source, peer.region, MEMBER_NEWS, body, is_delayed=not has_hand_over(group))
     return pb.GlobalTable.FromString(answer) if answer else None
 

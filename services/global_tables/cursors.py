@@ -56,17 +56,14 @@ class Cursors:
                 self.by_partition[partition] = self._inherited(partition_map.parents.get(partition, 0))
 
     def _inherited(self, parent: int) -> Cursor:
-        """Return a new child's cursor, which continues the parent's copy and starts at the beginning of its own
-        outbox.
-        """
+        """Return a child's first cursor, which continues the parent's copy and starts its own outbox at 0."""
         cursor = self.by_partition.get(parent)
         return Cursor() if cursor is None or cursor.epoch < 0 else replace(cursor, position=0, awaited_parent=parent)
 
     def skip_to(self, partition: int, position: int) -> None:
         """Skip a partition's outbox up to `position`, because a copy replaces it.
 
-        That copy lacks the ranges of the descendants, so descendants that were waiting for the skipped writes start a
-        copy too.
+        That copy lacks the descendants' ranges, so descendants that were waiting for those writes start a copy too.
         """
         cursor = self.by_partition[partition]
         cursor.position, cursor.awaited_parent = position, 0
@@ -89,9 +86,7 @@ class Cursors:
         return all(cursor.copied_hash is None for cursor in self.by_partition.values())
 
     def have_sent(self, epoch: int, positions: Mapping[int, int]) -> bool:
-        """Whether the peer has all writes up to `positions`, including writes to items that have since moved to a
-        child.
-        """
+        """Whether the peer has all writes up to `positions`, even those whose items have moved to a child."""
         return positions.keys() <= self.by_partition.keys() and all(
             cursor.has_sent(epoch, positions.get(partition, 0)) for partition, cursor in self.by_partition.items()
         )

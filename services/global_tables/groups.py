@@ -75,9 +75,7 @@ def find_replica(cluster: Cluster, region: str, name: str, member_id: int) -> Ta
 
 
 async def change_same_table(cluster: Cluster, table: TableInfo, plan: ChangePlanner) -> TableInfo:
-    """Apply `plan` to this table, never to a later table of the same name. Returns it with the new group and
-    settings.
-    """
+    """Apply `plan` to this table, never to a later one of the same name, and return the changed table."""
     changed = table
 
     def plan_and_record(now: TableInfo) -> TableChange | None:

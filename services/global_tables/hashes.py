@@ -1,7 +1,6 @@
 """Converts item keys between a table's keyed hash and the public hash.
 
-Invariant: item keys travel between regions with the public hash. Another region may have a different secret, or run a
-release without keyed hashes.
+Keys travel with the public hash, because another region may have a different secret or a release without keyed hashes.
 """
 
 from __future__ import annotations

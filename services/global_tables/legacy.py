@@ -65,11 +65,7 @@ async def create_global_table(cluster: Cluster, call: Call, request: Json) -> Js
 
 
 async def update_global_table(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Add or remove replicas.
-
-    Raises GlobalTableNotFoundException, ReplicaAlreadyExistsException, ReplicaNotFoundException, TableNotFoundException
-    or ValidationException.
-    """
+    """Add or remove replicas. Raises DynamoError if a table or replica is missing, or a replica already exists."""
     actions = [(action, fields["RegionName"]) for action, fields in actions_of(request["ReplicaUpdates"])]
     _check_regions([region for _, region in actions])
     added, removed = ([region for action, region in actions if action == kind] for kind in ("Create", "Delete"))

@@ -32,9 +32,7 @@ POLL_S: Final = 0.2
 
 
 class Membership:
-    """Runs one member's lifecycle. `find` returns the member's table while it exists. Strong tables have no
-    `shipper`.
-    """
+    """Runs one member's lifecycle. `find` returns its table while that exists. Strong tables have no `shipper`."""
 
     def __init__(self, context: Context, find: Callable[[], TableInfo | None], shipper: Shipper | None) -> None:
         self._context = context
@@ -114,8 +112,7 @@ class Membership:
         if self._leaving is not None and await self._may_end(shipper, table, group, lost):
             updates.append(pb.Member(id=own.id, state=pb.MEMBER_GONE))
         for one in peers if own.state == pb.MEMBER_ACTIVE else ():
-            # Prefer the copy from the source region: a client that added a replica expects it to contain the earlier
-            # writes to that region.
+            # Prefer the source's copy: a client that added a replica expects it to have that region's earlier writes.
             if one.state == pb.MEMBER_CREATING and one.source_id not in serving and shipper.has_copied(one.id):
                 updates.append(pb.Member(id=one.id, is_copied=True))
         return updates
@@ -165,9 +162,7 @@ class Membership:
         return []
 
     async def _finish_writes(self, table: TableInfo) -> None:
-        """Seal the outbox or journal, which fixes the set of acknowledged writes that a surviving table must
-        receive.
-        """
+        """Seal the outbox or journal, to fix the set of acknowledged writes that a surviving table must get."""
         while self._shipper is None:
             with suppress(DynamoError):
                 await journal.seal(self._cluster, table)

@@ -91,8 +91,7 @@ def merge_group(group: pb.GlobalTable, received: pb.GlobalTable) -> None:
             merge_member(group, member)
         join_settings(group, received.settings)
     elif nearest.id != sender.id:
-        # The sender was added by a region that is now gone. No member here kept tombstones for it, so it could never
-        # converge.
+        # A region that is now gone added the sender. No tombstones were kept for it, so it could never converge.
         merge_member(group, sender)
         merge_member(group, pb.Member(id=sender.id, state=pb.MEMBER_GONE, keeps_table=True))
 
@@ -128,8 +127,7 @@ def next_membership(table: TableInfo, edit: Edit) -> pb.SetMembership | None:
     own, settings = own_member(group), dict(table.settings)
     failed = settings.pop(FAILED_REPLICAS, {})
     failed = failed | {one.region: one.failure for one in group.members if one.failure and one.id in sourced}
-    # Clear the failure if another region has since added that replica, or it would reappear once the replica is
-    # removed.
+    # Clear the failure if another region has added that replica since, or it would reappear on its removal.
     made = {one.region for one in heirs_of(group)}
     if failed := {region: why for region, why in failed.items() if region not in made}:
         settings[FAILED_REPLICAS] = failed

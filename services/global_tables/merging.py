@@ -94,9 +94,7 @@ async def read_versions(
 
 
 async def seal_outbox(cluster: Cluster, outbox_id: int) -> None:
-    """Stop writes to the outbox and wait for the last one. Routers with a stale catalog would keep writing
-    otherwise.
-    """
+    """Stop all writes to the outbox, even from routers with a stale catalog, and wait for the last one."""
     mark = data_pb2.RecordingMark(seals=True).SerializeToString()
     # The second mark is ordered after any writes that were evaluated before the first mark was applied.
     for _ in range(2):

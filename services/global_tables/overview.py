@@ -1,7 +1,6 @@
 """Builds the overview of regions, global tables and replication lag from the regions' reports. Pure.
 
-Invariant: a lag is either a recent report from the sending region or unknown (None). A missing report is never shown as
-up to date.
+Invariant: a lag comes from a recent report of the sending region. Without one it is unknown (None), never zero.
 """
 
 from __future__ import annotations

@@ -42,8 +42,7 @@ async def _merge_shipment(cluster: Cluster, call: RegionCall) -> tuple[TableInfo
         raise validation("Every replicated write needs a key, an item and a version")
     ahead_ms = (max(shipment.clock, newest_time(rows)) >> 16) - cluster.clock.wall_ms()
     if ahead_ms > cluster.settings.regions.clock_ahead_max_ms:
-        # Accepting these writes would push this region's versions into the future, and until then writes would not be
-        # ordered by real time.
+        # These writes would push this region's versions into the future, so real time would not order writes.
         raise service_unavailable(
             f"Writes of {call.source} are held back: they are {ahead_ms // 1000} s ahead of {call.target}, "
             "more than regions.clock_ahead_max_ms"

@@ -36,9 +36,7 @@ _Act = Callable[[Cluster, TableInfo, ReplicaUpdates], Awaitable[TableInfo]]
 
 
 async def update_replicas(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Create, update or remove replicas. Raises DynamoError, such as ServiceUnavailable if a new region is
-    unreachable.
-    """
+    """Create, update or remove replicas. Raises DynamoError (ServiceUnavailable if a new region is unreachable)."""
     wanted = parse_replica_updates(request)
     table = find_any(cluster.services, call, request["TableName"])
     if not table.is_active:

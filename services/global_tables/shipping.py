@@ -135,8 +135,7 @@ class Shipper:
             await asyncio.sleep(TRIM_S)
             by_partition = zip(*self._feeds.values(), strict=True)
             sent = {feeds[0].partition: min(feed.cursor.position for feed in feeds) for feeds in by_partition}
-            # Save the cursors before trimming. Otherwise the next worker would find these rows missing and copy the
-            # table.
+            # Save the cursors first, or the next worker would find these rows missing and copy the table.
             self._report(sender)
             await self._lease.save()
             for partition, position in sent.items():

@@ -57,9 +57,7 @@ class Effects:
             call.metric = relay.metric
 
     async def inject(self, rule: Rule, call: LoggedCall, request: dict[str, Any], facts: RequestFacts) -> Result:
-        """Run a request with the rule's fault. The injector has already held back the followers or applied any
-        delay.
-        """
+        """Run a request with the rule's fault. The injector has already held the followers or waited."""
         services = self._cluster.services
         detour: Detour
         match rule.kind:

@@ -1,8 +1,7 @@
 """A router's in-memory log of recent requests.
 
-Invariants: every logged request adds exactly one record, when its response is sent. The log keeps at most RECORDS_MAX
-records and BYTES_MAX bytes, and evicts the oldest. The event loop only stores bytes; `entries` decodes them in other
-threads.
+Invariants: every logged request adds exactly one record, when its response is sent. The oldest records are evicted
+beyond RECORDS_MAX or BYTES_MAX. The event loop only stores bytes; `entries` decodes them in other threads.
 """
 
 from __future__ import annotations
@@ -162,9 +161,7 @@ class RequestLog:
         self._add(record)
 
     def _tables_of(self, call: LoggedCall, *, is_ok: bool) -> tuple[TableInfo, ...]:
-        """Return the tables that the operation used, plus those it names if it may have failed before looking them
-        up.
-        """
+        """Return the tables that the operation used, plus those it names if it may not have looked them up."""
         tables, ids, body = self._tables(), call.subject.table_ids, call.body
         found = {table_id: tables.by_id[table_id] for table_id in ids if table_id in tables.by_id}
         if (not ids or (not is_ok and len(found) == len(ids))) and _is_quick_to_parse(call.target, body):

@@ -88,9 +88,7 @@ class ExternalKms:
         return metadata
 
     async def _check_state(self, arn: str) -> str:
-        """Return the key's state. Raises KmsRefused if it is disabled or pending deletion, which moto does not
-        enforce.
-        """
+        """Return the key's state. Raises KmsRefused if it is disabled or pending deletion, unlike moto itself."""
         state = str((await self.describe_key(region_of(arn), arn)).get("KeyState"))
         if state == "Disabled":
             raise KmsRefused("DisabledException", f"{arn} is disabled.")

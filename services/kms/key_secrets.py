@@ -25,9 +25,7 @@ READ_S_MAX: Final = 10.0
 
 
 async def with_new_secret(cluster: Cluster, key: Key) -> Key:
-    """Return `key` with a new wrapped secret, ready to store. Starts cluster encryption, which may raise
-    DynamoError.
-    """
+    """Return `key` with a new wrapped secret. Starts cluster encryption, which may raise DynamoError."""
     version = await start_encryption(cluster)
     random_bytes, now_ms = cluster.root_key.random_bytes, cluster.clock.wall_ms()
     return replace(

@@ -115,9 +115,7 @@ class Key:
         return replace(self, state=DISABLED, deletion_ms=0)
 
     def with_rotation_every(self, days: int, now_ms: int, day_ms: int) -> Key:
-        """Return the key with a new rotation period, where 0 turns rotation off. An unchanged period keeps its
-        schedule.
-        """
+        """Return the key with a new rotation period (0 turns it off). An unchanged period keeps its schedule."""
         self.check_enabled()
         if days == self.rotation_days:
             return self

@@ -61,9 +61,7 @@ def _parse(arn: str) -> re.Match[str]:
 
 
 def local_name(region: str, reference: str) -> str:
-    """Return the key id or alias name in a KeyId. Raises KmsRefused if it is malformed or in another region or
-    account.
-    """
+    """Return the key id or alias in a KeyId. Raises KmsRefused if it is malformed or in another region or account."""
     name = reference
     if reference.startswith("arn:"):
         found = _parse(reference)

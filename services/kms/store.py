@@ -56,9 +56,7 @@ class KeyStore:
         return key_of(record).at(self._cluster.clock.wall_ms(), self._cluster.settings.kms.day_ms)
 
     def managed_key(self, region: str) -> Key:
-        """Return a region's AWS managed key in its initial form, which has no secret and is not stored until first
-        use.
-        """
+        """Return a region's AWS managed key as it is before first use: without a secret, and not stored."""
         return Key(
             region=region,
             id=names.managed_key_id(self._cluster.cluster_id, region),

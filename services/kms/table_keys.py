@@ -50,9 +50,7 @@ def _as_dynamo_errors(replica_region: str = "") -> Iterator[None]:
 async def new_table_key(
     cluster: Cluster, region: str, table_name: str, specification: Mapping[str, Any], *, is_replica: bool = False
 ) -> pb.TableKey | None:
-    """Generate a data key under an SSESpecification's KMS key. Returns None for the AWS owned key. Raises
-    DynamoError.
-    """
+    """Generate a data key for an SSESpecification, or return None for the AWS owned key. Raises DynamoError."""
     if not (key_id := requested_key(specification)):
         return None
     with _as_dynamo_errors(region if is_replica else ""):

@@ -208,8 +208,7 @@ class Forwarder:
         after_slot = 0
         failed_member: int | None = None
         while writes := self._drop_expired(writes):
-            # Send no time limit with a write in doubt. Rejecting it would gain nothing, since only its result resolves
-            # it.
+            # A write in doubt has no time limit: rejecting it gains nothing, as only its result resolves it.
             time_left_ms = 0
             if not any(write.in_doubt for write in writes):
                 after_slot = quorum.chosen.slot

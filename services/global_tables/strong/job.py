@@ -1,7 +1,6 @@
 """The job of a strong table's replica, which applies and trims the journal and drops old item versions.
 
-Invariant: once a replica has its base, writes and strong reads do not depend on the job. Eventually consistent reads,
-indexes and streams do.
+Once a replica has its base, only eventually consistent reads, indexes and streams depend on the job.
 """
 
 from __future__ import annotations
@@ -156,9 +155,7 @@ class _Follower:
         }
 
     async def drop_old_versions(self) -> None:
-        """Drop the item versions that all replicas have applied. Newer ones must stay so that a copy includes
-        deletes.
-        """
+        """Drop the item versions that all replicas have applied. A copy needs newer ones to include deletes."""
         horizon = min(self._quorum.heads[index].applied_slot for index in self._site.replica_members)
         if horizon > self._horizon:
             await drop_versions(self._cluster, outbox_id_of(self._cluster, self._table), horizon)

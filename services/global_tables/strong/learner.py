@@ -64,8 +64,7 @@ class Learner:
         own = await self._quorum.call(self._site.own_index, pb.JournalRequest(read=read))
         entries = []
         for slot, entry in enumerate(own.entries, after_slot + 1):
-            # Earlier entries of the chosen entry's ballot are chosen too. Entries of other ballots need a majority
-            # read.
+            # Earlier entries with the chosen entry's ballot are chosen too. Others need a majority read.
             if (entry.slot, entry.ballot) != (slot, chosen.ballot):
                 break
             entries.append(entry)

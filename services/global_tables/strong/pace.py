@@ -1,7 +1,6 @@
 """Estimates the cost of a proposer's rounds, to decide how much to put into one and how long it will take. Pure.
 
-Invariant: rounds are sized to take a quarter of the submission timeout, so a small write never waits long behind large
-ones.
+Rounds are sized to take a quarter of the submission timeout, so a small write never waits long behind large ones.
 """
 
 from __future__ import annotations
@@ -24,8 +23,7 @@ class Pace:
         self.round_s = 0.0
         # A round's budget, which applies separately to small and to large writes. One submission may exceed it.
         self.budget_bytes = SUBMISSION_BYTES_MAX
-        # The sizes of large items by key, least recently written first. A small update of a large item makes a large
-        # entry.
+        # Sizes of large items by key, least recently written first. Even a small update of one makes a large entry.
         self._large_items: dict[bytes, int] = {}
 
     def record_round(self, seconds: float, size_bytes: int, timeout_s: float) -> None:

@@ -1,7 +1,6 @@
 """Wraps the dispatcher, and routes the writes and strong reads of strong tables through their journals.
 
-Invariant: this is transparent to operations. They get the results that a partition would return, or
-REPLICATED_CONFLICT.
+This is transparent to operations, which get the results that a partition would return, or REPLICATED_CONFLICT.
 """
 
 from __future__ import annotations
@@ -50,9 +49,7 @@ class StrongPort:
         self._roles: dict[int, Roles] = {}
 
     def attach(self, cluster: Cluster) -> None:
-        """Set the cluster, before the first operation. It cannot be a constructor argument because it needs this
-        port.
-        """
+        """Set the cluster, before the first operation. The cluster is built after this port, which it uses."""
         self._cluster = cluster
 
     def new_deadline_s(self) -> float:

@@ -93,9 +93,7 @@ class Proposer:
         )
 
     def _classify(self, submission: pb.Submission) -> _QueuedSubmission:
-        """Select a submission's small writes, if it has any. Its large writes then get no result and are
-        resubmitted.
-        """
+        """Select a submission's small writes, if any. Its large writes then get no result and are resubmitted."""
         in_flight = {write.request_id for one in self._taken for write in one.writes}
         small: list[data_pb2.Operation] = []
         small_bytes = all_bytes = 0

@@ -49,9 +49,7 @@ class Receipts:
         self.last_slot = entry.slot
 
     def evict(self, now_s: float) -> None:
-        """Evict receipts that are too old or exceed a limit. The last entry is kept, as the next proposer must find
-        it.
-        """
+        """Evict receipts that are too old or over a limit, except the last, which the next proposer must find."""
         while len(self._kept) > 1 and (
             len(self._kept) > ENTRIES_MAX
             or len(self.slots) > REQUESTS_MAX

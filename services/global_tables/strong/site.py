@@ -1,8 +1,7 @@
 """The interface between the strong table protocol and the process and region that it runs in.
 
-A member's index (`origin_seat` on the wire) is its position among the members, sorted by id. A ballot belongs to the
-member with index `ballot % MEMBER_COUNT`. All item keys in the protocol use the public hash
-(services.global_tables.hashes).
+A member's index (`origin_seat` on the wire) is its position among the members, sorted by id. A ballot belongs to member
+`ballot % MEMBER_COUNT`. All item keys in the protocol use the public hash (services.global_tables.hashes).
 """
 
 from __future__ import annotations
