@@ -33,7 +33,7 @@ class DaxCollector(Collector):
         self._status = status
 
     def collect(self) -> Iterable[Metric]:
-        """Called by prometheus_client for each scrape."""
+        """Yield the cache node's metrics. prometheus_client calls this for each scrape."""
         server, status = self._server, self._status()
         yield from self._requests()
         yield from self._failures()

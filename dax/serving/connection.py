@@ -99,7 +99,7 @@ class DaxConnection(asyncio.Protocol):
             self.abort()
 
     def data_received(self, data: bytes) -> None:
-        """Hot path."""
+        """Serve a cache hit directly from the bytes if the connection is idle, or else parse them. Hot path."""
         if self._is_idle and (reply := self.hits.reply_to_bytes(data, self._now_s())) is not None:
             self._send_hit(reply)
         elif self._is_ending:
