@@ -24,7 +24,7 @@ LogEntry = tuple[bytes, int, int]
 class Kind(enum.IntEnum):
     """The kinds of messages. Their numbers are part of the wire format.
 
-    Numbers 11 and 12 are retired. 16, 17, 30 and 31 belong to wire.partition_messages.
+    Numbers 11 and 12 are retired. 16, 17, 30, 31 and 34 to 36 belong to wire.partition_messages.
     """
 
     # The entries that follow (`index`, `log_term`).

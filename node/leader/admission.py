@@ -17,7 +17,8 @@ from wire import data_pb2
 from wire.operation_kinds import URGENT
 
 # Writes wait once this many bytes are proposed but not committed, because links drop what they cannot queue and
-# heartbeats wait behind the entries. Large writes count all entries against the limit, small writes only their own.
+# heartbeats wait behind the entries. The last entry may exceed the limit. Large writes count all entries against it,
+# small writes only their own.
 PROPOSED_BYTES_MAX = 2 * 1024 * 1024
 # The lower limit applies while the oldest entry has been uncommitted for SLOW_COMMIT_S. The disks or followers cannot
 # keep up, so further writes would commit only after their clients have timed out.

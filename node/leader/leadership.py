@@ -2,11 +2,13 @@
 
 node.hosting.replica creates it when the replica is ready to lead, and closes it once, when the replica steps down. In
 each turn it evaluates the queued writes and proposes them, usually as one log entry. Invariants:
+
 - State that a later term must not inherit is kept here, and is discarded when the term ends.
 - A write is acknowledged only after it is committed and applied.
-- A response that only reads, such as a failed condition, is sent only after a quorum has confirmed this leader since
-  the request arrived, and after every write that it saw is committed. It waits for a later entry or a read barrier. The
-  exception is the first round of a multi-partition read, which its second round validates.
+- A response that only reads, such as a failed condition, is sent only after every write that it saw is committed, and a
+  lease or a quorum has confirmed this leader since the request arrived. It waits for a later entry or a read barrier.
+  Stored responses and redirects need neither, nor does the first round of a multi-partition read, which its second
+  round validates.
 - A retry is never proposed if the original write is applied or in flight, or if its request id may have been forgotten.
   Every write with a client's request id is checked in this way, because its first attempt may arrive last.
 """

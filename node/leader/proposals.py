@@ -214,7 +214,7 @@ class Proposals:
 
     def append(self, proposal: Proposal, now: float) -> None:
         index = self._group.propose(proposal.seal(), lambda outcome, result: self._ended(proposal, outcome, result))
-        # This replica was the leader when the turn began, and still is, because no messages are received during a turn.
+        # This replica was the leader when the turn began, and still is, because a turn receives no Raft messages.
         assert index is not None
         proposal.index, proposal.proposed_at = index, now
         self._writes.entries_total += 1

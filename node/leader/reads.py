@@ -1,6 +1,6 @@
 """Serves strongly consistent reads, and runs the short turns of partitions that have received nothing else.
 
-A strong read needs only a quorum's confirmation of the leader, not a Raft step or a write batch. All groups share the
+A strong read needs only a lease or a quorum's confirmation, not a Raft step or a write batch. All groups share the
 confirmation rounds (replication.batching.read_rounds). Invariant: a round starts after the reads that it confirms have
 arrived, and the state that they need was written to the store in an earlier turn.
 """

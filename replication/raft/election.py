@@ -1,10 +1,11 @@
 """Pre-vote, voting and leader stickiness (Raft dissertation, Ongaro 2014, sections 4.2.3 and 9.6).
 
-The engine decides who wins an election. This module decides who may campaign and which requests reach the engine.
+The engine decides who wins an ordinary election. This module decides who may campaign and which requests reach the
+engine.
 
-Invariants: a replica that is in contact with a leader neither votes nor adopts a candidate's term, except in a
-leadership transfer, so one broken link causes no election. A vote is sent only after it has been synced. A replica that
-is being rebuilt takes no part in an ordinary election.
+Invariants: a replica that is in contact with a leader ignores vote requests for a later term, except in a leadership
+transfer, so one broken link causes no election. A vote is sent only after it has been synced. A replica that is being
+rebuilt takes no part in an ordinary election.
 """
 
 from __future__ import annotations

@@ -154,7 +154,10 @@ class Leader:
             self._reads.add(self._engine.commit_index, callback)
 
     def lease_end(self) -> float:
-        """The time until which no other leader can be elected. A lease ends as soon as a transfer is offered."""
+        """The time until which no other leader can be elected.
+
+        Once a transfer is offered, this term has no more leases, because its target's election ignores them.
+        """
         settings, followers, members = self._parts.settings, self.replicator.followers, self._members
         if self.has_offered_transfer:
             return -math.inf

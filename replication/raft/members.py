@@ -1,8 +1,9 @@
 """The membership that is in effect on one replica, and the state of its links to the other members.
 
 Invariant: the newest membership in the log is in effect, whether or not it is committed (Raft dissertation, Ongaro
-2014, section 4.1). Every count of votes, acknowledgements or confirmations uses the voters listed here. Requests are
-accepted from non-members too, because the entry that adds the sender may not have arrived yet. Responses are not.
+2014, section 4.1). Only a recovery may use the catalog's instead. Every count of votes, acknowledgements or
+confirmations uses the voters listed here. A leader or a candidate need not be a member, because the entry that adds it
+may not have arrived yet. The kinds in replication.messages.RESPONSES are accepted only from members.
 """
 
 from __future__ import annotations

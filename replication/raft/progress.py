@@ -173,7 +173,10 @@ class Progress:
 
     # ------------------------------------------------------------------ responses
     def responded(self, now: float, *, is_contact: bool = True, echoed_sent_at: float = 0.0) -> None:
-        """Record a response. A quiescent node reports responses late, so no time here ever moves backwards."""
+        """Record a response.
+
+        A quiescent node reports responses late. The times never move backwards, or the leader might step down.
+        """
         if now > self.responded_at:
             self.responded_at = now
         if is_contact and now > self.contact_at:
@@ -213,7 +216,7 @@ class Progress:
     def has_lost_entries(self, rejected_index: int) -> bool:
         """Whether the follower has rejected the current probe, at an index that it acknowledged earlier.
 
-        That happens if its disk was replaced, or has lost writes that were not synced.
+        That happens if its disk was replaced, or has lost writes that it had reported as synced.
         """
         is_probe = self.is_probing and self.probe_outstanding and rejected_index == self.next_index - 1
         return is_probe and 0 < rejected_index <= self.acknowledged_index

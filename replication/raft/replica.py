@@ -162,7 +162,10 @@ class RaftReplica:
             callback(None)
 
     def change_membership(self, change: MembershipChange, callback: ProposalCallback) -> Refusal | None:
-        """Propose a membership change. If it is refused, returns the reason and does not call `callback`."""
+        """Propose a membership change. If it is refused, returns the reason and does not call `callback`.
+
+        The change takes effect at once, and `callback` gets its outcome, which may be unknown.
+        """
         return Refusal.NOT_LEADER if self.leader is None else self.leader.change_membership(change, callback)
 
     def transfer_leadership(self, target: str | None = None) -> bool:
