@@ -133,7 +133,7 @@ class Clients(Incarnation):
         """Mostly the one in the client's own zone."""
         return home if draw.random() < 0.7 else draw.choice(list(self.routers))
 
-    async def ask(
+    async def send(
         self,
         router_id: str,
         action: str,
@@ -187,7 +187,7 @@ class Clients(Incarnation):
             if router is None:
                 self.later(self._latency(), lambda: end(_CONNECTION_REFUSED))
             else:
-                router.post(lambda: router.ask(action, body, answered))
+                router.post(lambda: router.handle_request(action, body, answered))
 
         self._world.at(self._latency(), arrive)
         self.later(timeout_s, lambda: end(_TIMED_OUT))

@@ -78,7 +78,7 @@ class _Connection:
             if router is None:
                 self._later(self._latency_s(), lambda: end(NotAnswered("nobody listens", was_sent=False)))
             else:
-                router.post(lambda: router.ask(operation, request, replied, named))
+                router.post(lambda: router.handle_request(operation, request, replied, named))
 
         self._later(self._latency_s(), arrive_there)
         timeout_s = until_s - answered.get_loop().time()

@@ -187,7 +187,7 @@ class StoredDatabase:
 
     def put(self, item: Item) -> None:
         clients = self._bypassing.cluster.clients
-        clients.loop.create_task(clients.ask(ROUTERS[0], "PutItem", {"TableName": TABLE, "Item": item}))
+        clients.loop.create_task(clients.send(ROUTERS[0], "PutItem", {"TableName": TABLE, "Item": item}))
 
     def begin_faults(self) -> None:
         self._bypassing = self._regions[-1]

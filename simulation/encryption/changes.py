@@ -141,7 +141,9 @@ class KeyChanges:
 
     async def _update(self, table: pb.Table, specification: dict[str, Any]) -> None:
         request = {"TableName": table.name, "SSESpecification": specification}
-        updated = await self._cluster.clients.ask(self._rng.choice(ROUTERS), "UpdateTable", request, _REQUEST_TIMEOUT_S)
+        updated = await self._cluster.clients.send(
+            self._rng.choice(ROUTERS), "UpdateTable", request, _REQUEST_TIMEOUT_S
+        )
         if updated.outcome is RequestOutcome.ERROR and not updated.code.startswith(_REFUSALS):
             raise self._cluster.world.violation(f"UpdateTable {request} failed with {updated.code}")
         self.key_changes += updated.is_ok

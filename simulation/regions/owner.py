@@ -218,7 +218,7 @@ class TableOwner:
         """Pauses behind all but a description."""
         clients, is_describe = self._regions[region].cluster.clients, action == "DescribeTable"
         request["TableName"] = TABLE
-        response = await clients.ask(
+        response = await clients.send(
             self._rng.choice(ROUTERS), action, request, None if is_describe else _REQUEST_TIMEOUT_S
         )
         if response.outcome is RequestOutcome.ERROR and not response.code.startswith(_REFUSALS):

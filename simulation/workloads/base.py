@@ -121,7 +121,7 @@ class Workload:
         """One request of a worker, mostly to the router in its zone."""
         router_id = self.clients.choose_router(self.rng, ROUTERS[worker % len(ROUTERS)])
         timeout_s = self.context.knobs.client_timeout_s * (4 if action in _SLOW_ACTIONS else 1)
-        response = await self.clients.ask(router_id, action, request, timeout_s, may_use_sdk=self.uses_sdk)
+        response = await self.clients.send(router_id, action, request, timeout_s, may_use_sdk=self.uses_sdk)
         if action in READS and response.outcome is RequestOutcome.UNKNOWN and "Internal" in response.code:
             raise self.context.world.violation(f"a read was answered {response.code}: {action} {request}")
         return response
@@ -132,14 +132,14 @@ class Workload:
         """Ask, in turn of all routers, until an answer is enough; the run's own bound ends what never is."""
         while True:
             for router_id in ROUTERS:
-                response = await self.clients.ask(router_id, action, request)
+                response = await self.clients.send(router_id, action, request)
                 if is_accepted(response):
                     return response
             await _SLEEP(_RETRY_S * self.context.knobs.pace)
 
     async def send_until_ok(self, router_id: str, action: str, request: dict[str, Any]) -> None:
         """Ask one router until it succeeds."""
-        while not (await self.clients.ask(router_id, action, request)).is_ok:
+        while not (await self.clients.send(router_id, action, request)).is_ok:
             await self.pause()
 
     async def pause(self) -> None:

@@ -160,7 +160,7 @@ class Streams(Workload):
         for shard in [one["ShardId"] for one in shards if partition_of(one["ShardId"]) in new]:
             request = {"StreamArn": consumer.arn, "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON"}
             for router_id in ROUTERS:
-                response = await self.clients.ask(router_id, "GetShardIterator", request)
+                response = await self.clients.send(router_id, "GetShardIterator", request)
                 if response.code == "ResourceNotFoundException" and not self._may_trim:
                     consumer.problems.append(f"{router_id} denies {shard}")
 

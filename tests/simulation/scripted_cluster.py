@@ -76,6 +76,6 @@ class ScriptedCluster(Cluster):
 
     def request(self, action: str, **members: Any) -> Json:
         """Send a request that must succeed to the router r2, and return the response."""
-        answer = self.complete(self.clients.ask("r2", action, members, TIMEOUT_S))
+        answer = self.complete(self.clients.send("r2", action, members, TIMEOUT_S))
         assert answer.is_ok, f"{action} failed with {answer.code}"
         return answer.body

@@ -56,7 +56,7 @@ class Script(run.Run):
         raise NotImplementedError
 
     async def ask(self, action: str, request: Json, router_id: str = READER) -> Json:
-        answer = await self.cluster.clients.ask(router_id, action, request)
+        answer = await self.cluster.clients.send(router_id, action, request)
         if not answer.is_ok:
             raise self.world.violation(f"{action} fails: {answer}")
         return answer.body

@@ -64,7 +64,7 @@ def keep_the_shard_open(patch: Patch) -> None:
 
 def _writing_at(writing_router: str) -> Callable[[Patch], None]:
     """Consumers poll r1 often. A router that gets no writes does not hear of a split from them."""
-    ask = Clients.ask
+    ask = Clients.send
 
     def routed(self: Clients, router_id: str, action: str, *rest: Any, **more: Any) -> Any:
         if action != "GetShardIterator":
@@ -74,7 +74,7 @@ def _writing_at(writing_router: str) -> Callable[[Patch], None]:
     def amid(patch: Patch) -> None:
         patch.setattr(streams, "_POLL_S", (0.1,))
         patch.setattr(streams, "_LIMITS", (1000,))
-        patch.setattr(Clients, "ask", routed)
+        patch.setattr(Clients, "send", routed)
 
     return amid
 

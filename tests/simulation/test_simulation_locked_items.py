@@ -52,7 +52,7 @@ class Bench:
         answers: list[ClientResponse] = []
 
         async def ask() -> None:
-            answers.append(await self.cluster.clients.ask(router_id, action, request, BOUND_S))
+            answers.append(await self.cluster.clients.send(router_id, action, request, BOUND_S))
 
         self.cluster.clients.begin(lambda: self._tasks.append(asyncio.get_running_loop().create_task(ask())))
         return answers

@@ -115,7 +115,7 @@ def test_a_backup_is_found_while_only_the_catalog_has_its_job(start_cluster: Sta
     cluster = start_cluster(loads=(Load.BACKUPS,))
     create_table(cluster)
     survivor = cluster.routers["r2"].process
-    cluster.spawn(cluster.clients.ask("r1", "CreateBackup", {"TableName": TABLE, "BackupName": "nightly"}))
+    cluster.spawn(cluster.clients.send("r1", "CreateBackup", {"TableName": TABLE, "BackupName": "nightly"}))
     cluster.run_until(lambda: any(table.recordings for table in cluster.newest_catalog().tables))
     cluster.routers["r1"].crash()
     cluster.settle()
@@ -307,7 +307,7 @@ def test_a_restored_table_is_not_expected_to_have_the_hidden_indexes_of_its_sour
 
     cluster.start_workers()
     encrypt = {"TableName": workload.table, "SSESpecification": {"Enabled": True, "SSEType": "KMS"}}
-    cluster.spawn(cluster.clients.ask("r2", "UpdateTable", encrypt, TIMEOUT_S))
+    cluster.spawn(cluster.clients.send("r2", "UpdateTable", encrypt, TIMEOUT_S))
     cluster.run_until(lambda: [index.name for index in source().indexes] == ["by-value", ""])
     workload.note_table()
     cluster.poll_until(lambda: len(source().indexes) == 1)
@@ -359,7 +359,7 @@ def test_a_transaction_may_stay_open_while_messages_are_delayed(start_cluster: S
     pairs = combinations(cluster.knobs.groups, 2)
     pair = next((one, other) for one, other in pairs if (leaders[one] == leaders[other]) == same_leader)
     puts = [{"Put": {"TableName": TABLE, "Item": item_in(cluster, partition)}} for partition in pair]
-    cluster.spawn(cluster.clients.ask("r1", "TransactWriteItems", {"TransactItems": puts}))
+    cluster.spawn(cluster.clients.send("r1", "TransactWriteItems", {"TransactItems": puts}))
     open_transactions = cluster.checks.transactions.open
     cluster.run_until(lambda: any(len(one.votes) == len(pair) for one in open_transactions.values()))
     cluster.routers["r1"].crash()

@@ -71,7 +71,7 @@ def test_a_cluster_is_not_at_rest_while_a_router_still_holds_an_operation() -> N
     request = {"TableName": "nowhere", "Key": {"k": {"S": "a"}}}
 
     def ask() -> None:
-        asked.append(asyncio.get_running_loop().create_task(clients.ask("r1", "DescribeTable", request, 0.01)))
+        asked.append(asyncio.get_running_loop().create_task(clients.send("r1", "DescribeTable", request, 0.01)))
 
     try:
         with seed_limits(run.knobs), captured_logs():
