@@ -137,7 +137,6 @@ async def _close_witnesses(cluster: Cluster, tables: list[TableInfo]) -> None:
 
 
 async def _list_jobs(cluster: Cluster, request: ResetRequest) -> list[Job]:
-    """Return the jobs and records that this reset deletes."""
     if cluster.copy.tables.find(SYSTEM_REGION, TABLE) is None:
         return []
     wanted = _ALWAYS_DELETED if request.keeps_backups else _ALWAYS_DELETED + _KEPT_WITH_BACKUPS

@@ -30,7 +30,6 @@ class ScalingCall:
     request: Json
 
     def address(self) -> Address:
-        """Parse the request's ResourceId and ScalableDimension."""
         address = parse_address(self.request["ResourceId"], self.request["ScalableDimension"])
         if address is None:
             raise validation("Unsupported service namespace, resource type or scalable dimension")
@@ -46,7 +45,6 @@ class ScalingCall:
         return [target for table in tables if table.region == self.region for target in targets_of(table)]
 
     def require(self, resource: str, target: Target | None = None) -> None:
-        """Require permission to run this operation on `resource`."""
         self._require([self._need(self.operation, resource, target)])
 
     def require_change(self, address: Address, target: Target | None) -> None:

@@ -96,7 +96,6 @@ class Target:
         return target_arn(self.table.region, self.uuid_of(self.created_ms).hex)
 
     def uuid_of(self, *parts: object) -> UUID:
-        """Return a deterministic UUID derived from this target and `parts`."""
         return uuid5(NAMESPACE_URL, "/".join(map(str, (self.table.uuid, *self.address, *parts))))
 
     def within_range(self, units: int) -> int:

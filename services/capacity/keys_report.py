@@ -40,8 +40,6 @@ class History:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportScope:
-    """The table, time window and settings of a report."""
-
     table: TableInfo
     # The requested index, or None for the table and all its global indexes.
     index: str | None

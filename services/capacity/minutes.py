@@ -29,7 +29,6 @@ class Samples(NamedTuple):
 
 
 def add_samples(sums: dict[_K, Samples], key: _K, new: Samples) -> None:
-    """Merge `new` into `sums[key]`."""
     if (old := sums.get(key)) is not None:
         minimum, maximum = min(old.minimum, new.minimum), max(old.maximum, new.maximum)
         new = Samples(old.number + new.number, old.total + new.total, minimum, maximum)

@@ -74,7 +74,6 @@ class Sketch:
             self.size_bytes = _SKETCH_BYTES + sum([_entry_bytes(entry.sample) for entry in self._entries.values()])
 
     def heaviest(self) -> list[Entry]:
-        """Return all entries, heaviest first."""
         return sorted(self._entries.values(), key=attrgetter("weight"), reverse=True)
 
 

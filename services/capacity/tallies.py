@@ -37,7 +37,6 @@ _N = TypeVar("_N", int, float)
 
 
 def add_counts(sums: dict[_K, _N], counts: Iterable[tuple[_K, _N]]) -> None:
-    """Add each count to the sum with the same key."""
     for key, count in counts:
         sums[key] = sums.get(key, 0) + count
 
@@ -89,11 +88,9 @@ class Tally:
 
     @property
     def size_bytes(self) -> int:
-        """The tally's estimated memory use."""
         return self._numbers_bytes + sum([sketch.size_bytes for sketch in self.sketches.values()])
 
     def update_capacity(self, table: TableInfo, index: IndexDefinition | None) -> None:
-        """Record the table's current capacity configuration."""
         if table is not self.table:
             self.table, self.index = table, index
             self.reads.capacity = capacity_of(table, index, is_write=False)

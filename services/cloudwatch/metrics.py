@@ -42,7 +42,6 @@ def unit_of(name: str) -> str:
 
 
 def statistic(samples: Samples, name: str) -> float:
-    """Compute the statistic called `name`, which must be in STATISTICS."""
     number, total, minimum, maximum = samples
     return float((number, total / number, total, minimum, maximum)[STATISTICS.index(name)])
 
@@ -101,7 +100,6 @@ def provisioned(resource: Resource, minutes: Sequence[Minute], start_ms: int, no
 
 
 def always_listed(resource: Resource) -> set[Metric]:
-    """Return the metrics that are listed even for an idle table."""
     if not resource.table.name:
         return set()
     is_provisioned = capacity_of(*resource, is_write=False).provisioned

@@ -24,7 +24,6 @@ class Window(NamedTuple):
     period_ms: int
 
     def period_of(self, time_ms: int) -> int:
-        """Return the start of the period that contains `time_ms`."""
         return time_ms - (time_ms - self.start_ms) % self.period_ms
 
 

@@ -24,8 +24,6 @@ _PART_CHARACTERS_MAX: Final = 40
 
 @dataclass(frozen=True, slots=True)
 class Insights:
-    """The contributor insights state of one table or index."""
-
     # 0 if the state has never changed.
     updated_ms: int = 0
     # When the rules for accessed keys and for throttled keys were created, or 0 if they do not exist.

@@ -44,8 +44,6 @@ INSPECT_TIMEOUT_S: Final = 5.0
 
 @dataclass(frozen=True, slots=True)
 class RemoteTable:
-    """The result of inspecting a table in another region."""
-
     # Empty if the table does not exist or is being deleted.
     description: Json = field(default_factory=dict)
     has_items: bool = False

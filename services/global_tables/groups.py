@@ -29,7 +29,6 @@ def new_member_id(cluster: Cluster) -> int:
 
 
 def new_group(cluster: Cluster, region: str, *, is_strong: bool = False, is_legacy: bool = False) -> pb.GlobalTable:
-    """Return a new global table whose only member is in `region`."""
     first = pb.Member(id=new_member_id(cluster), region=region, state=pb.MEMBER_ACTIVE, is_copied=True)
     return pb.GlobalTable(
         id=cluster.services.new_uuid(),

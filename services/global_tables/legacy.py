@@ -94,7 +94,6 @@ async def update_global_table(cluster: Cluster, call: Call, request: Json) -> Js
 
 
 async def describe_global_table(cluster: Cluster, call: Call, request: Json) -> Json:
-    """Handle DescribeGlobalTable. Raises GlobalTableNotFoundException."""
     return _description(_find(cluster, call, request, "Global table not found: "))
 
 

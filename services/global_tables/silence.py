@@ -24,11 +24,9 @@ class Attempts:
     contact_ms: int = 0
 
     def succeeded(self, began_s: float, contact_ms: int) -> None:
-        """Record a successful attempt that started at `began_s`."""
         self.last_s, self.failing_since_s, self.contact_ms = began_s, math.inf, contact_ms
 
     def failed(self, began_s: float) -> None:
-        """Record a failed attempt that started at `began_s`."""
         self.last_s, self.failing_since_s = began_s, min(self.failing_since_s, began_s)
         self.failures += 1
 
@@ -38,7 +36,6 @@ class Attempts:
 
     @property
     def is_failing(self) -> bool:
-        """Whether a run of failures is in progress."""
         return self.failing_since_s < math.inf
 
     def have_failed_for(self, wait_s: float) -> bool:

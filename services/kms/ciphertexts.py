@@ -35,7 +35,6 @@ class Material(NamedTuple):
 
     @property
     def id(self) -> str:
-        """The KeyMaterialId shown in responses."""
         return sha256(self.header).hexdigest()
 
 

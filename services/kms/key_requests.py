@@ -98,7 +98,6 @@ def checked_alias_name(name: str) -> str:
 
 
 def data_key_bytes(request: Json) -> int:
-    """Return the size of the requested data key."""
     if ("KeySpec" in request) == ("NumberOfBytes" in request):
         raise errors.invalid("Please specify either number of bytes or key spec.")
     return int(request.get("NumberOfBytes") or {"AES_128": 16, "AES_256": 32}[request["KeySpec"]])

@@ -38,7 +38,6 @@ class LabelFollower:
             self._labels.default = {}
 
     async def run(self) -> None:
-        """Refresh the copy until cancelled."""
         woken = asyncio.Event()
 
         def files_changed() -> None:

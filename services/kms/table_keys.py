@@ -33,7 +33,6 @@ MESSAGE_CHARACTERS_MAX: Final = 512
 
 
 def encryption_context(table_name: str) -> dict[str, str]:
-    """Return the KMS encryption context of a table's data key."""
     return {"aws:dynamodb:tableName": table_name, "aws:dynamodb:subscriberId": own_account()}
 
 

@@ -19,7 +19,6 @@ COPY: Final = "journal_copy"
 
 
 def partition_of(cluster: Cluster, key: bytes) -> int:
-    """Return the local partition that owns an item key."""
     return cluster.partition_map.locate(partition_hash(key))
 
 

@@ -35,7 +35,6 @@ IDLE_FOLLOW_S: Final = 0.5
 
 
 async def run(context: Context, lease: Lease, table_id: int) -> None:
-    """Follow and maintain the table's journal until cancelled."""
     while (table := context.copy.strong_tables.get(table_id)) is None:
         await context.job_list.next_poll()
     follower, roles = _Follower(context.cluster, lease, table), roles_of(context.cluster, table)

@@ -36,7 +36,6 @@ class Pace:
             self.budget_bytes = min(BATCH_BYTES_MAX, self.budget_bytes + SUBMISSION_BYTES_MAX)
 
     def record_write(self, key: bytes, size_bytes: int) -> None:
-        """Record how many bytes of an entry a write to this item needed."""
         self._large_items.pop(key, None)
         if size_bytes >= LARGE_WRITE_BYTES:
             self._large_items[key] = size_bytes

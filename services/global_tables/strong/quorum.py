@@ -21,8 +21,6 @@ CALL_BYTES: Final = 16 * 1024
 
 
 class Trimmed(DynamoError):
-    """The requested journal entries have been trimmed."""
-
     def __init__(self) -> None:
         super().__init__("ServiceUnavailable", "This replica waits for a copy of another one", status=503)
 
