@@ -88,9 +88,7 @@ class Connection:
     def ask(
         self, operation: str, request: bytes, answered: Answered, until_s: float, write: pb.WriteIdentity | None = None
     ) -> None:
-        """Queue a call for sending. The future `answered` receives the response, or fails with NotAnswered. Hot
-        path.
-        """
+        """Queue a call. The future `answered` receives the response, or fails with NotAnswered. Hot path."""
         if len(request) > self._request_bytes_max:
             # The router would close the stream, which would fail all other calls as well.
             answered.set_result(_too_large(len(request), self._request_bytes_max))

@@ -167,9 +167,7 @@ class ShardReader:
         return {child.id: row_start(child.first) for child in children}
 
     async def _call(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
-        """Retry a call for up to `patience_s`, beyond its own timeout, so that the reader survives a cluster
-        restart.
-        """
+        """Retry a call for up to `patience_s`, so that the reader survives a restart of the cluster."""
         until_s, attempt = self.loop.time() + self._patience_s, 0
         while True:
             try:

@@ -140,9 +140,7 @@ class Stream:
         return locate(shards, wanted)
 
     async def _wait_enabled(self) -> None:
-        """Wait until the stream is no longer ENABLING. Before that, some partitions have no shard and would be
-        missed.
-        """
+        """Wait while the stream is ENABLING, because partitions that have no shard yet would never be read."""
         try:
             async with asyncio.timeout(ENABLING_S_MAX):
                 while True:

@@ -154,9 +154,7 @@ class LocalCluster:
         self.supervisor.stop_all()
 
     def close(self) -> None:
-        """Kill all processes and delete the data, but keep settings and logs. Raises RuntimeError if a process
-        leaked.
-        """
+        """Kill all processes and delete the data, keeping settings and logs. Raises RuntimeError on a leak."""
         if self._supervisor is not None:
             for name in sorted(self._supervisor.running()):
                 # The data is about to be deleted, so there is no need to drain.
@@ -449,9 +447,7 @@ class LocalCluster:
         return self.client("dynamodb", **options)
 
     def command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Run `trizone ARGUMENTS --data ...` as a user would. Do not run `down`: this process supervises the
-        cluster.
-        """
+        """Run `trizone ARGUMENTS --data ...` as a user would. Avoid `down`: this process is the supervisor."""
         command = [sys.executable, "-P", "-m", "trizone_server", *arguments, "--data", str(self.data)]
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_TIMEOUT_S)
 

@@ -66,9 +66,7 @@ def settings_text(
 
 
 def with_leaders_spread(document: Mapping[str, object]) -> dict[str, object]:
-    """Default `partitions.leaders` to "spread", so that leader placement does not depend on the machine's core
-    count.
-    """
+    """Default `partitions.leaders` to "spread", so that placement does not depend on the number of cores."""
     partitions = document.get("partitions") or {}
     if not isinstance(partitions, Mapping):
         return dict(document)  # the settings loader reports the error

@@ -20,9 +20,7 @@ class NeverHappened(AssertionError):
 
 
 def wait_until(look: Callable[[], Fact | None], *, timeout_s: float, what: str) -> Fact:
-    """Poll `look` and return its first truthy result. On timeout, raise NeverHappened with `what` and the last
-    result.
-    """
+    """Poll `look` and return its first truthy result. Raises NeverHappened, naming `what`, on a timeout."""
     began = time.monotonic()
     while True:
         fact = look()

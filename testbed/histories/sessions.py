@@ -114,9 +114,7 @@ class _ClientMarks:
         return marks
 
     def highest(self, client: str, before: float) -> float:
-        """Return the highest mark of the client's calls that returned before `before`, or -inf for an unnamed
-        client.
-        """
+        """Return the highest mark of the client's calls that had returned, or -inf for an unnamed client."""
         position = bisect.bisect_left(self.times.get(client, ()), before) if client else 0
         return self.marks[client][position - 1] if position else -math.inf
 

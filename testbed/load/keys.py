@@ -70,9 +70,7 @@ class Zipfian:
         return (1.0 - (2.0 / count) ** (1.0 - self._theta)) / rest if count > 2 else 0.0
 
     def _grow(self, count: int) -> None:
-        """Update zeta for a new count. The sum is extended incrementally, and restarted only if the count has
-        shrunk.
-        """
+        """Update zeta for a new count. The sum is extended, and restarted only if the count has shrunk."""
         if count < self._count:
             self._count, self._zeta = 0, 0.0
         theta = self._theta

@@ -177,9 +177,7 @@ class Reader:
                 self.found.check_item(one, items.get(one.number), self._values, self._table.fields)
 
     async def _read(self, reader: int, numbers: Sequence[int]) -> dict[int, Mapping[str, Any]]:
-        """Read items with strong consistency, retrying unprocessed keys, and return them by number. Raises
-        CallFailed.
-        """
+        """Read items consistently, retrying unprocessed keys, and return them by number. Raises CallFailed."""
         name = self._table.name
         pending = {name: {"Keys": [self._table.key(number) for number in numbers], "ConsistentRead": True}}
         found: dict[int, Mapping[str, Any]] = {}

@@ -22,9 +22,7 @@ LIBRARY = "plotly-basic.min.js"
 
 
 def draw(package: str, charts: Mapping[str, Any], template: str = PAGE, **values: Any) -> str:
-    """Render a template from `package`. `charts` maps each NAME to the plotly.js figure for the element
-    `chart-NAME`.
-    """
+    """Render a template from `package`. `charts` maps NAME to the figure for the element `chart-NAME`."""
     charts_json = _script_safe(charts)
     return _template(package, template).render(
         charts=charts, charts_json=charts_json, plotly=_plotly() if charts else "", **values

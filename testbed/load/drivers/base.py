@@ -51,9 +51,7 @@ class Driver(Protocol):
     """Sends requests to the database. All clients of a process share one driver."""
 
     async def call(self, client: int, action: str, request: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Send an operation such as `PutItem` for client number `client`, and return the response. Raises
-        CallFailed.
-        """
+        """Send an operation such as `PutItem` for the given client, and return the response. Raises CallFailed."""
         ...
 
     async def close(self) -> None: ...
