@@ -24,7 +24,7 @@ STATES_MAX = search.STATES_MAX
 
 
 def verdict_of(calls: Sequence[Call]) -> Verdict:
-    """The verdict alone of `check_linearizability`."""
+    """Check the calls on one key for linearizability, and return only the verdict."""
     return check_linearizability(calls).verdict
 
 
