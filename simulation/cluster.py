@@ -231,7 +231,7 @@ class Cluster:
         incarnations: list[Incarnation | None] = [self.clients]
         incarnations += [machine.process for machine in self.machines.values()]
         incarnations += [router.process for router in self.routers.values()]
-        for life in incarnations:
-            if life is not None and life.is_alive:
-                life.die()
-                life.loop.shut_down()
+        for incarnation in incarnations:
+            if incarnation is not None and incarnation.is_alive:
+                incarnation.die()
+                incarnation.loop.shut_down()

@@ -45,8 +45,8 @@ class Stream:
         "is_broken",
         "is_ended_at_target",
         "is_up",
-        "kept",
         "last_arrival",
+        "lost_from",
         "recent",
         "sent",
         "source",
@@ -66,7 +66,7 @@ class Stream:
         self.sent = 0
         self.delivered = 0
         # Set by a break: messages from this one on are lost.
-        self.kept = -1
+        self.lost_from = -1
         self.last_arrival = 0.0
         self.stalled: list[tuple[int, bytes]] = []
         self.recent: deque[bytes] = deque(maxlen=RESENT_MESSAGES_MAX)
@@ -203,7 +203,7 @@ class Network:
         stalled = len(stream.stalled)
         stream.stalled.clear()
         in_flight = 0 if stalled else stream.sent - stream.delivered
-        stream.kept = stream.delivered + self._randomness.randint(0, in_flight)
+        stream.lost_from = stream.delivered + self._randomness.randint(0, in_flight)
         world = self._world
         world.at(dialler_delay, lambda: stream.source.post(lambda: self._ended_at_dialler(stream)))
         acceptor_delay = max(acceptor_delay, stream.last_arrival - world.now + 1e-6)
@@ -248,7 +248,7 @@ class Network:
         self._world.at(arrival - self._world.now, lambda: self._arrive(stream, number, data))
 
     def _arrive(self, stream: Stream, number: int, data: bytes) -> None:
-        if stream.is_broken and number >= stream.kept:
+        if stream.is_broken and number >= stream.lost_from:
             return
         if self.is_cut(stream.source.node_id, stream.target.node_id):
             stream.stalled.append((number, data))

@@ -35,7 +35,7 @@ _ORDERING_GAP_S = 1e-7
 class Server:
     """What a process answers at its address: handlers by method path."""
 
-    life: Incarnation
+    incarnation: Incarnation
     streams: dict[str, tuple[Decode, StreamHandler]]
     calls: dict[str, tuple[Decode, CallHandler]]
 
@@ -43,8 +43,8 @@ class Server:
 class _Inbox:
     """What arrived at one end of a stream and was not read yet. Belongs to a process and dies with it."""
 
-    def __init__(self, life: Incarnation) -> None:
-        self.life = life
+    def __init__(self, incarnation: Incarnation) -> None:
+        self.incarnation = incarnation
         self.is_ended = False
         self._arrived: deque[bytes] = deque()
         self._reader: asyncio.Future[None] | None = None
@@ -87,7 +87,7 @@ class _Inbox:
 class _Flow:
     """One direction of a stream."""
 
-    __slots__ = ("delivered", "inbox", "kept", "last_arrival", "sent", "source", "stalled")
+    __slots__ = ("delivered", "inbox", "last_arrival", "lost_from", "sent", "source", "stalled")
 
     def __init__(self, source: Incarnation, inbox: _Inbox) -> None:
         self.source = source
@@ -95,14 +95,14 @@ class _Flow:
         self.sent = 0
         self.delivered = 0
         # Set by a break: messages from this one on are lost.
-        self.kept = -1
+        self.lost_from = -1
         self.last_arrival = 0.0
         self.stalled: list[bytes] = []
 
     @property
     def pair(self) -> tuple[str, str]:
         """Who sends to whom."""
-        return self.source.name, self.inbox.life.name
+        return self.source.name, self.inbox.incarnation.name
 
 
 class _Connection:
@@ -110,9 +110,9 @@ class _Connection:
 
     def __init__(self, pipes: Pipes, client: Incarnation, server: Server) -> None:
         self.client = client
-        self.server = server.life
-        self.outbound = _Flow(client, _Inbox(server.life))
-        self.inbound = _Flow(server.life, _Inbox(client))
+        self.server = server.incarnation
+        self.outbound = _Flow(client, _Inbox(server.incarnation))
+        self.inbound = _Flow(server.incarnation, _Inbox(client))
         self.is_broken = False
         self.handler: asyncio.Task[None] | None = None
         self.pipes = pipes
@@ -255,11 +255,13 @@ class Pipes:
         """A process listens."""
         self._servers[address] = server
 
-    def died(self, life: Incarnation) -> None:
+    def died(self, incarnation: Incarnation) -> None:
         """Break every stream of a process that died; it listens no more."""
-        self._servers = {address: server for address, server in self._servers.items() if server.life is not life}
+        self._servers = {
+            address: server for address, server in self._servers.items() if server.incarnation is not incarnation
+        }
         for connection in list(self._connections):
-            if connection.client is life or connection.server is life:
+            if connection.client is incarnation or connection.server is incarnation:
                 self.break_stream(connection, self._notice_delay(), self._notice_delay())
 
     def open_channel(self, client: Incarnation) -> services.OpenChannel:
@@ -293,11 +295,11 @@ class Pipes:
 
         def accept() -> None:
             # Here and not at the first message: a server may be restarted between the two.
-            connection.handler = server.life.loop.create_task(connection.serve(decode, handler))
+            connection.handler = server.incarnation.loop.create_task(connection.serve(decode, handler))
 
-        delay_s = self._latency(client.name, server.life.name)
+        delay_s = self._latency(client.name, server.incarnation.name)
         connection.outbound.last_arrival = self._world.now + delay_s
-        self._world.at(delay_s, lambda: server.life.post(accept))
+        self._world.at(delay_s, lambda: server.incarnation.post(accept))
         return connection
 
     def send(self, connection: _Connection, flow: _Flow, data: bytes) -> None:
@@ -311,7 +313,7 @@ class Pipes:
         self._world.at(arrival - self._world.now, lambda: self._arrive(connection, flow, number, data))
 
     def _arrive(self, connection: _Connection, flow: _Flow, number: int, data: bytes) -> None:
-        if connection.is_broken and number >= flow.kept:
+        if connection.is_broken and number >= flow.lost_from:
             return
         # What comes behind something that stalled must not overtake it.
         if flow.stalled or self.is_cut(*flow.pair):
@@ -321,7 +323,7 @@ class Pipes:
 
     def _deliver(self, flow: _Flow, data: bytes) -> None:
         flow.delivered += 1
-        flow.inbox.life.post(lambda: flow.inbox.arrive(data))
+        flow.inbox.incarnation.post(lambda: flow.inbox.arrive(data))
 
     def cancelled(self, connection: _Connection) -> None:
         """The client gave a stream up; the server hears of it unless nothing gets there."""
@@ -339,7 +341,7 @@ class Pipes:
         for flow in (connection.outbound, connection.inbound):
             in_flight = 0 if flow.stalled else flow.sent - flow.delivered
             flow.stalled.clear()
-            flow.kept = flow.delivered + (in_flight if in_order else self._randomness.randint(0, in_flight))
+            flow.lost_from = flow.delivered + (in_flight if in_order else self._randomness.randint(0, in_flight))
         if in_order:
             client_delay_s = max(client_delay_s, connection.inbound.last_arrival - self._world.now + _ORDERING_GAP_S)
         # Not before it was accepted, or the handler would outlive the stream.
@@ -359,7 +361,7 @@ class Pipes:
         if server is None:
             self._world.at(self._latency_s, lambda: client.post(refuse))
             return
-        names = client.name, server.life.name
+        names = client.name, server.incarnation.name
 
         def resolve(reply: bytes) -> None:
             if not response.done():
@@ -377,11 +379,11 @@ class Pipes:
                 self._world.at(delay_s, lambda: client.post(lambda: resolve(reply)))
 
         def begin() -> None:
-            server.life.loop.create_task(handle())
+            server.incarnation.loop.create_task(handle())
 
         def arrive() -> None:
             if not self.is_cut(*names):
-                server.life.post(begin)
+                server.incarnation.post(begin)
 
         self._world.at(self._latency(*names), arrive)
 

@@ -325,15 +325,15 @@ class Run:
 
     def _deliver_response(self) -> None:
         router = self.draw.choice(self._routers)
-        if router.answers:
-            pending, result = router.answers.pop(self.draw.randrange(len(router.answers)))
+        if router.responses:
+            pending, result = router.responses.pop(self.draw.randrange(len(router.responses)))
             router.cluster_time = max(router.cluster_time, self.partitions[pending.partition].clock.reading())
             router.handle_response(pending, result)
 
     def _lose_response(self) -> None:
         router = self.draw.choice(self._routers)
-        if router.answers:
-            pending, _ = router.answers.pop()
+        if router.responses:
+            pending, _ = router.responses.pop()
             router.handle_response(pending, None)
 
     def _send(self, _node: str, partition: int, message: PartitionMessage) -> None:

@@ -275,7 +275,7 @@ class Router:
         self.reader = TransactionReader(self, draw.randbytes, self.locate)
         self.to_send: list[Pending] = []
         self.sent: dict[int, Pending] = {}
-        self.answers: list[tuple[Pending, data_pb2.Result]] = []
+        self.responses: list[tuple[Pending, data_pb2.Result]] = []
         self._timers: list[tuple[float, Callable[[], None]]] = []
         self._seconds = seconds
         self._number = 0
@@ -310,7 +310,7 @@ class Router:
         """An answer is on its way; that to an earlier sending is not taken."""
         pending = self.sent.pop(number, None)
         if pending is not None:
-            self.answers.append((pending, result))
+            self.responses.append((pending, result))
 
     def handle_response(self, pending: Pending, result: data_pb2.Result | None) -> None:
         """An answer arrives, or is lost."""
@@ -347,7 +347,7 @@ class Router:
         self._timers = [timer for timer in self._timers if timer[0] > now]
         for callback in due:
             callback()
-        waiting = [*self.to_send, *self.sent.values(), *(pending for pending, _ in self.answers)]
+        waiting = [*self.to_send, *self.sent.values(), *(pending for pending, _ in self.responses)]
         late = [pending for pending in waiting if pending.deadline_s <= now]
         self.to_send = [pending for pending in self.to_send if pending.deadline_s > now]
         for pending in late:
