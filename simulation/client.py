@@ -178,7 +178,7 @@ class Clients(Incarnation):
             if not ended.done():
                 ended.set_result(response)
 
-        def answered(reply: Reply) -> None:
+        def on_response(reply: Reply) -> None:
             response = _response_of(reply)
             self.later(self._latency(), lambda: end(response))
 
@@ -187,7 +187,7 @@ class Clients(Incarnation):
             if router is None:
                 self.later(self._latency(), lambda: end(_CONNECTION_REFUSED))
             else:
-                router.post(lambda: router.handle_request(action, body, answered))
+                router.post(lambda: router.handle_request(action, body, on_response))
 
         self._world.at(self._latency(), arrive)
         self.later(timeout_s, lambda: end(_TIMED_OUT))

@@ -48,7 +48,7 @@ class FakeRouter:
     def _take(self, data: bytes) -> None:
         self.results.extend(data_pb2.NodeFrame.FromString(data).results)
 
-    def ask(self, *operations: data_pb2.Operation) -> list[int]:
+    def submit(self, *operations: data_pb2.Operation) -> list[int]:
         """Hand operations to the node in one frame now; returns the ids they were given."""
         numbers = []
         for operation in operations:

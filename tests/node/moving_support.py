@@ -98,7 +98,7 @@ class Asker(RouterSession):
         self.leaders: list[data_pb2.PartitionLeader] = []
         host.session_opened(self)
 
-    def ask(self, kind: data_pb2.OperationKind, key: str, value: str = "", partition: int = GROUP) -> int:
+    def submit(self, kind: data_pb2.OperationKind, key: str, value: str = "", partition: int = GROUP) -> int:
         self._number += 1
         operation = data_pb2.Operation(
             id=self._number, partition=partition, kind=kind, table_id=TABLE_ID, key=key.encode(), item=value.encode()
@@ -285,7 +285,7 @@ class MovingCluster:
         if leader is None:
             return False
         fake_router = Asker(leader)
-        number = fake_router.ask(data_pb2.PUT, key, value)
+        number = fake_router.submit(data_pb2.PUT, key, value)
         for _ in range(20):
             answer = fake_router.answers().get(number)
             if answer is not None:
@@ -297,7 +297,7 @@ class MovingCluster:
 
     def read(self, key: str) -> str:
         fake_router = Asker(self.wait_leader())
-        number = fake_router.ask(data_pb2.GET_STRONG, key)
+        number = fake_router.submit(data_pb2.GET_STRONG, key)
         self.run(0.5)
         answer = fake_router.answers()[number]
         assert answer.status == data_pb2.OK

@@ -138,7 +138,7 @@ def cluster() -> QuietCluster:
     fake_router = made.fake_router(made.leader(1))
     for number in range(EXPIRED_ITEMS):
         key = {"g": {"S": "g"}, "k": {"S": str(number)}}
-        fake_router.ask(
+        fake_router.submit(
             data_pb2.Operation(
                 kind=data_pb2.PUT,
                 partition=1,

@@ -59,7 +59,7 @@ def again(sent: data_pb2.Operation, owner: data_pb2.RequestOwner = CLIENT_AGAIN)
 
 def value(cluster: QuietCluster) -> str | None:
     fake_router = cluster.fake_router(cluster.settle(GROUP))
-    (read,) = fake_router.ask(
+    (read,) = fake_router.submit(
         data_pb2.Operation(kind=data_pb2.GET_STRONG, partition=GROUP, table_id=TABLE_ID, key=KEY.encode())
     )
     cluster.run(0.2)
@@ -70,9 +70,9 @@ def value(cluster: QuietCluster) -> str | None:
 def test_the_first_sending_may_come_after_the_second(cluster: QuietCluster, pause_s: float) -> None:
     slow, fast = routers(cluster)
     write = increment(cluster)
-    (second,) = fast.ask(again(write))
+    (second,) = fast.submit(again(write))
     cluster.run(pause_s)
-    (first,) = slow.ask(write)
+    (first,) = slow.submit(write)
     cluster.run(0.2)
     assert from_item(fast.result(second).item) == from_item(slow.result(first).item) == "1"
     assert value(cluster) == "1"
@@ -86,17 +86,17 @@ def test_a_failed_condition_that_the_client_was_told_holds_against_the_first_sen
     """The condition holds by the time that the slow router's sending is judged: it must not take effect any more."""
     _, fast = routers(cluster)
     write = put(cluster, "mine", "attribute_exists(v)")
-    (second,) = fast.ask(again(write))
+    (second,) = fast.submit(again(write))
     cluster.run(0.2)
     assert fast.statuses[second] == CONDITION_FAILED
-    fast.ask(put(cluster, "theirs"))
+    fast.submit(put(cluster, "theirs"))
     cluster.run(0.2)
     for _ in range(leaders):
         cluster.leader(GROUP).machine.crash(power_loss=True, restart_after_s=0.3)
         cluster.run(1.5)
         cluster.settle(GROUP)
     slow, _ = routers(cluster)
-    (first,) = slow.ask(write)
+    (first,) = slow.submit(write)
     cluster.run(0.2)
     assert slow.statuses[first] == CONDITION_FAILED
     assert value(cluster) == "theirs"
@@ -109,11 +109,11 @@ def test_without_the_remembered_verdict_the_answer_would_not_hold(
     monkeypatch.setattr("node.leader.handlers.FINAL_STATUSES", frozenset())
     slow, fast = routers(cluster)
     write = put(cluster, "mine", "attribute_exists(v)")
-    fast.ask(again(write))
+    fast.submit(again(write))
     cluster.run(0.2)
-    fast.ask(put(cluster, "theirs"))
+    fast.submit(put(cluster, "theirs"))
     cluster.run(0.2)
-    slow.ask(write)
+    slow.submit(write)
     cluster.run(0.2)
     assert value(cluster) == "mine"
 
@@ -121,7 +121,7 @@ def test_without_the_remembered_verdict_the_answer_would_not_hold(
 def test_a_verdict_on_a_repeat_leaves_the_item_as_it_is_for_those_behind_it(cluster: QuietCluster) -> None:
     """The refused write is in the log as a write of the item: later ones of the same turn see what was there."""
     one, other = routers(cluster)
-    one.ask(put(cluster, "5"))
+    one.submit(put(cluster, "5"))
     refused = again(put(cluster, "9", "attribute_not_exists(v)"))
     absent = again(
         named(
@@ -131,7 +131,7 @@ def test_a_verdict_on_a_repeat_leaves_the_item_as_it_is_for_those_behind_it(clus
             expressions=orjson.dumps({"condition": "size(k) > :n", "values": {":n": {"N": "0"}}}),
         )
     )
-    numbers = other.ask(refused, absent, put(cluster, "6", "attribute_exists(v)"))
+    numbers = other.submit(refused, absent, put(cluster, "6", "attribute_exists(v)"))
     cluster.run(0.2)
     assert [other.statuses[number] for number in numbers] == [CONDITION_FAILED, CONDITION_FAILED, OK]
     assert value(cluster) == "6"
@@ -143,12 +143,12 @@ def test_a_sending_that_comes_when_its_write_may_be_forgotten_is_refused(
     monkeypatch.setattr(requests, "REQUESTS_MAX", 8)
     slow, fast = routers(cluster)
     write = increment(cluster)
-    fast.ask(again(write))
+    fast.submit(again(write))
     for _ in range(20):
-        fast.ask(named(cluster, data_pb2.PUT, key=b"other", item=to_item(KEY, "x")))
+        fast.submit(named(cluster, data_pb2.PUT, key=b"other", item=to_item(KEY, "x")))
         cluster.run(0.02)
-    (late,) = slow.ask(write)
-    (fresh,) = slow.ask(increment(cluster))
+    (late,) = slow.submit(write)
+    (fresh,) = slow.submit(increment(cluster))
     cluster.run(0.2)
     assert (slow.statuses[late], slow.statuses[fresh]) == (FORGOTTEN, OK)
     assert value(cluster) == "2"
@@ -162,12 +162,12 @@ def test_a_write_dated_ahead_of_the_leaders_clock_is_stamped_later_than_that(
     one, other = routers(cluster)
     write = increment(cluster)
     write.issued_at += 3_600_000 << 16
-    one.ask(write)
+    one.submit(write)
     cluster.run(0.2)
     for _ in range(20):
-        one.ask(named(cluster, data_pb2.PUT, key=b"other", item=to_item(KEY, "x")))
+        one.submit(named(cluster, data_pb2.PUT, key=b"other", item=to_item(KEY, "x")))
         cluster.run(0.02)
-    (late,) = other.ask(again(write))
+    (late,) = other.submit(again(write))
     cluster.run(0.2)
     assert other.statuses[late] == FORGOTTEN
     assert value(cluster) == "1"

@@ -41,7 +41,7 @@ def read(bench: Transactions) -> list[str | None] | None:
     ]
     item = data_pb2.Transaction(actions=actions).SerializeToString()
     fake_router, world = bench.cluster.fake_router(bench.cluster.process(LEADER)), bench.cluster.world
-    (number,) = fake_router.ask(data_pb2.Operation(kind=data_pb2.READ_COLOCATED, partition=1, item=item))
+    (number,) = fake_router.submit(data_pb2.Operation(kind=data_pb2.READ_COLOCATED, partition=1, item=item))
     world.run_until(world.now + 5.0, lambda: number in fake_router.statuses)
     result = fake_router.result(number)
     if result.status == data_pb2.TRANSACTION_CONFLICT:
@@ -56,7 +56,7 @@ def test_half_a_transaction_is_never_shown(bench: Transactions) -> None:
     assert bench.end(name, 1, time) == data_pb2.OK
     assert read(bench) is None, "Y is locked"
     leader = cluster.process(LEADER)
-    cluster.fake_router(leader).ask(
+    cluster.fake_router(leader).submit(
         data_pb2.Operation(kind=data_pb2.TRANSACTION_END, partition=2, key=name, issued_at=time)
     )
     cluster.world.run_until(cluster.world.now + 1.0, lambda: bool(leader.host.replicas[2].leadership.pending.in_flight))
@@ -83,7 +83,7 @@ def test_large_items_are_not_held(bench: Transactions) -> None:
 @pytest.mark.parametrize("kind", [data_pb2.READ_COLOCATED, data_pb2.READ_TOGETHER, data_pb2.TRANSACT])
 def test_an_operation_that_cannot_be_decoded_is_refused_and_the_node_goes_on(bench: Transactions, kind: int) -> None:
     fake_router = bench.cluster.fake_router(bench.cluster.process(LEADER))
-    (number,) = fake_router.ask(data_pb2.Operation(kind=kind, partition=1, item=b"\xff"))
+    (number,) = fake_router.submit(data_pb2.Operation(kind=kind, partition=1, item=b"\xff"))
     bench.cluster.run(0.5)
     assert fake_router.result(number).status == data_pb2.UNAVAILABLE
     assert read(bench) == ["old", None]

@@ -228,7 +228,7 @@ def test_the_long_stale_log_of_an_intact_voter_does_not_prevent_a_recovery(clust
     cluster.isolate("n2")
     fake_router = Asker(cluster.host("n2"))
     for _ in range(8):
-        fake_router.ask(data_pb2.PUT, HIGH, "never committed")
+        fake_router.submit(data_pb2.PUT, HIGH, "never committed")
         cluster.step()
     cluster.until(lambda: cluster.leader() not in (None, cluster.host("n2")), "another voter leads")
     cluster.hand_to("n1")
@@ -362,7 +362,7 @@ def test_an_uncommitted_split_in_a_cut_log_starts_no_child(cluster):
     cluster.isolate("n1")
     fake_router = Asker(cluster.host("n1"))
     for _ in range(6):
-        fake_router.ask(data_pb2.PUT, HIGH, "never committed")
+        fake_router.submit(data_pb2.PUT, HIGH, "never committed")
         cluster.step()
     start_split(cluster)
     cluster.run(0.05)

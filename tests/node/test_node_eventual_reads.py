@@ -43,14 +43,14 @@ def cluster() -> QuietCluster:
 
 def write(cluster: QuietCluster, writer: FakeRouter, key: str, value: str = "v") -> None:
     """Put an item and wait for the answer."""
-    (number,) = writer.ask(put(item(key, v=value)))
+    (number,) = writer.submit(put(item(key, v=value)))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: number in writer.statuses)
     assert writer.statuses[number] == data_pb2.OK
 
 
 def get(cluster: QuietCluster, reader: FakeRouter, key: str) -> bytes:
     """What a plain read finds."""
-    (number,) = reader.ask(operation(data_pb2.GET_EVENTUAL, key))
+    (number,) = reader.submit(operation(data_pb2.GET_EVENTUAL, key))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: number in reader.statuses)
     return reader.result(number).item
 
@@ -75,11 +75,11 @@ def test_a_read_that_comes_before_the_word_of_the_commit_waits_for_it(cluster: Q
     writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
     reader = cluster.fake_router(follower)
     last = follower.host.group(1).journal.last_index
-    writer.ask(put(item("k", v="v")))
+    writer.submit(put(item("k", v="v")))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: follower.host.group(1).journal.last_index > last)
     assert follower.host.group(1).applied_index == last
-    (other,) = reader.ask(operation(data_pb2.GET_EVENTUAL, "first"))
-    (own,) = reader.ask(operation(data_pb2.GET_EVENTUAL, "k"))
+    (other,) = reader.submit(operation(data_pb2.GET_EVENTUAL, "first"))
+    (own,) = reader.submit(operation(data_pb2.GET_EVENTUAL, "k"))
     cluster.run(0.0006)
     assert (other in reader.statuses, own in reader.statuses) == (True, False), "only who reads what changes waits"
     cluster.run(0.01)
@@ -90,10 +90,10 @@ def test_without_a_majority_a_read_shows_what_is_here(cluster: QuietCluster) -> 
     writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
     reader = cluster.fake_router(follower)
     last = follower.host.group(1).journal.last_index
-    writer.ask(put(item("k", v="v")))
+    writer.submit(put(item("k", v="v")))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: follower.host.group(1).journal.last_index > last)
     cluster.silence(follower.node_id)
-    (number,) = reader.ask(operation(data_pb2.GET_EVENTUAL, "k"))
+    (number,) = reader.submit(operation(data_pb2.GET_EVENTUAL, "k"))
     cluster.run(WAIT_S_MAX + 0.03)
     assert reader.statuses[number] == data_pb2.OK
     assert not reader.result(number).item
@@ -113,7 +113,7 @@ def entries(cluster: QuietCluster, partition: int, start: bytes) -> int:
         table_id=BY_VALUE.index_id,
         range=data_pb2.RangeRead(start=start, end=prefix_end(start), bytes_max=1000, key_names=["v"]),
     )
-    (asked,) = reader.ask(query)
+    (asked,) = reader.submit(query)
     cluster.world.run_until(cluster.world.now + 1.0, lambda: asked in reader.statuses)
     return reader.result(asked).count
 
@@ -135,7 +135,7 @@ def test_a_query_of_a_global_index_right_after_the_answer_sees_the_write(
     for number in range(20):
         value = f"value {number}"
         for copy in range(1, writes):
-            writer.ask(put(item(f"k{number} {copy}", v=value)))
+            writer.submit(put(item(f"k{number} {copy}", v=value)))
             cluster.run(BETWEEN_WRITES_S)
         write(cluster, writer, f"k{number}", value)
         start = combined_hash(delimited("S", value))
@@ -156,7 +156,7 @@ def test_a_change_that_is_sent_again_is_in_the_log_once() -> None:
     writer = cluster.fake_router(cluster.leader(1))
     numbers = []
     for number in range(30):
-        numbers += writer.ask(put(item(f"k{number}", v="v")))
+        numbers += writer.submit(put(item(f"k{number}", v="v")))
         cluster.run(BETWEEN_WRITES_S)
     feed_all(cluster)
     assert all(writer.statuses[number] == data_pb2.OK for number in numbers)
@@ -216,7 +216,7 @@ def test_delayed_replicas_show_a_write_when_it_is_old_and_acknowledge_it_at_once
     began_at = cluster.world.now
     write(cluster, writer, "k")
     assert cluster.world.now - began_at < 0.1, "the answer waits for no follower's readers"
-    (strong,) = writer.ask(operation(data_pb2.GET_STRONG, "k"))
+    (strong,) = writer.submit(operation(data_pb2.GET_STRONG, "k"))
     cluster.run(0.1)
     assert writer.result(strong).item
     reader = cluster.fake_router(follower)
@@ -248,7 +248,7 @@ def test_a_delayed_replica_that_comes_to_lead_shows_everything(cluster: QuietClu
         cluster.world.now + 5.0, lambda: any(one.host.group(1).is_ready_leader for one in cluster._running())
     )
     reader = cluster.fake_router(cluster.leader(1))
-    (strong,) = reader.ask(operation(data_pb2.GET_STRONG, "k"))
+    (strong,) = reader.submit(operation(data_pb2.GET_STRONG, "k"))
     cluster.run(0.2)
     assert reader.result(strong).item
 

@@ -55,7 +55,7 @@ class Bench:
         begin(self.cluster, indexes)
         self.leader = self.cluster.leader(1)
         self.fake_router = self.cluster.fake_router(self.leader)
-        self.fake_router.ask(*map(put, items))
+        self.fake_router.submit(*map(put, items))
         self.cluster.run(0.5)
         assert list(self.fake_router.statuses.values()) == [OK] * len(items)
         self.term = self.leader.host.group(1).term
@@ -63,7 +63,7 @@ class Bench:
 
     def through_thread(self, asked, steps=1):
         """The result of an operation that takes so many steps in the thread, while the loop answers reads."""
-        number, read = self.fake_router.ask(asked, operation(data_pb2.GET_STRONG, "absent"))
+        number, read = self.fake_router.submit(asked, operation(data_pb2.GET_STRONG, "absent"))
         self.cluster.run(steps * THREAD_S - 0.1)
         assert self.fake_router.statuses[read] == OK
         assert number not in self.fake_router.statuses
@@ -79,7 +79,7 @@ class Bench:
         return data_pb2.Operation(kind=data_pb2.TRANSACT, partition=1, item=request.SerializeToString())
 
     def counter(self, key):
-        (number,) = self.fake_router.ask(operation(data_pb2.GET_STRONG, key))
+        (number,) = self.fake_router.submit(operation(data_pb2.GET_STRONG, key))
         self.cluster.run(0.1)
         return int(orjson.loads(record_json(self.fake_router.result(number).item))["n"]["N"])
 
@@ -116,7 +116,7 @@ def test_a_transaction_that_takes_longer_than_a_router_waits_is_refused_and_free
 def test_many_moderate_writes_take_many_turns_and_keep_their_order():
     bench = Bench(dense("a", INLINE_WORK_MAX // 4))
     turns = bench.leader.machine.metrics.turns
-    numbers = bench.fake_router.ask(*[counting("a") for _ in range(25)])
+    numbers = bench.fake_router.submit(*[counting("a") for _ in range(25)])
     bench.cluster.run(0.4)
     assert [orjson.loads(bench.fake_router.result(number).item)["n"]["N"] for number in numbers] == [
         str(count) for count in range(1, 26)
@@ -130,7 +130,7 @@ def test_a_repeat_stays_behind_the_write_that_is_being_evaluated():
     first, repeat = counting("a"), counting("a")
     first.request_id = repeat.request_id = bytes(16)
     repeat.is_repeat = True
-    numbers = bench.fake_router.ask(first, repeat)
+    numbers = bench.fake_router.submit(first, repeat)
     bench.cluster.run(0.5)
     assert [bench.fake_router.result(number).item for number in numbers] == [b'{"n":{"N":"1"}}'] * 2
     assert bench.counter("a") == 1
@@ -138,7 +138,7 @@ def test_a_repeat_stays_behind_the_write_that_is_being_evaluated():
 
 def test_a_leader_that_steps_down_refuses_the_write_that_it_was_evaluating():
     bench = Bench(dense("a"))
-    (number,) = bench.fake_router.ask(counting("a"))
+    (number,) = bench.fake_router.submit(counting("a"))
     bench.cluster.run(0.1)
     bench.leader.host.start_transfer(1, None)
     bench.cluster.run(2 * THREAD_S)
@@ -161,6 +161,6 @@ def test_a_small_filter_on_an_item_with_many_values():
 def test_a_filter_that_waited_too_long_for_the_thread_is_refused():
     bench = Bench(dense("a"))
     bench.leader.machine.compute_s = READ_S_MAX + 0.1
-    (number,) = bench.fake_router.ask(scan(encoded("filter", translate_filter(among(MANY[:1]), None))))
+    (number,) = bench.fake_router.submit(scan(encoded("filter", translate_filter(among(MANY[:1]), None))))
     bench.cluster.run(READ_S_MAX + 0.3)
     assert bench.fake_router.statuses[number] == OVERLOADED

@@ -55,7 +55,7 @@ def write(cluster: QuietCluster, value: str, group_id: int = GROUP) -> None:
         item=to_item(key, value),
         request_id=value.encode().ljust(16),
     )
-    cluster.fake_router(cluster.leader(group_id)).ask(operation)
+    cluster.fake_router(cluster.leader(group_id)).submit(operation)
 
 
 # --- what it costs ----------------------------------------

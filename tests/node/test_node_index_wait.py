@@ -43,7 +43,7 @@ def answered_after_s(cluster: QuietCluster, fake_router: FakeRouter, number: int
 def test_the_answer_comes_when_the_entries_are_there(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2))
     for number in range(10):
-        (asked,) = fake_router.ask(put(item(f"k{number}", v=f"value {number}")))
+        (asked,) = fake_router.submit(put(item(f"k{number}", v=f"value {number}")))
         answered_after_s(cluster, fake_router, asked)
         assert sum(rows(cluster.leader(1), BY_VALUE_ID).values()) == number + 1
     feed_all(cluster)
@@ -51,7 +51,7 @@ def test_the_answer_comes_when_the_entries_are_there(cluster: QuietCluster, fake
 
 def test_a_write_is_answered_all_the_same_when_the_time_is_over(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2, delay_ms=60_000))
-    (asked,) = fake_router.ask(put(item("k", v="v")))
+    (asked,) = fake_router.submit(put(item("k", v="v")))
     waited_s = answered_after_s(cluster, fake_router, asked)
     assert WAIT_MS / 1000 <= waited_s < WAIT_MS / 1000 + 0.1
     assert sum(rows(cluster.leader(1), BY_VALUE_ID).values()) == 0
@@ -59,18 +59,18 @@ def test_a_write_is_answered_all_the_same_when_the_time_is_over(cluster: QuietCl
 
 def test_writes_that_change_no_global_index_do_not_wait(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2, delay_ms=60_000))
-    (first,) = fake_router.ask(put(item("k", v="v")))
+    (first,) = fake_router.submit(put(item("k", v="v")))
     answered_after_s(cluster, fake_router, first)
     plain = put(item("other"))
     plain.table_id = TABLE_ID + 100
     for operation in (plain, put(item("without"))):
-        (asked,) = fake_router.ask(operation)
+        (asked,) = fake_router.submit(operation)
         assert answered_after_s(cluster, fake_router, asked) < 0.1
 
 
 def test_a_leader_that_is_deposed_answers_what_is_committed(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2, delay_ms=60_000, wait_ms=60_000))
-    (asked,) = fake_router.ask(put(item("k", v="v")))
+    (asked,) = fake_router.submit(put(item("k", v="v")))
     cluster.run(0.2)
     assert asked not in fake_router.statuses
     cluster.silence(cluster.leader(1).node_id)

@@ -40,11 +40,11 @@ def fake_router(cluster: QuietCluster) -> FakeRouter:
 
 # ---------------------------------------------------------------------------------------------- writes
 def test_writes_of_all_kinds_reach_every_index(cluster: QuietCluster, fake_router: FakeRouter) -> None:
-    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
+    fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
     cluster.run(0.05)
-    fake_router.ask(*(delete(f"k{number}") for number in range(5)))
-    fake_router.ask(*(update(f"k{number}", "SET v = :v", v={"S": f"w{number}"}) for number in range(5, 10)))
-    fake_router.ask(*(update(f"k{number}", "REMOVE v") for number in range(10, 15)))
+    fake_router.submit(*(delete(f"k{number}") for number in range(5)))
+    fake_router.submit(*(update(f"k{number}", "SET v = :v", v={"S": f"w{number}"}) for number in range(5, 10)))
+    fake_router.submit(*(update(f"k{number}", "REMOVE v") for number in range(10, 15)))
     cluster.run(0.05)
     assert set(fake_router.statuses.values()) == {OK}
     feed_all(cluster)
@@ -58,9 +58,9 @@ def test_writes_of_one_item_under_way_build_on_each_other(cluster: QuietCluster,
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.0
     for number in range(6):
-        fake_router.ask(put(item("k", v=f"v{number}"), EVERYTHING))
+        fake_router.submit(put(item("k", v=f"v{number}"), EVERYTHING))
         cluster.run(0.0015)
-    fake_router.ask(put(item("other", v="v"), EVERYTHING))
+    fake_router.submit(put(item("other", v="v"), EVERYTHING))
     assert fake_router.results == []
     cluster.run(2.0)
     feed_all(cluster)
@@ -81,7 +81,7 @@ def test_an_answer_tells_sizes_units_and_the_collection(cluster: QuietCluster, f
         delete("k", EVERYTHING),
         put(item("k", v="a")),
     ):
-        numbers += fake_router.ask(each)
+        numbers += fake_router.submit(each)
         cluster.run(0.05)
     answers = [fake_router.result(number) for number in numbers]
     units = [{unit.index_id: unit.units for unit in answer.index_units} for answer in answers]
@@ -111,10 +111,10 @@ def test_an_answer_tells_sizes_units_and_the_collection(cluster: QuietCluster, f
 def test_an_update_that_makes_a_key_unfit_is_refused(
     cluster: QuietCluster, fake_router: FakeRouter, text: str, value: Item, message: str
 ) -> None:
-    fake_router.ask(put(item("k", v="a")))
+    fake_router.submit(put(item("k", v="a")))
     cluster.run(0.05)
-    (refused,) = fake_router.ask(update("k", text, v=value))
-    (kept,) = fake_router.ask(update("k", "SET n = :n", n={"N": "1"}))
+    (refused,) = fake_router.submit(update("k", text, v=value))
+    (kept,) = fake_router.submit(update("k", "SET n = :n", n={"N": "1"}))
     cluster.run(0.05)
     assert fake_router.result(refused).status == data_pb2.VALIDATION_FAILED
     assert message in fake_router.result(refused).message
@@ -122,7 +122,7 @@ def test_an_update_that_makes_a_key_unfit_is_refused(
 
 
 def test_a_put_that_fits_no_index_is_stored_and_in_none(cluster: QuietCluster, fake_router: FakeRouter) -> None:
-    fake_router.ask(put(item("k", v=5)))
+    fake_router.submit(put(item("k", v=5)))
     cluster.run(0.05)
     assert set(fake_router.statuses.values()) == {OK}
     assert sum(rows(cluster.leader(1), BY_VALUE_ID).values()) == 0
@@ -135,7 +135,7 @@ def test_a_collection_at_its_limit_refuses_what_makes_it_larger(
     monkeypatch.setattr(changes, "ITEM_COLLECTION_BYTES_MAX", 30)
     numbers = []
     for each in (put(item("k1", v="aaa")), put(item("k2", v="a")), delete("k1"), put(item("k2", v="a"))):
-        numbers += fake_router.ask(each)
+        numbers += fake_router.submit(each)
         cluster.run(0.05)
     assert [fake_router.statuses[number] for number in numbers] == [OK, data_pb2.COLLECTION_TOO_LARGE, OK, OK]
     state = cluster.leader(1).host.replicas[1].state
@@ -149,17 +149,17 @@ def test_a_table_whose_feed_does_not_keep_up_is_refused_and_others_are_not(
 ) -> None:
     monkeypatch.setattr(indexes, "OUTBOX_RECORDS_MAX", 3)
     cluster.publish(simulated_catalog(version=2, index_delay_ms=60_000))
-    fake_router.ask(*(put(item(f"k{number}", v="v")) for number in range(3)))
+    fake_router.submit(*(put(item(f"k{number}", v="v")) for number in range(3)))
     cluster.run(0.05)
-    (refused,) = fake_router.ask(put(item("late", v="v")))
+    (refused,) = fake_router.submit(put(item("late", v="v")))
     other = put(item("other", v="v"))
     other.table_id = TABLE_ID + 100
-    (served,) = fake_router.ask(other)
+    (served,) = fake_router.submit(other)
     cluster.run(0.05)
     assert (fake_router.statuses[refused], fake_router.statuses[served]) == (data_pb2.OVERLOADED, OK)
     cluster.publish(simulated_catalog(version=3))
     feed_all(cluster)
-    (again,) = fake_router.ask(put(item("late", v="v")))
+    (again,) = fake_router.submit(put(item("late", v="v")))
     cluster.run(0.05)
     assert fake_router.statuses[again] == OK
 
@@ -172,8 +172,8 @@ def test_without_a_catalog_writes_with_global_indexes_are_refused_and_others_ser
         machine.crash(power_loss=False, restart_after_s=0.1)
     cluster.run(0.2)
     fake_router = cluster.fake_router(cluster.settle(1))
-    (refused,) = fake_router.ask(put(item("k", v="v")))
-    (served,) = fake_router.ask(put(item("k2")))
+    (refused,) = fake_router.submit(put(item("k", v="v")))
+    (served,) = fake_router.submit(put(item("k2")))
     cluster.run(0.1)
     assert (fake_router.statuses[refused], fake_router.statuses[served]) == (data_pb2.UNAVAILABLE, OK)
 
@@ -181,7 +181,7 @@ def test_without_a_catalog_writes_with_global_indexes_are_refused_and_others_ser
 # ---------------------------------------------------------------------------------------------- feeds
 def test_a_delay_holds_entries_back_and_is_measured(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(simulated_catalog(version=2, index_delay_ms=5000))
-    fake_router.ask(put(item("k", v="v")))
+    fake_router.submit(put(item("k", v="v")))
     cluster.run(2.0)
     partition = cluster.leader(1).host.replicas[1]
     assert sum(rows(cluster.leader(1), BY_VALUE_ID).values()) == 0
@@ -193,7 +193,7 @@ def test_a_delay_holds_entries_back_and_is_measured(cluster: QuietCluster, fake_
 
 
 def test_a_quiet_cluster_does_nothing_for_indexes(cluster: QuietCluster, fake_router: FakeRouter) -> None:
-    fake_router.ask(put(item("k", v="v")))
+    fake_router.submit(put(item("k", v="v")))
     cluster.run(1.0)
     feed_all(cluster)
     before = [cluster.leader(group_id).host.group(group_id).journal.last_index for group_id in GROUPS]
@@ -209,7 +209,7 @@ def test_a_feed_goes_on_after_the_leader_is_killed(
     cluster: QuietCluster, fake_router: FakeRouter, crashed_group: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("node.indexing.feeder.BATCH_RECORDS_MAX", 5)
-    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(200)))
+    fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(200)))
     cluster.world.run_until(cluster.world.now + 5.0, lambda: len(fake_router.results) == 200)
     assert backlog(cluster) > 50
     victim = cluster.leader(crashed_group)
@@ -230,7 +230,7 @@ def test_a_target_without_quorum_holds_up_only_its_own_entries(cluster: QuietClu
     source = cluster.leader(1)
     fake_router = cluster.fake_router(source)
     cluster.isolate(stuck.node_id, 0.6)
-    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
+    fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
     cluster.run(0.3)
     assert rows(source, BY_VALUE_ID)[1] > 0
     cluster.run(5.0)
@@ -247,7 +247,7 @@ def test_a_replica_that_comes_by_snapshot_has_the_outbox_and_can_feed_it() -> No
     cluster.machines[away].crash(power_loss=True, restart_after_s=100.0)
     fake_router = cluster.fake_router(cluster.leader(1))
     for number in range(60):
-        fake_router.ask(put(item(f"k{number}", v=f"v{number}")))
+        fake_router.submit(put(item(f"k{number}", v=f"v{number}")))
         cluster.run(0.02)
     assert backlog(cluster) == 60
     cluster.machines[away].start()
@@ -277,7 +277,7 @@ def test_an_index_that_is_added_gets_every_item_that_fits(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 7)
-    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(50)))
+    fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(50)))
     cluster.run(0.2)
     begin(cluster, [ADDED_INDEX], backfill=True)
     fill(cluster, ADDED_INDEX.index_id)
@@ -287,7 +287,7 @@ def test_an_index_that_is_added_gets_every_item_that_fits(
 
 
 def test_a_backfill_follows_the_capacity_of_a_throttled_table(cluster: QuietCluster, fake_router: FakeRouter) -> None:
-    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(100)))
+    fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(100)))
     cluster.run(0.2)
     catalog = simulated_catalog(version=2)
     table = catalog.tables.add(table_id=TABLE_ID, state=catalog_pb2.TABLE_ACTIVE, indexes=[ADDED_INDEX])
@@ -314,7 +314,7 @@ def test_a_backfill_omits_what_does_not_fit(cluster: QuietCluster, fake_router: 
         partition_keys=[catalog_pb2.KeyAttribute(name="n", type=catalog_pb2.KEY_N)],
         projection=catalog_pb2.PROJECT_ALL,
     )
-    fake_router.ask(put(item("a", n=1)), put(item("b", n="no number")), put(item("c")), put(item("d", n=2)))
+    fake_router.submit(put(item("a", n=1)), put(item("b", n="no number")), put(item("c")), put(item("d", n=2)))
     cluster.run(0.2)
     begin(cluster, [by_number], backfill=True)
     fill(cluster, by_number.index_id)
@@ -325,18 +325,18 @@ def test_a_backfill_under_writes_misses_nothing_and_brings_nothing_back(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 3)
-    fake_router.ask(*(put(item(f"k{number:02}", v="before")) for number in range(60)))
+    fake_router.submit(*(put(item(f"k{number:02}", v="before")) for number in range(60)))
     cluster.run(0.2)
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.5
     # Under way when the index begins, and so without a change for it.
-    fake_router.ask(*(put(item(f"j{number:02}", v="under way")) for number in range(10)), delete("k00"))
+    fake_router.submit(*(put(item(f"j{number:02}", v="under way")) for number in range(10)), delete("k00"))
     for group_id in GROUPS:
         host = cluster.leader(group_id).host
         host.replicas[group_id].propose_own(begin_entry(ADDED_INDEX, backfill=True))
         host.wake(group_id)
     for number in range(60):
-        fake_router.ask(
+        fake_router.submit(
             put(item(f"k{(number * 7) % 60:02}", v=f"after{number}")),
             delete(f"k{(number * 11) % 60:02}"),
             put(item(f"l{number:02}", v="new")),
@@ -351,7 +351,7 @@ def test_a_backfill_goes_on_from_its_cursor_after_the_leader_is_killed(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 2)
-    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(100)))
+    fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(100)))
     cluster.run(0.3)
     begin(cluster, [ADDED_INDEX], backfill=True)
     state = cluster.leader(1).host.replicas[1].state
@@ -372,7 +372,7 @@ def test_a_backfill_waits_while_the_outbox_is_full(
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 2)
     monkeypatch.setattr(indexes, "BACKFILL_OUTBOX_RECORDS_MAX", 5)
-    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(40)))
+    fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(40)))
     cluster.run(0.2)
     feed_all(cluster)
     cluster.publish(simulated_catalog(version=2, index_delay_ms=3000))
@@ -389,7 +389,7 @@ def test_an_index_that_is_dropped_while_it_is_filled_leaves_nothing(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 2)
-    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(100)))
+    fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(100)))
     cluster.run(0.3)
     begin(cluster, [ADDED_INDEX], backfill=True)
     for group_id in GROUPS:
@@ -398,7 +398,7 @@ def test_an_index_that_is_dropped_while_it_is_filled_leaves_nothing(
             log_pb2.LogEntry(drop_tables=[log_pb2.DropTable(table_id=ADDED_INDEX.index_id)])
         )
         host.wake(group_id)
-    fake_router.ask(put(item("late", v="v")))
+    fake_router.submit(put(item("late", v="v")))
     cluster.run(1.0)
     feed_all(cluster)
     check(cluster)
@@ -428,7 +428,7 @@ def expire(cluster: QuietCluster, key: str, now_s: int) -> list[bool | None]:
 def test_only_an_expired_item_goes_with_all_its_entries(
     cluster: QuietCluster, fake_router: FakeRouter, attributes: dict[str, object], deleted: bool
 ) -> None:
-    fake_router.ask(put(item("k", v="v", **attributes)))
+    fake_router.submit(put(item("k", v="v", **attributes)))
     cluster.run(0.1)
     told = expire(cluster, "k", 1000)
     cluster.run(0.1)
@@ -440,9 +440,9 @@ def test_only_an_expired_item_goes_with_all_its_entries(
 
 
 def test_an_item_that_was_revived_just_before_stays(cluster: QuietCluster, fake_router: FakeRouter) -> None:
-    fake_router.ask(put(item("k", v="v", n=999)))
+    fake_router.submit(put(item("k", v="v", n=999)))
     cluster.run(0.1)
-    fake_router.ask(put(item("k", v="v", n=2000)))
+    fake_router.submit(put(item("k", v="v", n=2000)))
     told = expire(cluster, "k", 1000)
     cluster.run(0.1)
     assert told == [False]

@@ -64,7 +64,7 @@ def test_writes_that_are_large_in_the_log_wait_for_those_under_way(
     group = cluster.leader(1).host.group(1)
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.0
-    numbers = fake_router.ask(*(put(item(f"k{number}", v="v", data="x" * 100_000)) for number in range(100)))
+    numbers = fake_router.submit(*(put(item(f"k{number}", v="v", data="x" * 100_000)) for number in range(100)))
     cluster.run(0.002)
     entries = [entry for entry in group.journal.entries if len(entry[0]) > 100_000]
     in_flight = sum(len(entry[0]) for entry in entries)
@@ -75,7 +75,7 @@ def test_writes_that_are_large_in_the_log_wait_for_those_under_way(
     statuses = [fake_router.statuses[number] for number in numbers]
     assert set(statuses) <= {OK, data_pb2.OVERLOADED}
     assert statuses.count(OK) >= 5
-    (late,) = fake_router.ask(put(item("late", v="v")))
+    (late,) = fake_router.submit(put(item("late", v="v")))
     cluster.run(0.1)
     assert fake_router.statuses[late] == OK
 
@@ -84,16 +84,16 @@ def test_what_a_write_puts_into_the_log_counts_as_held(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     begin(cluster, many_by_value(10))
-    fake_router.ask(put(item("large", v="v", data="x" * 10_000)))
+    fake_router.submit(put(item("large", v="v", data="x" * 10_000)))
     cluster.run(0.1)
     monkeypatch.setattr(admission, "HELD_BYTES_MAX", 100_000)
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 0.5
-    (first,) = fake_router.ask(update("large", "SET n = :n", n={"N": "1"}))
+    (first,) = fake_router.submit(update("large", "SET n = :n", n={"N": "1"}))
     cluster.run(0.002)
-    (refused,) = fake_router.ask(update("large", "SET n = :n", n={"N": "2"}))
+    (refused,) = fake_router.submit(update("large", "SET n = :n", n={"N": "2"}))
     cluster.run(1.0)
-    (again,) = fake_router.ask(update("large", "SET n = :n", n={"N": "3"}))
+    (again,) = fake_router.submit(update("large", "SET n = :n", n={"N": "3"}))
     cluster.run(0.1)
     assert [fake_router.statuses[number] for number in (first, refused, again)] == [OK, data_pb2.OVERLOADED, OK]
 
@@ -105,9 +105,9 @@ def test_a_write_that_waits_too_long_for_room_is_refused_and_has_not_happened(
     monkeypatch.setattr(admission, "WAIT_S_MAX", 0.0)
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 0.5
-    (first,) = fake_router.ask(put(item("a", v="v")))
+    (first,) = fake_router.submit(put(item("a", v="v")))
     cluster.run(0.002)
-    (refused,) = fake_router.ask(put(item("b", v="v")))
+    (refused,) = fake_router.submit(put(item("b", v="v")))
     cluster.run(1.0)
     assert [fake_router.statuses[number] for number in (first, refused)] == [OK, data_pb2.OVERLOADED]
     feed_all(cluster)
@@ -120,14 +120,14 @@ def test_an_outbox_is_full_by_its_bytes_too(
 ) -> None:
     monkeypatch.setattr(indexes, "OUTBOX_BYTES_MAX", 1000)
     cluster.publish(simulated_catalog(version=2, index_delay_ms=60_000))
-    (first,) = fake_router.ask(put(item("a", v="v" * 1000)))
+    (first,) = fake_router.submit(put(item("a", v="v" * 1000)))
     cluster.run(0.05)
-    (refused,) = fake_router.ask(put(item("b", v="v")))
+    (refused,) = fake_router.submit(put(item("b", v="v")))
     cluster.run(0.05)
     assert [fake_router.statuses[number] for number in (first, refused)] == [OK, data_pb2.OVERLOADED]
     cluster.publish(simulated_catalog(version=3))
     feed_all(cluster)
-    (again,) = fake_router.ask(put(item("b", v="v")))
+    (again,) = fake_router.submit(put(item("b", v="v")))
     cluster.run(0.05)
     assert fake_router.statuses[again] == OK
 
@@ -137,15 +137,15 @@ def test_megabytes_for_indexes_wait_until_those_before_are_delivered_and_small_w
 ) -> None:
     begin(cluster, many_by_value(20))
     cluster.publish(simulated_catalog(version=2, index_delay_ms=60_000))
-    (first,) = fake_router.ask(put(item("a", v="v", data="x" * 250_000)))
+    (first,) = fake_router.submit(put(item("a", v="v", data="x" * 250_000)))
     cluster.run(0.2)
-    large, small = fake_router.ask(put(item("b", v="v", data="x" * 250_000)), put(item("c", v="v")))
+    large, small = fake_router.submit(put(item("b", v="v", data="x" * 250_000)), put(item("c", v="v")))
     cluster.run(0.2)
     assert [fake_router.statuses[number] for number in (first, large, small)] == [OK, data_pb2.OVERLOADED, OK]
     cluster.publish(simulated_catalog(version=3))
     feed_all(cluster)
     cluster.run(pace.COOLDOWN_S_MAX)
-    (again,) = fake_router.ask(put(item("b", v="v", data="x" * 250_000)))
+    (again,) = fake_router.submit(put(item("b", v="v", data="x" * 250_000)))
     cluster.run(0.2)
     assert fake_router.statuses[again] == OK
 
@@ -156,11 +156,11 @@ def test_megabytes_for_indexes_wait_for_those_of_other_partitions_that_lead_on_t
     node = cluster.leader(1)
     other = next(group_id for group_id in GROUPS if group_id != 1 and cluster.leader(group_id) is node)
     fake_router = cluster.fake_router(node)
-    (first,) = fake_router.ask(put(item("a", v="v", data="x" * 250_000)))
+    (first,) = fake_router.submit(put(item("a", v="v", data="x" * 250_000)))
     cluster.run(0.2)
     elsewhere = put(item("b", v="v", data="x" * 250_000))
     elsewhere.partition = other
-    (large,) = fake_router.ask(elsewhere)
+    (large,) = fake_router.submit(elsewhere)
     cluster.run(0.2)
     assert [fake_router.statuses[number] for number in (first, large)] == [OK, data_pb2.OVERLOADED]
 
@@ -170,7 +170,7 @@ def test_a_backfill_waits_while_the_outbox_is_full_by_its_bytes(
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 2)
     monkeypatch.setattr(indexes, "BACKFILL_OUTBOX_BYTES_MAX", 1)
-    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
+    fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
     cluster.run(0.2)
     feed_all(cluster)
     cluster.publish(simulated_catalog(version=2, index_delay_ms=3000))
@@ -186,7 +186,7 @@ def test_a_backfill_waits_while_the_outbox_is_full_by_its_bytes(
 def test_a_step_of_small_rows_with_large_updates_under_way_stays_small(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
-    fake_router.ask(*(put(item(f"k{number:03}", v="v")) for number in range(50)))
+    fake_router.submit(*(put(item(f"k{number:03}", v="v")) for number in range(50)))
     cluster.run(0.2)
     begin(cluster, [everything := many_by_value(1)[0]], backfill=False)
     definition = definition_of(everything, TABLE_KEY)
@@ -201,7 +201,7 @@ def test_a_step_of_small_rows_with_large_updates_under_way_stays_small(
 def test_a_step_that_fails_stops_nobody_and_is_tried_again(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fake_router.ask(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
+    fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))
     cluster.run(0.2)
     feed_all(cluster)
     tried: list[float] = []
@@ -213,7 +213,7 @@ def test_a_step_that_fails_stops_nobody_and_is_tried_again(
     with monkeypatch.context() as patch, capture_logs() as logs:
         patch.setattr(indexes, "next_step", fail)
         begin(cluster, [ADDED_INDEX], backfill=True)
-        (served,) = fake_router.ask(put(item("more", v="v")))
+        (served,) = fake_router.submit(put(item("more", v="v")))
         cluster.run(10.0)
     assert fake_router.statuses[served] == OK
     assert len(cluster.machines) == 3

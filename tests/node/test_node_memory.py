@@ -68,7 +68,7 @@ def get(key: str, kind: data_pb2.OperationKind = data_pb2.GET_STRONG, number: in
 
 def fill(cluster: QuietCluster, fake_router: FakeRouter, count: int) -> None:
     for number in range(count):
-        fake_router.ask(put(item(f"k{number}", v="v", data=LARGE)))
+        fake_router.submit(put(item(f"k{number}", v="v", data=LARGE)))
         cluster.run(0.1)
     assert set(fake_router.statuses.values()) == {OK}
 
@@ -80,8 +80,8 @@ def test_large_writes_beyond_the_memory_are_refused_and_small_ones_go_on(
     shrink(memory, 4 * MIB)
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.0
-    large = fake_router.ask(*(put(item(f"k{number}", v="v", data=LARGE)) for number in range(100)))
-    (small,) = fake_router.ask(put(item("small", v="v")))
+    large = fake_router.submit(*(put(item(f"k{number}", v="v", data=LARGE)) for number in range(100)))
+    (small,) = fake_router.submit(put(item("small", v="v")))
     cluster.run(5.0)
     statuses = [fake_router.statuses[number] for number in large]
     assert set(statuses) == {OK, OVERLOADED}
@@ -99,7 +99,7 @@ def test_large_items_wait_in_the_store_until_the_router_takes_them(
     fill(cluster, fake_router, 3)
     memory = cluster.leader(1).host.memory
     memory.peak_bytes = 0
-    numbers = fake_router.ask(*(get(f"k{number % 3}", kind) for number in range(100)))
+    numbers = fake_router.submit(*(get(f"k{number % 3}", kind) for number in range(100)))
     cluster.run(2.0)
     assert [fake_router.statuses[number] for number in numbers] == [OK] * 100
     assert all(len(fake_router.result(number).item) > 390_000 for number in numbers)
@@ -111,11 +111,11 @@ def test_large_items_wait_in_the_store_until_the_router_takes_them(
 
 def test_a_small_answer_overtakes_large_ones(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     fill(cluster, fake_router, 1)
-    fake_router.ask(put(item("small", v="v")))
+    fake_router.submit(put(item("small", v="v")))
     cluster.run(0.1)
     fake_router.results.clear()
-    large = fake_router.ask(*[get("k0") for _ in range(100)])
-    (small,) = fake_router.ask(get("small"))
+    large = fake_router.submit(*[get("k0") for _ in range(100)])
+    (small,) = fake_router.submit(get("small"))
     cluster.run(2.0)
     order = [result.id for result in fake_router.results]
     assert len(order) == len(large) + 1
@@ -127,7 +127,7 @@ def test_a_read_that_waited_finds_the_item_as_it_is_then(cluster: QuietCluster, 
     session = fake_router._session
     rows = cluster.leader(1).host.replicas[1].state
     earlier = encode_record(item("k0", v="v", data=LARGE))
-    fake_router.ask(put(item("k0", v="new")))
+    fake_router.submit(put(item("k0", v="new")))
     cluster.run(0.1)
     for number in range(1000, 1060):
         session.respond_to_read(rows, get("k0", number=number), earlier)
@@ -154,9 +154,9 @@ def test_small_writes_do_not_wait_until_logs_have_room_for_large_ones(
 ) -> None:
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.0
-    large = fake_router.ask(*(put(item(f"k{number}", v="v", data=LARGE)) for number in range(50)))
+    large = fake_router.submit(*(put(item(f"k{number}", v="v", data=LARGE)) for number in range(50)))
     cluster.run(0.002)
-    small = fake_router.ask(*(put(item(f"small{number}", v="v")) for number in range(10)))
+    small = fake_router.submit(*(put(item(f"small{number}", v="v")) for number in range(10)))
     cluster.run(5.0)
     order = [result.id for result in fake_router.results]
     assert [fake_router.statuses[number] for number in small] == [OK] * 10

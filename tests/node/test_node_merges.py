@@ -63,16 +63,16 @@ class Region(Transactions):
         self.cluster.run(0.1)
 
     def of_outbox(self, kind: data_pb2.OperationKind, item: bytes = b"") -> bytes:
-        result = self.ask(PARTITION, data_pb2.Operation(kind=kind, table_id=OUTBOX, item=item))
+        result = self.submit(PARTITION, data_pb2.Operation(kind=kind, table_id=OUTBOX, item=item))
         assert result.status == data_pb2.OK
         return result.item
 
     def merge(self, *writes: Write) -> bool:
-        return is_complete(self.ask(PARTITION, merge_of(*writes)))
+        return is_complete(self.submit(PARTITION, merge_of(*writes)))
 
     def in_one_turn(self, *operations: data_pb2.Operation) -> data_pb2.Result:
         fake_router = self.cluster.fake_router(self.cluster.settle(PARTITION))
-        numbers = fake_router.ask(*operations)
+        numbers = fake_router.submit(*operations)
         self.cluster.run(0.1)
         return fake_router.result(numbers[-1])
 
@@ -149,7 +149,7 @@ def test_a_delete_of_nothing_travels_and_beats_an_earlier_put(region: Region, in
     if in_transaction:
         region.vote(transaction_id(), PARTITION, [delete], [PARTITION])
     else:
-        region.ask(PARTITION, delete)
+        region.submit(PARTITION, delete)
     assert region.sent().items == [b""]
     assert region.merge((KEY, "theirs", 1))
     assert region.value(KEY) is None
@@ -228,7 +228,7 @@ def test_only_the_copy_for_a_new_replica_waits_for_disk_space(region: Region) ->
     catalog = simulated_catalog(version=2)
     catalog.tables.add(table_id=TABLE_ID, load_job_json=b"{}")
     region.cluster.publish(catalog)
-    assert region.ask(PARTITION, merge_of((KEY, "b", 2))).status == data_pb2.OVERLOADED
+    assert region.submit(PARTITION, merge_of((KEY, "b", 2))).status == data_pb2.OVERLOADED
     assert list(space.waiting_jobs()) == ["copying a global table"]
     space.gauge = Gauge()
     assert region.merge((KEY, "b", 2))
@@ -255,9 +255,9 @@ def test_a_strong_table_serves_no_router_that_does_not_know_of_its_journal() -> 
     assert list(map(time_of, region.copied().versions)) == [0], "any slot of the journal beats it"
     assert region.write(KEY, "direct") == data_pb2.UNAVAILABLE
     read = data_pb2.Operation(kind=data_pb2.GET_STRONG, table_id=TABLE_ID, key=item_key(KEY))
-    assert region.ask(PARTITION, read).status == data_pb2.UNAVAILABLE
+    assert region.submit(PARTITION, read).status == data_pb2.UNAVAILABLE
     read.flags = data_pb2.BEHIND_JOURNAL
-    assert from_item(region.ask(PARTITION, read).item) == "slipped in"
+    assert from_item(region.submit(PARTITION, read).item) == "slipped in"
 
 
 def test_a_write_that_a_journal_may_have_taken_is_not_repeated_behind_its_end() -> None:
@@ -265,5 +265,5 @@ def test_a_write_that_a_journal_may_have_taken_is_not_repeated_behind_its_end() 
     region.open(is_strong=True)
     repeat.request_id, repeat.owner, repeat.issued_at = bytes(16), data_pb2.CLIENT_AGAIN, region.state.applied_time
     region.tell_outbox(drop=True)
-    assert region.ask(PARTITION, repeat).status == data_pb2.FORGOTTEN
+    assert region.submit(PARTITION, repeat).status == data_pb2.FORGOTTEN
     assert region.write(KEY, "new") == data_pb2.OK

@@ -67,11 +67,11 @@ def test_a_decision_about_a_write_under_way_waits_for_it_though_the_log_ends_wit
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     slow_syncs(cluster)
-    (write,) = leader.ask(put("a"))
+    (write,) = leader.submit(put("a"))
     cluster.run(0.003)
     change = MembershipChange(ChangeKind.ADD_LEARNER, "n9")
     assert cluster.leader(GROUP).host.group(GROUP).change_membership(change, lambda *_: None) is None
-    (refused,) = leader.ask(put_if_absent("b"))
+    (refused,) = leader.submit(put_if_absent("b"))
     cluster.run(0.003)
     assert leader.statuses == {}, "nothing is committed yet"
     cluster.run(2.0)
@@ -80,26 +80,26 @@ def test_a_decision_about_a_write_under_way_waits_for_it_though_the_log_ends_wit
 
 # ---------------------------------------------------------------------------------------------- the plain path
 def test_a_write_is_answered_and_a_strong_read_sees_it(cluster: QuietCluster, leader: FakeRouter) -> None:
-    (write,) = leader.ask(put("a"))
+    (write,) = leader.submit(put("a"))
     cluster.run(0.1)
-    (read,) = leader.ask(get())
+    (read,) = leader.submit(get())
     cluster.run(0.1)
     assert leader.statuses == {write: OK, read: OK}
     assert from_item(leader.result(read).item) == "a"
 
 
 def test_a_read_of_nothing_is_ok_without_item(cluster: QuietCluster, leader: FakeRouter) -> None:
-    (read,) = leader.ask(get())
+    (read,) = leader.submit(get())
     cluster.run(0.1)
     assert (leader.result(read).status, leader.result(read).item) == (OK, b"")
 
 
 def test_every_replica_answers_eventual_reads(cluster: QuietCluster, leader: FakeRouter) -> None:
-    leader.ask(put("a"))
+    leader.submit(put("a"))
     cluster.run(0.3)
     for node_id in cluster.machines:
         fake_router = cluster.fake_router(cluster.process(node_id))
-        (read,) = fake_router.ask(get(data_pb2.GET_EVENTUAL))
+        (read,) = fake_router.submit(get(data_pb2.GET_EVENTUAL))
         cluster.run(0.01)
         assert from_item(fake_router.result(read).item) == "a"
 
@@ -109,14 +109,14 @@ def test_every_replica_answers_eventual_reads(cluster: QuietCluster, leader: Fak
 )
 def test_a_follower_refuses_and_names_the_leader(cluster: QuietCluster, kind: data_pb2.OperationKind) -> None:
     follower = cluster.fake_router(cluster.follower(GROUP))
-    (number,) = follower.ask(operation(kind, item=to_item(KEY, "a")))
+    (number,) = follower.submit(operation(kind, item=to_item(KEY, "a")))
     cluster.run(0.05)
     result = follower.result(number)
     assert (result.status, result.leader) == (NOT_LEADER, cluster.leader(GROUP).node_id)
 
 
 def test_a_partition_that_is_not_here_is_refused(cluster: QuietCluster, leader: FakeRouter) -> None:
-    (number,) = leader.ask(operation(data_pb2.GET_STRONG, partition=99))
+    (number,) = leader.submit(operation(data_pb2.GET_STRONG, partition=99))
     cluster.run(0.05)
     assert leader.statuses == {number: data_pb2.WRONG_PARTITION}
 
@@ -124,10 +124,10 @@ def test_a_partition_that_is_not_here_is_refused(cluster: QuietCluster, leader: 
 def test_work_beyond_the_limit_is_refused_and_the_rest_served() -> None:
     cluster = QuietCluster(proposals_in_flight_max=5)
     leader = cluster.fake_router(cluster.leader(GROUP))
-    numbers = leader.ask(*(put(f"{number}") for number in range(9)))
+    numbers = leader.submit(*(put(f"{number}") for number in range(9)))
     cluster.run(0.2)
     assert [leader.statuses[number] for number in numbers] == [OK] * 5 + [data_pb2.OVERLOADED] * 4
-    (again,) = leader.ask(put("again"))
+    (again,) = leader.submit(put("again"))
     cluster.run(0.2)
     assert leader.statuses[again] == OK
 
@@ -137,7 +137,7 @@ def test_increments_of_one_item_need_no_commit_in_between(cluster: QuietCluster,
     slow_syncs(cluster)
     numbers = []
     for _turn in range(5):
-        numbers += leader.ask(increment(), increment())
+        numbers += leader.submit(increment(), increment())
         cluster.run(0.0015)
     assert leader.results == [], "none is committed yet"
     assert cluster.leader(GROUP).host.replicas[GROUP].proposals_total >= 3, "they are in several entries"
@@ -149,9 +149,9 @@ def test_a_failed_condition_that_saw_a_write_under_way_waits_for_that_write(
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     slow_syncs(cluster)
-    (write,) = leader.ask(put("a"))
+    (write,) = leader.submit(put("a"))
     cluster.run(0.002)
-    (condition,) = leader.ask(put_if_absent("b"))
+    (condition,) = leader.submit(put_if_absent("b"))
     cluster.run(0.005)
     assert leader.results == []
     cluster.run(2.0)
@@ -165,9 +165,9 @@ def test_a_failed_condition_is_never_answered_when_what_it_saw_does_not_commit(
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     cluster.isolate(cluster.leader(GROUP).node_id, 5.0)
-    (write,) = leader.ask(put("a"))
+    (write,) = leader.submit(put("a"))
     cluster.run(0.01)
-    (condition,) = leader.ask(put_if_absent("b"))
+    (condition,) = leader.submit(put_if_absent("b"))
     cluster.run(4.0)
     assert leader.statuses == {write: UNKNOWN, condition: NOT_LEADER}
 
@@ -175,10 +175,10 @@ def test_a_failed_condition_is_never_answered_when_what_it_saw_does_not_commit(
 def test_a_condition_on_settled_state_is_answered_without_a_log_entry(
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
-    leader.ask(put("a"))
+    leader.submit(put("a"))
     cluster.run(0.2)
     last = cluster.leader(GROUP).host.group(GROUP).journal.last_index
-    (condition,) = leader.ask(put_if_absent("b"))
+    (condition,) = leader.submit(put_if_absent("b"))
     cluster.run(0.2)
     assert leader.statuses[condition] == data_pb2.CONDITION_FAILED
     assert cluster.leader(GROUP).host.group(GROUP).journal.last_index == last
@@ -188,11 +188,11 @@ def test_a_condition_on_settled_state_is_answered_without_a_log_entry(
 def test_proposed_is_unknown_and_never_proposed_is_not_leader(cluster: QuietCluster, leader: FakeRouter) -> None:
     old = cluster.leader(GROUP)
     cluster.isolate(old.node_id, 30.0)
-    (proposed,) = leader.ask(put("lost"))
-    (read,) = leader.ask(get())
+    (proposed,) = leader.submit(put("lost"))
+    (read,) = leader.submit(get())
     cluster.run(3.0)
     assert not old.host.group(GROUP).is_leader
-    (late,) = leader.ask(put("late"))
+    (late,) = leader.submit(put("late"))
     cluster.run(0.1)
     assert leader.statuses == {proposed: UNKNOWN, read: NOT_LEADER, late: NOT_LEADER}
     assert old.host.replicas[GROUP].in_flight == 0
@@ -203,18 +203,18 @@ def test_what_the_new_leader_wrote_replaces_what_the_old_one_could_not_commit(
 ) -> None:
     old = cluster.leader(GROUP)
     cluster.isolate(old.node_id, 4.0)
-    leader.ask(put("lost"))
+    leader.submit(put("lost"))
     cluster.run(2.0)
     new = cluster.leader(GROUP)
     assert new is not old
     successor = cluster.fake_router(new)
-    (write,) = successor.ask(put("kept"))
+    (write,) = successor.submit(put("kept"))
     cluster.run(0.2)
     assert successor.statuses == {write: OK}
     cluster.run(3.0)
     cluster.settle(GROUP)
     stale = cluster.fake_router(old)
-    (read,) = stale.ask(get(data_pb2.GET_EVENTUAL))
+    (read,) = stale.submit(get(data_pb2.GET_EVENTUAL))
     cluster.run(0.1)
     assert from_item(stale.result(read).item) == "kept"
 
@@ -222,16 +222,16 @@ def test_what_the_new_leader_wrote_replaces_what_the_old_one_could_not_commit(
 def test_with_two_nodes_dead_strong_operations_fail_and_eventual_reads_answer(
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
-    leader.ask(put("a"))
+    leader.submit(put("a"))
     cluster.run(0.3)
     survivor = cluster.leader(GROUP)
     for machine in cluster.machines.values():
         if machine.process is not survivor:
             machine.crash(power_loss=True, restart_after_s=100.0)
-    (write,) = leader.ask(put("b"))
+    (write,) = leader.submit(put("b"))
     cluster.run(4.0)
-    (strong,) = leader.ask(get())
-    (eventual,) = leader.ask(get(data_pb2.GET_EVENTUAL))
+    (strong,) = leader.submit(get())
+    (eventual,) = leader.submit(get(data_pb2.GET_EVENTUAL))
     cluster.run(1.0)
     assert leader.statuses[write] == UNKNOWN
     assert leader.statuses[strong] == NOT_LEADER
@@ -243,10 +243,10 @@ def test_a_hand_over_moves_leadership_and_loses_nothing(cluster: QuietCluster, l
     old = cluster.leader(GROUP)
     target = cluster.follower(GROUP).node_id
     slow_syncs(cluster)
-    before = leader.ask(*(increment() for _ in range(3)))
+    before = leader.submit(*(increment() for _ in range(3)))
     cluster.run(0.002)
     old.host.start_transfer(GROUP, target)
-    held = leader.ask(increment())
+    held = leader.submit(increment())
     successor_group = cluster.process(target).host.group(GROUP)
     cluster.world.run_until(cluster.world.now + 2.0, lambda: successor_group.is_ready_leader)
     assert cluster.leader(GROUP).node_id == target
@@ -254,7 +254,7 @@ def test_a_hand_over_moves_leadership_and_loses_nothing(cluster: QuietCluster, l
     assert leader.statuses[held[0]] in (OK, NOT_LEADER)
     done = sum(status == OK for status in leader.statuses.values())
     successor = cluster.fake_router(cluster.leader(GROUP))
-    (read,) = successor.ask(get())
+    (read,) = successor.submit(get())
     cluster.run(2.0)
     assert from_item(successor.result(read).item) == str(done)
 
@@ -267,7 +267,7 @@ def test_a_hand_over_that_cannot_happen_is_given_up_and_held_work_goes_on(
     dead = next(node_id for node_id, machine in cluster.machines.items() if machine.process is None)
     cluster.run(0.2)
     old.host.start_transfer(GROUP, dead)
-    (write,) = leader.ask(put("held"))
+    (write,) = leader.submit(put("held"))
     cluster.run(0.1)
     assert leader.results == []
     cluster.run(1.0)
@@ -277,16 +277,16 @@ def test_a_hand_over_that_cannot_happen_is_given_up_and_held_work_goes_on(
 
 # ---------------------------------------------------------------------------------------------- tables
 def test_a_dropped_table_is_gone_for_reads_and_writes(cluster: QuietCluster, leader: FakeRouter) -> None:
-    leader.ask(put("a"))
+    leader.submit(put("a"))
     cluster.run(0.2)
     host = cluster.leader(GROUP).host
     host.replicas[GROUP].propose_own(log_pb2.LogEntry(drop_tables=[log_pb2.DropTable(table_id=TABLE_ID)]))
     host.wake(GROUP)
     cluster.run(0.2)
-    numbers = leader.ask(put("b"), get(), increment())
+    numbers = leader.submit(put("b"), get(), increment())
     cluster.run(0.2)
     assert {leader.statuses[number] for number in numbers} == {data_pb2.TABLE_GONE}
-    (other,) = leader.ask(put("c", table_id=TABLE_ID + 1))
+    (other,) = leader.submit(put("c", table_id=TABLE_ID + 1))
     cluster.run(0.2)
     assert leader.statuses[other] == OK
 
@@ -306,28 +306,28 @@ def test_a_node_that_was_away_catches_up(writes: int, by_snapshot: bool) -> None
     cluster.machines[away].crash(power_loss=True, restart_after_s=100.0)
     leader = cluster.fake_router(cluster.leader(GROUP))
     for number in range(writes):
-        leader.ask(put(f"{number}", key=b"key%d" % number))
+        leader.submit(put(f"{number}", key=b"key%d" % number))
         cluster.run(0.02)
     assert all(status == OK for status in leader.statuses.values())
     cluster.machines[away].start()
     cluster.run(0.5)
     cluster.settle(GROUP)
     fake_router = cluster.fake_router(cluster.process(away))
-    reads = fake_router.ask(*(operation(data_pb2.GET_EVENTUAL, key=b"key%d" % number) for number in range(writes)))
+    reads = fake_router.submit(*(operation(data_pb2.GET_EVENTUAL, key=b"key%d" % number) for number in range(writes)))
     cluster.run(0.05)
     assert [from_item(fake_router.result(read).item) for read in reads] == [f"{number}" for number in range(writes)]
     assert (cluster.checks.snapshots > 0) is by_snapshot
 
 
 def test_acknowledged_writes_survive_a_power_loss_of_every_node(cluster: QuietCluster, leader: FakeRouter) -> None:
-    (write,) = leader.ask(put("a"))
+    (write,) = leader.submit(put("a"))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: bool(leader.results))
     assert leader.statuses == {write: OK}
     for machine in cluster.machines.values():
         machine.crash(power_loss=True, restart_after_s=0.1)
     cluster.run(0.2)
     fake_router = cluster.fake_router(cluster.settle(GROUP))
-    (read,) = fake_router.ask(get())
+    (read,) = fake_router.submit(get())
     cluster.run(0.2)
     assert from_item(fake_router.result(read).item) == "a"
 
@@ -359,7 +359,7 @@ def test_a_store_that_cannot_be_read_stops_the_node_and_answers_nothing(
     for read in ("scan", "scan_back"):
         monkeypatch.setattr(process.machine.store, read, unreadable)
     fake_router = cluster.fake_router(process)
-    (number,) = fake_router.ask(asked)
+    (number,) = fake_router.submit(asked)
     cluster.run(0.1)
     assert [type(error) for error in stopped][:1] == [StoreDamaged]
     assert number not in fake_router.statuses

@@ -436,7 +436,7 @@ class Slices:
         self.clock.advance(self._read_s)
         return self.shelf.state.get(logical_key)
 
-    def ask(self, **asked: Any) -> int:
+    def submit(self, **asked: Any) -> int:
         self._next_id += 1
         asked_operation = operation(**asked)
         asked_operation.id = self._next_id
@@ -463,7 +463,7 @@ class Slices:
 
 def test_a_small_read_is_answered_at_once() -> None:
     slices = Slices(50)
-    number = slices.ask()
+    number = slices.submit()
     assert numbers_of(slices.answers()[number]) == list(range(50))
     slices.run_all()
     assert slices.answers() == {}
@@ -471,8 +471,8 @@ def test_a_small_read_is_answered_at_once() -> None:
 
 def test_a_long_read_takes_several_callbacks_and_small_ones_are_answered_before_it() -> None:
     slices = Slices(5 * CALLBACK_UNITS)
-    long = slices.ask()
-    small = [slices.ask(limit=3) for _ in range(4)]
+    long = slices.submit()
+    small = [slices.submit(limit=3) for _ in range(4)]
     assert slices.answers() == {}, "the first took what there was for this callback"
     slices.callbacks = 0
     slices.slices.run()
@@ -484,7 +484,7 @@ def test_a_long_read_takes_several_callbacks_and_small_ones_are_answered_before_
 
 def test_pages_of_a_replica_that_leaves_are_refused_and_not_cut_short() -> None:
     slices = Slices(5 * CALLBACK_UNITS)
-    begun, waiting = slices.ask(), slices.ask()
+    begun, waiting = slices.submit(), slices.submit()
     assert slices.slices.in_flight == 2
     slices.slices.drop(Slices(1))
     assert slices.answers() == {}, "of another replica"
@@ -498,7 +498,7 @@ def test_pages_of_a_replica_that_leaves_are_refused_and_not_cut_short() -> None:
 
 def test_long_reads_take_turns() -> None:
     slices = Slices(8 * CALLBACK_UNITS)
-    numbers = [slices.ask(limit=limit * CALLBACK_UNITS) for limit in (8, 4, 1)]
+    numbers = [slices.submit(limit=limit * CALLBACK_UNITS) for limit in (8, 4, 1)]
     slices.run_all()
     assert list(slices.answers()) == numbers[::-1]
 
@@ -507,7 +507,7 @@ def test_reads_beyond_the_limits_are_refused_and_the_rest_answered(monkeypatch: 
     monkeypatch.setattr(range_slices, "READS_WAITING_MAX", 3)
     monkeypatch.setattr(range_slices, "READS_OPEN_MAX", 2)
     slices = Slices(3 * CALLBACK_UNITS)
-    numbers = [slices.ask() for _ in range(6)]
+    numbers = [slices.submit() for _ in range(6)]
     assert {number: result.status for number, result in slices.answers().items()} == dict.fromkeys(
         numbers[4:], data_pb2.OVERLOADED
     )
@@ -528,7 +528,7 @@ def test_a_read_is_not_begun_while_as_many_are_open_as_may_be(monkeypatch: pytes
     monkeypatch.setattr(range_slices, "RangeReader", Counted)
     monkeypatch.setattr(range_slices, "READS_OPEN_MAX", 1)
     slices = Slices(3 * CALLBACK_UNITS)
-    first, second = slices.ask(), slices.ask(limit=1)
+    first, second = slices.submit(), slices.submit(limit=1)
     for _callback in range(2):
         slices.callbacks = 0
         slices.slices.run()
@@ -543,7 +543,7 @@ def test_a_callback_ends_when_its_time_is_up_whatever_its_units() -> None:
     for number in range(12):
         slices.shelf.point(key_of(number), b"%06d" % number, 10)
     for _read in range(2):
-        slices.ask(index_id=INDEX)
+        slices.submit(index_id=INDEX)
     spent = []
     while slices.callbacks:
         slices.callbacks = 0
@@ -559,7 +559,7 @@ def test_a_costly_entry_is_the_last_of_its_slice() -> None:
     slices = Slices(4, read_s=1.0)
     for number in range(4):
         slices.shelf.point(key_of(number), b"%06d" % number, 10)
-    slices.ask(index_id=INDEX)
+    slices.submit(index_id=INDEX)
     assert slices.clock.monotonic() == ManualClock().monotonic() + 1.0
 
 
@@ -567,7 +567,7 @@ def test_a_costly_entry_is_the_last_of_its_slice() -> None:
 def test_a_read_that_nobody_waits_for_any_more_is_given_up(monkeypatch: pytest.MonkeyPatch, waits: str) -> None:
     monkeypatch.setattr(range_slices, "READS_OPEN_MAX", 1)
     slices = Slices(3 * CALLBACK_UNITS)
-    numbers = [slices.ask(), slices.ask()]
+    numbers = [slices.submit(), slices.submit()]
     slices.clock.advance(READ_S_MAX)
     slices.callbacks = 0
     slices.slices.run()
@@ -601,7 +601,7 @@ def test_a_filter_cannot_keep_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
         return item
 
     monkeypatch.setattr(range_pages, "loads_any_size", decoded)
-    number = slices.ask(expressions=expressions)
+    number = slices.submit(expressions=expressions)
     slices.run_all()
     result = slices.answers()[number]
     assert (result.scanned, result.count) == (3, 0)
@@ -610,8 +610,8 @@ def test_a_filter_cannot_keep_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_nothing_more_is_read_for_a_router_that_went_away() -> None:
     slices = Slices(3 * CALLBACK_UNITS)
-    slices.ask()
-    slices.ask()
+    slices.submit()
+    slices.submit()
     slices.session.closed = True
     assert slices.run_all() <= 2
     assert (slices.answers(), slices.slices.in_flight) == ({}, 0)
@@ -620,13 +620,13 @@ def test_nothing_more_is_read_for_a_router_that_went_away() -> None:
 def test_a_router_that_does_not_take_its_answers_gets_no_more() -> None:
     slices = Slices(3)
     slices.session.queued_bytes = QUEUED_BYTES_MAX
-    number = slices.ask()
+    number = slices.submit()
     assert slices.answers()[number].status == data_pb2.OVERLOADED
 
 
 def test_pages_count_as_queued_bytes_until_they_are_sent() -> None:
     slices = Slices(100)
-    number = slices.ask(limit=50)
+    number = slices.submit(limit=50)
     queued = slices.session.queued_bytes
     result = slices.answers()[number]
     assert queued == len(result.item) + len(result.last_key) > 0
@@ -658,7 +658,7 @@ def test_what_cannot_be_read_is_said(
 ) -> None:
     slices = Slices(3)
     spoil(slices.shelf)
-    number = slices.ask(**asked)
+    number = slices.submit(**asked)
     result = slices.answers()[number]
     assert (result.status, result.message, slices.slices.in_flight) == (status, message, 0)
 
@@ -683,7 +683,7 @@ def cluster() -> QuietCluster:
         row.ClearField("range")
         row.key, row.item = key_of(number), encode_record(numbered(number))
         row.request_id = number.to_bytes(16, "big")
-        leader.ask(row)
+        leader.submit(row)
     cluster.run(0.3)
     assert set(leader.statuses.values()) == {data_pb2.OK}
     return cluster
@@ -691,13 +691,13 @@ def cluster() -> QuietCluster:
 
 def test_a_strong_read_is_the_leaders_and_sees_every_acknowledged_write(cluster: QuietCluster) -> None:
     leader = cluster.fake_router(cluster.leader(GROUP_OF_CLUSTER))
-    (number,) = leader.ask(cluster_operation(data_pb2.RANGE_STRONG))
+    (number,) = leader.submit(cluster_operation(data_pb2.RANGE_STRONG))
     assert leader.results == [], "not before a quorum confirmed the leader"
     cluster.run(0.1)
     assert numbers_of(leader.result(number)) == list(range(ROWS_OF_CLUSTER))
     follower = cluster.follower(GROUP_OF_CLUSTER)
     fake_router = cluster.fake_router(follower)
-    (refused,) = fake_router.ask(cluster_operation(data_pb2.RANGE_STRONG))
+    (refused,) = fake_router.submit(cluster_operation(data_pb2.RANGE_STRONG))
     cluster.run(0.1)
     assert (fake_router.result(refused).status, fake_router.result(refused).leader) == (
         data_pb2.NOT_LEADER,
@@ -709,7 +709,7 @@ def test_a_leader_without_a_quorum_answers_no_strong_read(cluster: QuietCluster)
     old = cluster.leader(GROUP_OF_CLUSTER)
     fake_router = cluster.fake_router(old)
     cluster.isolate(old.node_id, 5.0)
-    (strong, eventual) = fake_router.ask(
+    (strong, eventual) = fake_router.submit(
         cluster_operation(data_pb2.RANGE_STRONG), cluster_operation(data_pb2.RANGE_EVENTUAL, limit=2)
     )
     cluster.run(3.0)
@@ -719,7 +719,7 @@ def test_a_leader_without_a_quorum_answers_no_strong_read(cluster: QuietCluster)
 def test_every_replica_answers_eventual_reads(cluster: QuietCluster) -> None:
     for node_id in cluster.machines:
         fake_router = cluster.fake_router(cluster.process(node_id))
-        (number,) = fake_router.ask(cluster_operation(data_pb2.RANGE_EVENTUAL, backward=True, limit=3))
+        (number,) = fake_router.submit(cluster_operation(data_pb2.RANGE_EVENTUAL, backward=True, limit=3))
         cluster.run(0.01)
         result = fake_router.result(number)
         assert (numbers_of(result), last_of(result)) == ([39, 38, 37], 37)
@@ -731,7 +731,9 @@ def test_a_long_page_is_finished_in_later_callbacks_of_the_node(
     monkeypatch.setattr(range_slices, "CALLBACK_UNITS", 20)
     leader = cluster.leader(GROUP_OF_CLUSTER)
     fake_router = cluster.fake_router(leader)
-    numbers = fake_router.ask(*(cluster_operation(kind) for kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL)))
+    numbers = fake_router.submit(
+        *(cluster_operation(kind) for kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL))
+    )
     cluster.run(0.5)
     assert [numbers_of(fake_router.result(number)) for number in numbers] == [list(range(ROWS_OF_CLUSTER))] * 2
 
@@ -744,7 +746,9 @@ def test_a_dropped_table_is_gone_for_range_reads(cluster: QuietCluster) -> None:
     leader.host.wake(GROUP_OF_CLUSTER)
     cluster.run(0.3)
     fake_router = cluster.fake_router(leader)
-    numbers = fake_router.ask(*(cluster_operation(kind) for kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL)))
+    numbers = fake_router.submit(
+        *(cluster_operation(kind) for kind in (data_pb2.RANGE_STRONG, data_pb2.RANGE_EVENTUAL))
+    )
     cluster.run(0.1)
     assert {fake_router.statuses[number] for number in numbers} == {data_pb2.TABLE_GONE}
 

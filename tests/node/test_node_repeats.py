@@ -57,7 +57,7 @@ def leader(cluster: QuietCluster) -> FakeRouter:
 
 def value(cluster: QuietCluster) -> str | None:
     fake_router = cluster.fake_router(cluster.settle(GROUP))
-    (read,) = fake_router.ask(operation(data_pb2.GET_STRONG))
+    (read,) = fake_router.submit(operation(data_pb2.GET_STRONG))
     cluster.run(0.2)
     return from_item(fake_router.result(read).item)
 
@@ -73,7 +73,7 @@ def test_a_write_that_committed_before_its_leader_died_is_answered_by_the_next(
     cluster: QuietCluster, leader: FakeRouter, leaders: int
 ) -> None:
     sent = increment()
-    leader.ask(sent)
+    leader.submit(sent)
     group = cluster.leader(GROUP).host.group(GROUP)
     committed = group.journal.last_index + 1
     cluster.world.run_until(cluster.world.now + 1.0, lambda: group.commit_index >= committed)
@@ -83,7 +83,7 @@ def test_a_write_that_committed_before_its_leader_died_is_answered_by_the_next(
         cluster.run(1.5)
         cluster.settle(GROUP)
     successor = cluster.fake_router(cluster.leader(GROUP))
-    (again,) = successor.ask(repeat(sent))
+    (again,) = successor.submit(repeat(sent))
     cluster.run(0.2)
     assert from_item(successor.result(again).item) == "1"
     assert value(cluster) == "1"
@@ -100,14 +100,14 @@ def test_without_the_memory_the_write_would_happen_twice(
     else:
         monkeypatch.setattr(RequestMemory, "load", lambda *_: None)
     sent = increment()
-    leader.ask(sent)
+    leader.submit(sent)
     cluster.run(0.2)
     for machine in cluster.machines.values():
         # What was written survives: nothing is applied again, so that only what is read at start is known.
         machine.crash(power_loss=False, restart_after_s=0.1)
     cluster.run(1.5)
     successor = cluster.fake_router(cluster.settle(GROUP))
-    successor.ask(repeat(sent))
+    successor.submit(repeat(sent))
     cluster.run(0.2)
     assert value(cluster) == "2"
 
@@ -118,10 +118,10 @@ def test_a_write_that_its_leader_could_not_commit_happens_once_by_its_repeat(
     old = cluster.leader(GROUP)
     cluster.isolate(old.node_id, 4.0)
     sent = increment()
-    (first,) = leader.ask(sent)
+    (first,) = leader.submit(sent)
     cluster.run(2.0)
     successor = cluster.fake_router(cluster.leader(GROUP))
-    (again,) = successor.ask(repeat(sent))
+    (again,) = successor.submit(repeat(sent))
     cluster.run(0.3)
     assert (leader.statuses[first], successor.statuses[again]) == (UNKNOWN, OK)
     cluster.run(3.0)
@@ -132,12 +132,12 @@ def test_a_repeat_to_the_old_leader_commits_nowhere(cluster: QuietCluster, leade
     old = cluster.leader(GROUP)
     sent = increment()
     cluster.isolate(old.node_id, 3.0)
-    leader.ask(sent)
+    leader.submit(sent)
     cluster.run(0.01)
-    (joined,) = leader.ask(repeat(sent))
+    (joined,) = leader.submit(repeat(sent))
     cluster.run(1.5)
     successor = cluster.fake_router(cluster.leader(GROUP))
-    (again,) = successor.ask(repeat(sent))
+    (again,) = successor.submit(repeat(sent))
     cluster.run(3.0)
     assert (leader.statuses[joined], successor.statuses[again]) == (UNKNOWN, OK)
     assert value(cluster) == "1"
@@ -150,9 +150,9 @@ def test_a_replica_that_got_a_snapshot_and_restarted_remembers(monkeypatch: pyte
     cluster.machines[late].crash(power_loss=True, restart_after_s=100.0)
     leader = cluster.fake_router(cluster.leader(GROUP))
     sent = increment()
-    leader.ask(sent)
+    leader.submit(sent)
     for number in range(80):
-        leader.ask(operation(data_pb2.PUT, key=b"key%d" % number, item=to_item(KEY, "x")))
+        leader.submit(operation(data_pb2.PUT, key=b"key%d" % number, item=to_item(KEY, "x")))
         cluster.run(0.02)
     cluster.machines[late].start()
     cluster.run(0.5)
@@ -164,7 +164,7 @@ def test_a_replica_that_got_a_snapshot_and_restarted_remembers(monkeypatch: pyte
     cluster.leader(GROUP).host.start_transfer(GROUP, late)
     cluster.run(1.0)
     successor = cluster.fake_router(cluster.process(late))
-    (again,) = successor.ask(repeat(sent))
+    (again,) = successor.submit(repeat(sent))
     cluster.run(0.2)
     assert from_item(successor.result(again).item) == "1"
 
@@ -173,12 +173,12 @@ def test_a_replica_that_got_a_snapshot_and_restarted_remembers(monkeypatch: pyte
 def test_a_repeat_of_what_is_under_way_joins_it(cluster: QuietCluster, leader: FakeRouter) -> None:
     slow_syncs(cluster)
     sent, other = increment(), increment()
-    first, second = leader.ask(sent, other)
+    first, second = leader.submit(sent, other)
     cluster.run(0.002)
     assert leader.results == []
     elsewhere = cluster.fake_router(cluster.leader(GROUP))
     last = cluster.leader(GROUP).host.group(GROUP).journal.last_index
-    (joined,) = elsewhere.ask(repeat(sent))
+    (joined,) = elsewhere.submit(repeat(sent))
     cluster.run(1.0)
     assert cluster.leader(GROUP).host.group(GROUP).journal.last_index == last, "no entry of its own"
     assert from_item(leader.result(first).item) == from_item(elsewhere.result(joined).item) == "1"
@@ -188,7 +188,7 @@ def test_a_repeat_of_what_is_under_way_joins_it(cluster: QuietCluster, leader: F
 
 def test_a_repeat_that_comes_in_the_same_turn_joins_too(cluster: QuietCluster, leader: FakeRouter) -> None:
     sent = increment()
-    numbers = leader.ask(sent) + leader.ask(repeat(sent)) + leader.ask(increment())
+    numbers = leader.submit(sent) + leader.submit(repeat(sent)) + leader.submit(increment())
     cluster.run(0.2)
     assert [from_item(leader.result(number).item) for number in numbers] == ["1", "1", "2"]
     assert cluster.leader(GROUP).host.replicas[GROUP].in_flight == 0
@@ -196,13 +196,13 @@ def test_a_repeat_that_comes_in_the_same_turn_joins_too(cluster: QuietCluster, l
 
 def test_a_repeat_of_what_is_applied_is_answered_from_memory(cluster: QuietCluster, leader: FakeRouter) -> None:
     sent = increment()
-    leader.ask(sent)
+    leader.submit(sent)
     cluster.run(0.2)
-    leader.ask(increment())
+    leader.submit(increment())
     cluster.run(0.2)
     group = cluster.leader(GROUP).host.group(GROUP)
     last = group.journal.last_index
-    (again,) = leader.ask(repeat(sent))
+    (again,) = leader.submit(repeat(sent))
     cluster.run(0.2)
     assert from_item(leader.result(again).item) == "1"
     assert (group.journal.last_index, cluster.leader(GROUP).host.replicas[GROUP].in_flight) == (last, 0)
@@ -210,10 +210,10 @@ def test_a_repeat_of_what_is_applied_is_answered_from_memory(cluster: QuietClust
 
 def test_a_condition_that_failed_is_judged_again(cluster: QuietCluster, leader: FakeRouter) -> None:
     sent = put_if("attribute_exists", "b")
-    (first,) = leader.ask(sent)
+    (first,) = leader.submit(sent)
     cluster.run(0.2)
-    leader.ask(operation(data_pb2.PUT, item=to_item(KEY, "a")))
-    (again,) = leader.ask(repeat(sent))
+    leader.submit(operation(data_pb2.PUT, item=to_item(KEY, "a")))
+    (again,) = leader.submit(repeat(sent))
     cluster.run(0.2)
     assert (leader.statuses[first], leader.statuses[again]) == (data_pb2.CONDITION_FAILED, OK)
     assert value(cluster) == "b"
@@ -232,7 +232,7 @@ def test_a_write_that_is_meant_for_another_leadership_is_refused(
     assert now > term
     sent, meant = increment(), increment()
     sent.term, meant.term = now + off, now
-    late, fresh = successor.ask(sent, meant)
+    late, fresh = successor.submit(sent, meant)
     cluster.run(0.2)
     assert (successor.statuses[late], successor.statuses[fresh]) == (NOT_LEADER, OK)
     assert value(cluster) == "1"
@@ -244,9 +244,9 @@ def test_what_comes_on_an_older_stream_of_the_same_router_is_not_taken(cluster: 
     old = cluster.fake_router(process, process_id=b"router01", stream=1)
     other = cluster.fake_router(process, process_id=b"router02", stream=1)
     new = cluster.fake_router(process, process_id=b"router01", stream=2)
-    (late,) = old.ask(increment())
-    (kept,) = other.ask(increment())
-    (taken,) = new.ask(increment())
+    (late,) = old.submit(increment())
+    (kept,) = other.submit(increment())
+    (taken,) = new.submit(increment())
     cluster.run(0.2)
     assert late not in old.statuses
     assert (other.statuses[kept], new.statuses[taken]) == (OK, OK)
@@ -259,13 +259,13 @@ def test_a_repeat_of_a_forgotten_time_is_not_done_again_and_a_newer_one_is_judge
     monkeypatch.setattr(requests, "REQUESTS_MAX", 8)
     sent = increment()
     before = cluster.leader(GROUP).host.hybrid_clock.reading()
-    leader.ask(sent)
+    leader.submit(sent)
     for _ in range(20):
-        leader.ask(operation(data_pb2.PUT, key=b"other", item=to_item(KEY, "x")))
+        leader.submit(operation(data_pb2.PUT, key=b"other", item=to_item(KEY, "x")))
         cluster.run(0.02)
     after = cluster.leader(GROUP).host.hybrid_clock.reading()
     assert 0 < cluster.leader(GROUP).host.replicas[GROUP].state.forgotten_time < after
-    late, never_told, newer = leader.ask(
+    late, never_told, newer = leader.submit(
         repeat(sent, issued_at=before), repeat(increment()), repeat(increment(), issued_at=after)
     )
     cluster.run(0.2)
@@ -290,7 +290,7 @@ def rows(**values: str | None) -> data_pb2.Operation:
 
 def values_of(cluster: QuietCluster, *keys: str) -> list[str | None]:
     fake_router = cluster.fake_router(cluster.settle(GROUP))
-    reads = fake_router.ask(*[operation(data_pb2.GET_STRONG, key=key.encode()) for key in keys])
+    reads = fake_router.submit(*[operation(data_pb2.GET_STRONG, key=key.encode()) for key in keys])
     cluster.run(0.1)
     return [from_item(fake_router.result(read).item) for read in reads]
 
@@ -298,8 +298,8 @@ def values_of(cluster: QuietCluster, *keys: str) -> list[str | None]:
 def test_rows_that_share_a_write_are_written_and_deleted_in_the_order_of_arrival(
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
-    leader.ask(rows(g1r0="a", g1r1="a"))
-    sent = leader.ask(rows(g1r0=None, g1r1="b", g1r2="b"), put_if("attribute_not_exists", "c"))
+    leader.submit(rows(g1r0="a", g1r1="a"))
+    sent = leader.submit(rows(g1r0=None, g1r1="b", g1r2="b"), put_if("attribute_not_exists", "c"))
     cluster.run(0.1)
     # The condition sees what is under way: a row that is deleted.
     assert [leader.statuses[number] for number in sent] == [OK, OK]
@@ -308,12 +308,12 @@ def test_rows_that_share_a_write_are_written_and_deleted_in_the_order_of_arrival
 
 def test_rows_that_are_sent_again_are_written_once(cluster: QuietCluster, leader: FakeRouter) -> None:
     first = rows(g1r0="a", g1r1="a")
-    leader.ask(first)
-    joining = leader.ask(repeat(first))
+    leader.submit(first)
+    joining = leader.submit(repeat(first))
     cluster.run(0.1)
-    leader.ask(operation(data_pb2.PUT, item=to_item(KEY, "later")))
+    leader.submit(operation(data_pb2.PUT, item=to_item(KEY, "later")))
     cluster.run(0.1)
-    late = leader.ask(repeat(first))
+    late = leader.submit(repeat(first))
     cluster.run(0.1)
     assert [leader.statuses[number] for number in (*joining, *late)] == [OK, OK]
     assert values_of(cluster, "g1r0", "g1r1") == ["later", "a"]
@@ -326,7 +326,7 @@ def test_rows_of_a_table_with_an_index_are_refused_together_and_nothing_happens(
     partition.propose_own(begin_entry(INITIAL_INDEXES[0]))
     cluster.leader(GROUP).host.wake(GROUP)
     cluster.run(0.1)
-    (refused,) = leader.ask(rows(g1r0="a", g1r1="a"))
+    (refused,) = leader.submit(rows(g1r0="a", g1r1="a"))
     cluster.run(0.1)
     assert leader.statuses[refused] == data_pb2.TABLE_INDEXED
     assert values_of(cluster, "g1r0", "g1r1") == [None, None]

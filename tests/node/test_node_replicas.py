@@ -46,7 +46,7 @@ def left_on(store: MemoryStore) -> list[bytes]:
 
 def ask(cluster: MovingCluster, node_id: str, kind: data_pb2.OperationKind, key: str = "k1") -> data_pb2.Result:
     fake_router = Asker(cluster.host(node_id))
-    number = fake_router.ask(kind, key)
+    number = fake_router.submit(kind, key)
     cluster.run(0.05)
     return fake_router.answers()[number]
 
@@ -109,7 +109,7 @@ def test_a_replica_that_may_know_nothing_answers_no_eventual_read(cluster: Movin
     seen = set()
     for kind in (data_pb2.GET_EVENTUAL, data_pb2.RANGE_EVENTUAL):
         fake_router = Asker(cluster.host("n4"))
-        number = fake_router.ask(kind, "k1")
+        number = fake_router.submit(kind, "k1")
         seen.add(fake_router.answers()[number].status)
     assert seen == {UNAVAILABLE}
     wait_on(cluster, "n1", "n2", "n4")
@@ -126,7 +126,7 @@ def test_what_waits_at_a_replica_that_leaves_is_refused_and_routers_are_told(clu
     cluster.move("n1", "n2", "n4")
     pages, number = [], 0
     while GROUP in host.replicas:
-        number = fake_router.ask(data_pb2.GET_STRONG, "k1")
+        number = fake_router.submit(data_pb2.GET_STRONG, "k1")
         pages.append(number)
         cluster.step()
     cluster.run(0.05)

@@ -67,7 +67,7 @@ def write_until_logs_are_truncated(cluster, *node_ids):
 
 def ask(cluster, host, partition, kind, key, value=""):
     fake_router = Asker(host)
-    number = fake_router.ask(kind, key, value, partition)
+    number = fake_router.submit(kind, key, value, partition)
     cluster.run(0.2)
     host.session_closed(fake_router)
     return fake_router.answers()[number]

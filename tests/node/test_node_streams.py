@@ -299,7 +299,9 @@ def test_deletes_of_large_items_are_spread_over_entries_and_fullness_ends_with_t
     leader.host.wake(1)
     cluster.run(0.5)
     before = replica.proposals_total
-    fake_router.ask(*[data_pb2.Operation(kind=data_pb2.DELETE, partition=1, table_id=TABLE, key=key) for key in keys])
+    fake_router.submit(
+        *[data_pb2.Operation(kind=data_pb2.DELETE, partition=1, table_id=TABLE, key=key) for key in keys]
+    )
     cluster.run(0.5)
     assert replica.proposals_total - before == 3
     replica.state.history.is_full = True

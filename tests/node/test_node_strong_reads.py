@@ -69,7 +69,7 @@ def test_reads_of_all_partitions_share_one_question_and_one_answer(
 
     monkeypatch.setattr(cluster.checks, "message_sent", message_sent)
     turns = {node_id: cluster.machines[node_id].metrics.turns for node_id in NODES}
-    numbers = fake_router.ask(*gets(*GROUPS, *GROUPS))
+    numbers = fake_router.submit(*gets(*GROUPS, *GROUPS))
     cluster.run(0.02)
     assert fake_router.statuses == dict.fromkeys(numbers, data_pb2.OK)
     questions = {one: count for one, count in sent.items() if one[1].startswith("READ_ROUNDS")}
@@ -85,20 +85,20 @@ def test_reads_beside_writes_of_other_partitions_see_all_that_was_answered(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
     first, second = GROUPS
-    fake_router.ask(put(first, "old"), put(second, "old"))
+    fake_router.submit(put(first, "old"), put(second, "old"))
     cluster.run(0.05)
-    write, read = fake_router.ask(put(second, "new"), *gets(first))
+    write, read = fake_router.submit(put(second, "new"), *gets(first))
     cluster.run(0.05)
     assert fake_router.statuses[write] == data_pb2.OK
     assert from_item(fake_router.result(read).item) == "old"
-    read, other = fake_router.ask(*gets(first, second))
+    read, other = fake_router.submit(*gets(first, second))
     cluster.run(0.05)
     assert [from_item(fake_router.result(number).item) for number in (read, other)] == ["old", "new"]
 
 
 def test_a_leader_that_is_cut_off_answers_no_read(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.isolate(LEADER, 60.0)
-    numbers = fake_router.ask(*gets(*GROUPS))
+    numbers = fake_router.submit(*gets(*GROUPS))
     cluster.run(0.3)
     assert fake_router.statuses == {}
     cluster.run(3.0)
@@ -110,7 +110,7 @@ def test_a_read_whose_question_was_lost_is_answered_after_the_next_heartbeat(
 ) -> None:
     """The follower that is asked stands still: the other one confirms."""
     cluster.silence("n2")
-    numbers = fake_router.ask(*gets(*GROUPS))
+    numbers = fake_router.submit(*gets(*GROUPS))
     cluster.run(0.05)
     assert fake_router.statuses == {}
     cluster.run(0.2)
@@ -119,7 +119,7 @@ def test_a_read_whose_question_was_lost_is_answered_after_the_next_heartbeat(
 
 def test_a_node_at_rest_that_does_not_lead_refuses_at_once(cluster: QuietCluster) -> None:
     follower = cluster.fake_router(cluster.process("n2"))
-    numbers = follower.ask(*gets(*GROUPS))
+    numbers = follower.submit(*gets(*GROUPS))
     cluster.run(0.002)
     assert {number: follower.result(number).leader for number in numbers} == dict.fromkeys(numbers, LEADER)
 
@@ -130,7 +130,7 @@ def test_reads_wait_for_the_end_of_a_hand_over_as_all_new_work_does(
     cluster.silence("n3")
     cluster.process(LEADER).host.start_transfer(GROUPS[0], "n3")
     cluster.run(0.001)
-    held, other = fake_router.ask(*gets(*GROUPS))
+    held, other = fake_router.submit(*gets(*GROUPS))
     cluster.run(0.3)
     assert fake_router.statuses == {other: data_pb2.OK}
     cluster.run(1.0)

@@ -38,7 +38,7 @@ def test_a_node_that_was_stopped_during_a_sync_goes_on() -> None:
     write = data_pb2.Operation(
         partition=1, kind=data_pb2.PUT, table_id=TABLE_ID, key=b"g1r0", item=item, request_id=b"r" * 16
     )
-    cluster.fake_router(leader).ask(write)
+    cluster.fake_router(leader).submit(write)
     watch = leader.host._turns.syncs.watch
     cluster.world.run_until(cluster.world.now + 1.0, lambda: watch.started_at is not None)
     assert watch.started_at is not None

@@ -54,9 +54,9 @@ def test_an_open_transaction_is_shown_until_a_leader_has_ended_it() -> None:
     with_table(cluster)
     leader = cluster.leader(1)
     router = FakeRouter(leader, 1)
-    router.ask(vote("1-a", "1-b"))
+    router.submit(vote("1-a", "1-b"))
     cluster.run(0.1)
-    [conflicting] = router.ask(put("1-a"))
+    [conflicting] = router.submit(put("1-a"))
     cluster.run(0.1)
     assert router.result(conflicting).status == data_pb2.TRANSACTION_CONFLICT
     found = report(leader.host, "cluster")
@@ -95,7 +95,7 @@ def test_items_of_deleted_tables_are_left_out() -> None:
 
 def test_followers_speak_of_nothing() -> None:
     cluster = QuietCluster()
-    FakeRouter(cluster.leader(1), 1).ask(vote("1-a"))
+    FakeRouter(cluster.leader(1), 1).submit(vote("1-a"))
     cluster.run(0.1)
     leaders = [cluster.leader(group) for group in GROUPS]
     silent = [cluster.process(name) for name in cluster.machines if cluster.process(name) not in leaders]
@@ -108,7 +108,7 @@ def test_followers_speak_of_nothing() -> None:
 def test_without_a_catalog_the_bytes_of_a_key_are_told() -> None:
     cluster = QuietCluster()
     leader = cluster.leader(1)
-    FakeRouter(leader, 1).ask(vote("1-a"))
+    FakeRouter(leader, 1).submit(vote("1-a"))
     cluster.run(0.1)
     [place] = report(leader.host, "cluster").open[0].first_items
     assert (place.table, place.key_json, place.key) == ("", b"", put("1-a").key)

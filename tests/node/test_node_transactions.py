@@ -89,7 +89,7 @@ def test_a_cancelled_transaction_frees_its_items_and_leaves_them_as_they_were(be
 def test_an_item_does_not_expire_while_it_is_locked(bench: Transactions) -> None:
     old, name = put(X, ""), transaction_id()
     old.item = encode_record({**key_item(X), "until": {"N": "1700000000"}})
-    assert bench.ask(1, old).status == data_pb2.OK
+    assert bench.submit(1, old).status == data_pb2.OK
 
     def expire() -> list[bool | None]:
         told: list[bool | None] = []
@@ -127,7 +127,7 @@ def test_the_next_leaders_know_what_is_locked_and_end_it(bench: Transactions, po
         ready = [one.process for one in cluster.machines.values() if one.process is not None]
         ready = [process for process in ready if process.host.replicas[1].leadership is not None]
         fake_router = cluster.fake_router(ready[0]) if ready else None
-    (number,) = fake_router.ask(put(X, "single"))
+    (number,) = fake_router.submit(put(X, "single"))
     cluster.run(0.05)
     assert fake_router.statuses[number] == CONFLICT
     bench.commit(name, votes)

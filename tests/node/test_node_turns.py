@@ -71,7 +71,7 @@ def write(cluster: QuietCluster, value: str) -> None:
         )
         for group_id in GROUPS
     ]
-    numbers = fake_router.ask(*puts)
+    numbers = fake_router.submit(*puts)
     cluster.run(SLOW_S)
     assert fake_router.statuses == dict.fromkeys(numbers, data_pb2.OK)
 

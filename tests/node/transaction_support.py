@@ -54,11 +54,11 @@ class Transactions:
     def __init__(self, cluster: QuietCluster) -> None:
         self.cluster = cluster
 
-    def ask(self, partition: int, operation: data_pb2.Operation) -> data_pb2.Result:
+    def submit(self, partition: int, operation: data_pb2.Operation) -> data_pb2.Result:
         """The answer of the partition's leader."""
         fake_router: FakeRouter = self.cluster.fake_router(self.cluster.settle(partition))
         operation.partition = partition
-        (number,) = fake_router.ask(operation)
+        (number,) = fake_router.submit(operation)
         self.cluster.world.run_until(self.cluster.world.now + SOON_S, lambda: number in fake_router.statuses)
         return fake_router.result(number)
 
@@ -74,7 +74,7 @@ class Transactions:
         own = [action for action in actions if action.partition == partition]
         request = data_pb2.Transaction(id=name, partitions=partitions, actions=own, token=token)
         asked = data_pb2.Operation(kind=data_pb2.TRANSACT, key=name, item=request.SerializeToString())
-        result = self.ask(partition, asked)
+        result = self.submit(partition, asked)
         assert result.status == data_pb2.OK, result
         return data_pb2.TransactionAnswer.FromString(result.item)
 
@@ -86,7 +86,7 @@ class Transactions:
     def end(self, name: bytes, partition: int, time: int) -> int:
         """Tell one partition how it ends; returns the status."""
         operation = data_pb2.Operation(kind=data_pb2.TRANSACTION_END, key=name, issued_at=time)
-        return self.ask(partition, operation).status
+        return self.submit(partition, operation).status
 
     def commit(self, name: bytes, votes: Mapping[int, data_pb2.TransactionAnswer]) -> None:
         """Let all partitions apply it."""
@@ -98,11 +98,11 @@ class Transactions:
     def value(self, key: str) -> str | None:
         """What a strong read shows."""
         read = data_pb2.Operation(kind=data_pb2.GET_STRONG, table_id=TABLE_ID, key=item_key(key))
-        return from_item(self.ask(partition_of(key), read).item)
+        return from_item(self.submit(partition_of(key), read).item)
 
     def write(self, key: str, value: str) -> int:
         """A single write; returns its status."""
-        return self.ask(partition_of(key), put(key, value)).status
+        return self.submit(partition_of(key), put(key, value)).status
 
     def unfinished(self) -> int:
         """Rows on all replicas that somebody may still ask for."""

@@ -25,7 +25,7 @@ STEP_S = 0.01
 def write(cluster: QuietCluster, group_id: int) -> None:
     """A write under way, so that a log may end earlier than another when the silence falls."""
     put = data_pb2.Operation(kind=data_pb2.PUT, partition=group_id, table_id=1, key=b"k", item=b'{"n":{"N":"1"}}')
-    cluster.fake_router(cluster.leader(group_id)).ask(put)
+    cluster.fake_router(cluster.leader(group_id)).submit(put)
 
 
 def without_leader_s(cluster: QuietCluster, randomness: random.Random) -> list[float]:

@@ -35,7 +35,7 @@ def write(cluster: QuietCluster, first: int, count: int) -> list[int]:
         put = data_pb2.Operation(
             kind=data_pb2.PUT, partition=GROUP, table_id=TABLE, key=b"k%d" % number, item=b'{"n":{"N":"%d"}}' % number
         )
-        numbers += fake_router.ask(put)
+        numbers += fake_router.submit(put)
         cluster.run(0.02)
     cluster.run(0.5)
     return [fake_router.statuses.get(number, -1) for number in numbers]
@@ -43,7 +43,7 @@ def write(cluster: QuietCluster, first: int, count: int) -> list[int]:
 
 def read(cluster: QuietCluster, process: Process, kind: data_pb2.OperationKind) -> data_pb2.Result:
     fake_router = cluster.fake_router(process)
-    (number,) = fake_router.ask(data_pb2.Operation(kind=kind, partition=GROUP, table_id=TABLE, key=b"k1"))
+    (number,) = fake_router.submit(data_pb2.Operation(kind=kind, partition=GROUP, table_id=TABLE, key=b"k1"))
     cluster.run(0.2)
     return fake_router.result(number)
 

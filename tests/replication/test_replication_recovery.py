@@ -73,7 +73,7 @@ def put(cluster: QuietCluster, first: int, count: int) -> None:
     """Put items one after the other through the leader; all are acknowledged."""
     fake_router = cluster.fake_router(cluster.leader(GROUP))
     for number in range(first, first + count):
-        (asked,) = fake_router.ask(
+        (asked,) = fake_router.submit(
             data_pb2.Operation(
                 kind=data_pb2.PUT, partition=GROUP, table_id=TABLE, key=b"k%d" % number, item=b'{"n":{"N":"1"}}'
             )
