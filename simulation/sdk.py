@@ -46,7 +46,7 @@ class _Connection:
         self,
         operation: str,
         request: bytes,
-        pending: Answered,
+        answered: Answered,
         until_s: float,
         write: api_pb2.WriteIdentity | None = None,
     ) -> None:
@@ -55,12 +55,12 @@ class _Connection:
         named = ClientWrite(write.request_id, write.issued_at, write.is_repeat)
 
         def end(answer: api_pb2.Answer | NotAnswered) -> None:
-            if pending.done():
+            if answered.done():
                 return
             if isinstance(answer, NotAnswered):
-                pending.set_exception(answer)
+                answered.set_exception(answer)
             else:
-                pending.set_result(answer)
+                answered.set_result(answer)
 
         def replied(reply: Reply) -> None:
             router = self._machine.process
@@ -81,7 +81,7 @@ class _Connection:
                 router.post(lambda: router.handle_request(operation, request, replied, named))
 
         self._later(self._latency_s(), arrive_there)
-        timeout_s = until_s - pending.get_loop().time()
+        timeout_s = until_s - answered.get_loop().time()
         self._later(max(0.0, timeout_s), lambda: end(NotAnswered("no answer in time", was_sent=True)))
 
 
