@@ -66,8 +66,7 @@ def check_transactions(calls: Sequence[Transaction], final: Mapping[str, Element
     )
 
 
-# ------------------------------------------------------------------------------------------- checks that need no
-# ordering
+# --- checks that need no ordering -------------------------------------------------------------------------------------
 def _wrong_lists(writers: Mapping[tuple[str, str], Transaction], final: Mapping[str, Elements]) -> str:
     for key, elements in final.items():
         unknown = [element for element in elements if (key, element) not in writers]
@@ -104,8 +103,7 @@ def _happened(call: Transaction, final: Mapping[str, Elements]) -> bool:
     return call.returned_at < math.inf or any(element in final[key] for key, element in call.appends.items())
 
 
-# --------------------------------------------------------------------------------------------------- the dependency
-# graph
+# --- the dependency graph ---------------------------------------------------------------------------------------------
 class _DependencyGraph:
     """The required order of the calls, as a graph whose nodes are calls and points in time."""
 
