@@ -102,7 +102,6 @@ def console(
 
 
 def link_lines(settings: ClusterSettings) -> list[str]:
-    """Return one line of text for each private link."""
     return [
         f"private link {link['name']} (router {link['router']}): {link['endpoint']}"
         + (f", SDK {link['grpc_address']}" if link["grpc_address"] else "")

@@ -75,7 +75,6 @@ def status(data: DataOption = DEFAULT_FOLDER, as_json: JsonOption = False) -> No
 
 
 def tables(report: Json) -> list[FittedTable]:
-    """Build the tables of the cache nodes, the item cache and the query cache."""
     headings = ("node", "AZ", "role", "state", "connections", "endpoint")
     nodes = FittedTable(*headings, title="cache nodes", numbers=("connections",), drops=("AZ", "connections"))
     for node in report["nodes"]:

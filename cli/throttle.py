@@ -113,7 +113,6 @@ def _clusters(root: ClusterFolder, region: str, table: str | None, *, is_change:
 
 
 def report_lines(report: Json) -> list[str]:
-    """Describe the throttling switches of one cluster."""
     scope = "all other tables" if report["tables"] else "all tables"
     return [*map(_table_line, report["tables"]), f"throttling is {'on' if report['on'] else 'off'} for {scope}"]
 

@@ -10,8 +10,6 @@ from dataclasses import dataclass
 
 
 class Level(enum.StrEnum):
-    """The severity of a finding."""
-
     OK = "ok"
     WARNING = "warning"  # works, but is slower or less safe than it could be
     PROBLEM = "problem"  # does not work, or will lose data

@@ -47,8 +47,6 @@ class _Refused(Exception):
 
 @dataclass(slots=True)
 class Recorded:
-    """The permissions that the routers recorded."""
-
     needs: list[Need] = field(default_factory=list)
     # Why `needs` may be incomplete, one line per router.
     gaps: list[str] = field(default_factory=list)

@@ -25,8 +25,6 @@ REPORT_MARGIN_S: Final = 30.0
 
 
 class KeysBridge(LoopBridge):
-    """Serves /api/keys."""
-
     def __init__(self, cluster: Cluster, own_region: str, wait_s: float) -> None:
         super().__init__(cluster, wait_s + REPORT_MARGIN_S)
         self._own_region = own_region

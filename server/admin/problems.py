@@ -87,6 +87,5 @@ class ProblemReader:
             return self._found[page]
 
     def close(self) -> None:
-        """Cancel the running checks."""
         for running in self._running.values():
             running.cancel()

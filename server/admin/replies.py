@@ -15,8 +15,6 @@ class Refusal(Exception):
 
 
 class Reply:
-    """A complete response."""
-
     __slots__ = ("body", "headers", "status")
 
     def __init__(

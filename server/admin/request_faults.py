@@ -21,8 +21,6 @@ _ID_CHARACTERS_MAX: Final = 64
 
 
 class RequestFaultBridge(LoopBridge):
-    """Serves /api/request-faults."""
-
     def __init__(self, cluster: Cluster, wait_s: float, injector: Injector | None, fault_token: str) -> None:
         """`injector` is None without fault injection."""
         super().__init__(cluster, wait_s)

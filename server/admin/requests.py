@@ -26,8 +26,6 @@ from topology.catalog.tables import TableInfo
 
 
 class RequestsBridge(LoopBridge):
-    """Serves /api/requests."""
-
     def __init__(self, cluster: Cluster, wait_s: float, log: RequestLog | None, router_id: str) -> None:
         super().__init__(cluster, wait_s)
         self._log = log

@@ -32,8 +32,6 @@ _MEMBERS: Final = frozenset({"keep_backups", "regions", "kept", "has_one_router"
 
 
 class ResetBridge(LoopBridge):
-    """Serves /api/reset and /api/table-revisions."""
-
     def __init__(self, cluster: Cluster, rights: Rights, wait_s: float) -> None:
         super().__init__(cluster, wait_s + 2 * STOP_S_MAX + DELETE_MS_MAX / 1000)
         self._rights = rights

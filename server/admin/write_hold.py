@@ -17,8 +17,6 @@ from services.jobs.cluster import Cluster
 
 
 class WriteHoldBridge(LoopBridge):
-    """Serves /api/hold-write."""
-
     def __init__(self, cluster: Cluster, wait_s: float, servers: Sequence[HttpServer], fault_token: str) -> None:
         """Without a `fault_token`, every request is refused."""
         super().__init__(cluster, wait_s)
