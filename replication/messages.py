@@ -10,7 +10,6 @@ import enum
 import struct
 import zlib
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from replication.membership import Membership, from_wire, to_wire
@@ -110,47 +109,75 @@ SHARED_APPEND: Final = struct.Struct("<IQQQQ")
 SHARED_ACKNOWLEDGEMENT: Final = struct.Struct("<IQQ?")
 
 
-@dataclass(slots=True, repr=False)
 class Message:
     """One Raft message. Fields that its kind does not use keep their defaults, and are not sent."""
 
-    kind: Kind
-    term: int
-    index: int = 0
-    log_term: int = 0
-    commit_index: int = 0
-    # The leader's monotonic time when it sent the request. Followers echo it, and leases start from it.
-    sent_at: float = 0.0
-    entries: Sequence[LogEntry] = ()
-    chunk: bytes = b""
-    membership: Membership | None = None
-    # The entries of APPENDS, one for each record in `chunk`.
-    payloads: Sequence[bytes] = ()
-    # The append only announces a commit, and needs no response.
-    is_commit_only: bool = False
-    # The follower is being rebuilt, so its response is good only for flow control.
-    is_rebuilding: bool = False
-    # Routers read from the follower.
-    serves_reads: bool = False
-    # The index from which the leader should send after a rejection.
-    retry_index: int = 0
-    # The leader has asked for this election, so leader stickiness does not apply.
-    is_transfer: bool = False
-    # Identifies the campaign that a vote is for.
-    candidacy: int = 0
-    # The pre-vote request asks for a LOG_SURVEY_RESPONSE, even from a replica that cannot vote.
-    is_survey: bool = False
-    is_voter: bool = False
-    # A value of replication.raft.log_survey.LogCondition.
-    log_condition: int = 0
-    # The number of this chunk, from 0. In an acknowledgement, the number of the next chunk expected.
-    chunk_number: int = 0
-    is_last_chunk: bool = False
-    # False if the follower needs the snapshot from its start again.
-    is_accepted: bool = False
-    # Identifies one rebuild of a replica. In a vote, it is 0 if the voter is intact, and is sent in place of `index`.
-    nonce: int = 0
-    check_round: int = 0
+    # Not a dataclass, whose constructor mypyc would leave interpreted and 25 times slower.
+    def __init__(
+        self,
+        kind: Kind,
+        term: int,
+        index: int = 0,
+        log_term: int = 0,
+        commit_index: int = 0,
+        sent_at: float = 0.0,
+        *,
+        entries: Sequence[LogEntry] = (),
+        chunk: bytes = b"",
+        membership: Membership | None = None,
+        payloads: Sequence[bytes] = (),
+        is_commit_only: bool = False,
+        is_rebuilding: bool = False,
+        serves_reads: bool = False,
+        retry_index: int = 0,
+        is_transfer: bool = False,
+        candidacy: int = 0,
+        is_survey: bool = False,
+        is_voter: bool = False,
+        log_condition: int = 0,
+        chunk_number: int = 0,
+        is_last_chunk: bool = False,
+        is_accepted: bool = False,
+        nonce: int = 0,
+        check_round: int = 0,
+    ) -> None:
+        self.kind = kind
+        self.term = term
+        self.index = index
+        self.log_term = log_term
+        self.commit_index = commit_index
+        # The leader's monotonic time when it sent the request. Followers echo it, and leases start from it.
+        self.sent_at = sent_at
+        self.entries = entries
+        self.chunk = chunk
+        self.membership = membership
+        # The entries of APPENDS, one for each record in `chunk`.
+        self.payloads = payloads
+        # The append only announces a commit, and needs no response.
+        self.is_commit_only = is_commit_only
+        # The follower is being rebuilt, so its response is good only for flow control.
+        self.is_rebuilding = is_rebuilding
+        # Routers read from the follower.
+        self.serves_reads = serves_reads
+        # The index from which the leader should send after a rejection.
+        self.retry_index = retry_index
+        # The leader has asked for this election, so leader stickiness does not apply.
+        self.is_transfer = is_transfer
+        # Identifies the campaign that a vote is for.
+        self.candidacy = candidacy
+        # The pre-vote request asks for a LOG_SURVEY_RESPONSE, even from a replica that cannot vote.
+        self.is_survey = is_survey
+        self.is_voter = is_voter
+        # A value of replication.raft.log_survey.LogCondition.
+        self.log_condition = log_condition
+        # The number of this chunk, from 0. In an acknowledgement, the number of the next chunk expected.
+        self.chunk_number = chunk_number
+        self.is_last_chunk = is_last_chunk
+        # False if the follower needs the snapshot from its start again.
+        self.is_accepted = is_accepted
+        # Identifies one rebuild of a replica. In a vote, it is 0 if the voter is intact, and is sent in place of `index`.
+        self.nonce = nonce
+        self.check_round = check_round
 
     def __repr__(self) -> str:
         names = [fields[self.kind] for fields in (SEQUENCE_FIELDS, FLAG_FIELDS) if self.kind in fields]

@@ -401,15 +401,15 @@ class RaftReplica:
 
     def receive(self, sender: str, message: Message) -> None:
         """Dispatch one message from another replica of this group."""
-        kind, leader = message.kind, self.leader
+        kind = message.kind
         if kind in RESPONSES and sender not in self.members.peers:
             return
         if kind in _FROM_LEADER:
             self.follower.on_append(sender, message)
         elif kind in _TO_LEADER:
             # A response from an earlier term may refer to entries that have been replaced since.
-            if message.term == self.engine.term and leader is not None:
-                leader.on_response(sender, message)
+            if message.term == self.engine.term and self.leader is not None:
+                self.leader.on_response(sender, message)
             elif message.term > self.engine.term and kind in _APPEND_RESPONSES:
                 self._step_down(message.term)
         elif kind is Kind.SNAPSHOT_CHUNK:
@@ -424,12 +424,11 @@ class RaftReplica:
         elif kind is Kind.NOT_A_MEMBER:
             self.members.on_not_a_member(message)
         elif kind is Kind.MEMBER_QUERY:
-            if leader is not None:
-                leader.on_member_query(sender)
+            if self.leader is not None:
+                self.leader.on_member_query(sender)
         else:
             self._receive_election_message(sender, message)
-        if leader is not None:
-            self._drop_deposed_leader()
+        self._drop_deposed_leader()
 
     def _receive_election_message(self, sender: str, message: Message) -> None:
         election, recovery = self.election, self.recovery

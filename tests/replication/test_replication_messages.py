@@ -61,7 +61,7 @@ def carried(group: int, message: Message) -> replication_pb2.RaftMessage:
 
 
 def fields(message: Message) -> dict[str, object]:
-    values = {name: getattr(message, name) for name in Message.__slots__}
+    values = dict(vars(message))
     values["entries"] = list(message.entries)
     return values
 
