@@ -32,7 +32,7 @@ app = typer.Typer(no_args_is_help=True, help="Show which tables are encrypted, a
 
 
 def _fetch_status(folder: ClusterFolder) -> EncryptionStatus:
-    """Query the routers and nodes for the state of encryption. Raises Unanswered."""
+    """Query the routers and nodes for the state of encryption. Raises NoResponse."""
     settings, cluster_id = folder.settings(), folder.cluster_id()
     return query_encryption(settings, cluster_id, *query_cluster(settings, cluster_id))
 

@@ -122,7 +122,7 @@ class ControlledCluster:
         return best_api(self.settings, self._cluster_id, TIMEOUT_S)
 
     def api_of(self, router: str) -> ConsoleApi:
-        """The admin port of this router. Raises Unanswered and Refused."""
+        """The admin port of this router. Raises NoResponse and Refused."""
         return ConsoleApi(self.settings, self.settings.router(router), self._cluster_id, STATUS_TIMEOUT_S)
 
     # --- changing

@@ -23,7 +23,7 @@ LAG_AGE_S_MAX: Final = 2.0
 
 
 class Regions:
-    """All regions, in one cluster or several. Methods raise CommandError, Refused and Unanswered."""
+    """All regions, in one cluster or several. Methods raise CommandError, Refused and NoResponse."""
 
     def __init__(self, clusters: Mapping[str, ControlledCluster], default: str, waiter: Waiter) -> None:
         """The cluster with the key `default` serves the regions that have no cluster of their own."""
