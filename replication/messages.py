@@ -175,7 +175,7 @@ class Message:
         self.is_last_chunk = is_last_chunk
         # False if the follower needs the snapshot from its start again.
         self.is_accepted = is_accepted
-        # Identifies one rebuild of a replica. In a vote, it is 0 if the voter is intact, and is sent in place of `index`.
+        # Identifies one rebuild of a replica. An intact voter sends 0. A vote carries it in place of `index`.
         self.nonce = nonce
         self.check_round = check_round
 
