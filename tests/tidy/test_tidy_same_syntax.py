@@ -1,0 +1,22 @@
+"""The script that proves a commit to be prose only ignores docstrings and comments, and nothing else."""
+
+import pytest
+from same_syntax import without_docstrings
+
+pytestmark = pytest.mark.unit
+
+SOURCE = '"""Module."""\ndef f(a):\n    """Old."""\n    return "text"  # old\n'
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_same"),
+    [
+        ("Old.", "New.", True),
+        ('    """Old."""\n', "", True),
+        ("# old", "# new", True),
+        ('"text"', '"other"', False),
+        ("f(a)", "f(b)", False),
+    ],
+)
+def test_only_prose_is_ignored(old, new, is_same):
+    assert (without_docstrings(SOURCE.replace(old, new)) == without_docstrings(SOURCE)) is is_same
