@@ -1,1 +1,1 @@
-"""The cheap kind of run: nodes and their daemons under dense faults, without routers."""
+"""Core runs, the cheapest kind: storage nodes and their daemons under frequent faults, without routers."""

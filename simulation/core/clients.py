@@ -1,6 +1,6 @@
-"""The clients of a core run. They put and get a few keys, at any replica that believes that it leads the key's range.
+"""The clients of a core run, which put and get a few keys at any replica that acts as the leader of the key's range.
 
-Invariant: the history of every key is linearizable, except for the writes that forgetful disks may have lost.
+Invariant: the history of every key is linearizable, except for writes that were lost when disks dropped synced data.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from topology.placement.assignment import CATALOG_PARTITION
 from wire import data_pb2
 
 TABLE_ID = 1
-# The stored key of each.
+# Maps each key's name to its encoded item key.
 KEYS = {name: TABLE_KEY.item_key_of_key(key_item(name)) for name in (f"k{letter}" for letter in "abcdefghijkl")}
 _PADDING = {"padding": {"S": "x" * 100}}
 _REFUSALS = frozenset((data_pb2.NOT_LEADER, data_pb2.WRONG_PARTITION, data_pb2.MOVED, data_pb2.OVERLOADED))
@@ -34,7 +34,7 @@ class _Session:
         self._clients = clients
         self._watch = ReadWatch(process)
         self._session = SimulatedSession(process, number, self._on_frame)
-        # These clients use no catalog, so no change of a table waits for them.
+        # These clients do not use the catalog, so no table change should wait for them.
         self._session.catalog_version = sys.maxsize
         process.post(lambda: process.host.session_opened(self._session))
 
@@ -56,10 +56,10 @@ class CoreClients:
         self._rng = cluster.world.random_stream("core clients")
         self._ring = ring_over(cluster.knobs.groups)
         self._sessions: dict[Process, _Session] = {}
-        # By operation id. Refused calls are removed.
+        # Calls by operation id. Refused calls are removed.
         self._calls: dict[int, Call] = {}
         self._last_id = 0
-        # When the last successful call of each key and action began.
+        # The start time of the last successful call, by key and action.
         self._succeeded: dict[tuple[str, Action], float] = {}
         self.undecided = 0
 
@@ -73,7 +73,7 @@ class CoreClients:
         return self._succeeded.get((key, action), -math.inf) >= since_s
 
     def founder_of(self, key: str) -> int:
-        """The founding partition of a key."""
+        """Return the id of the initial partition, before any split, whose range contains the key."""
         return self._ring.locate(KEYS[key][:HASH_BYTES])
 
     def _leaders(self, key: str) -> list[tuple[Process, int]]:
@@ -126,7 +126,7 @@ class CoreClients:
         )
 
     def check(self) -> None:
-        """Raises Violation."""
+        """Check that each key's history is linearizable. Raises Violation."""
         doubtful = {value.decode() for value in self._cluster.checks.forgettable_values}
         calls = [call for call in self._calls.values() if (call.value or call.observed) not in doubtful]
         for key in KEYS:

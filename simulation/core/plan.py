@@ -1,4 +1,4 @@
-"""What a seed decides about a core run. Pure."""
+"""Chooses the random settings (knobs) of a core run from its seed. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FAULTS_S = 5.0
 _MAY_LOSE_PROBABILITY = 0.2
 _PARTIAL_LOSS_PROBABILITY = 0.1
 _ENCRYPTION_PROBABILITY = 0.1
-# Machines and partitions. Three machines cost least, but have nowhere to move a replica to.
+# Pairs of (machines, partitions). Three machines are cheapest, but leave no spare node to move a replica to.
 _SHAPES = ((3, 1), (4, 1), (4, 1), (4, 1), (4, 2), (5, 1), (5, 3))
 _DISK_FAULTS = (Fault.FORGETFUL_DISKS, Fault.FORGETFUL_DISKS, Fault.LOST_DISK, Fault.LOST_MACHINE)
 _OTHER_FAULTS = (
@@ -24,7 +24,7 @@ _OTHER_FAULTS = (
 
 
 def draw_core_knobs(rng: random.Random, splits: bool | None) -> Knobs:
-    """`splits` is False to forbid splits. Otherwise every seed has some."""
+    """Choose the knobs of a core run. Every run has splits unless `splits` is False."""
     machines, partitions = rng.choice(_SHAPES)
     may_lose = rng.random() < _MAY_LOSE_PROBABILITY
     faults = (
@@ -65,13 +65,16 @@ def draw_core_knobs(rng: random.Random, splits: bool | None) -> Knobs:
 
 
 def _with_partial_loss(knobs: Knobs) -> Knobs:
-    """One machine and at most one disk are lost in a large cluster, so some groups stop while the others must heal."""
+    """Lose one machine and at most one disk in a large cluster, so that some groups stop and the others must heal."""
     faults = (*(fault for fault in knobs.faults if fault not in _DISK_FAULTS), *[Fault.LOST_MACHINE] * 3)
     return replace(knobs, machines=5, partitions=3, may_lose=True, faults=faults, fault_interval_s=0.8)
 
 
 def _with_encryption(knobs: Knobs) -> Knobs:
-    """The table is encrypted while space is short. With a lost machine, that ends only if an operator removes it."""
+    """Encrypt the table while disk space is low.
+
+    No machine is lost, because encryption would then finish only after an operator removed that machine.
+    """
     faults = (*(fault for fault in knobs.faults if fault is not Fault.LOST_MACHINE), *[Fault.LOW_SPACE] * 2)
     return replace(knobs, encryption=Encryption.ALL_LATER, faults=faults)
 

@@ -1,6 +1,6 @@
-"""One core run: five dense seconds of faults, splits and moves on nodes without routers, from one seed.
+"""One core run: five seconds of frequent faults, splits and moves on nodes without routers.
 
-Invariant: when the faults are over, every group serves again unless decision 0012 allows it to stop.
+Invariant: after the faults, every group serves again unless docs/decisions/0012 allows it to stay unavailable.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2 as pb
 
 _SETUP_BOUND_S = 20.0
-# For a recovery that is interrupted, for declaring a node lost, and for a move that has to be given up first.
+# Long enough for an interrupted recovery, for declaring a node lost, and for abandoning a stalled move.
 _HEALING_BOUND_S = 60.0
 _POLL_S = 0.1
 _MOVES_MAX = 2
@@ -37,7 +37,7 @@ _MOVE_AFTER_SPLIT_PROBABILITY = 0.5
 
 
 def _with_table(founding: pb.Catalog) -> pb.Catalog:
-    """Add a table that is recorded for point-in-time recovery, so that replicas have deferred rows."""
+    """Add a table with point-in-time recovery enabled, so that replicas have deferred stream rows."""
     state = CatalogState()
     state.apply(pb.CatalogCommand(bootstrap=pb.Bootstrap(catalog=founding)))
     recording = pb.Stream(view=pb.StreamView(for_archive=True, defers_rows=True), consumer="archive")
@@ -62,7 +62,7 @@ class CoreRun:
         self._stopped: set[int] = set()
 
     def execute(self) -> None:
-        """Run to the end. Raises Violation."""
+        """Run the faults, heal the cluster and check the results. Raises Violation."""
         world, cluster = self.world, self.cluster
         cluster.start()
         world.wait_until_resolved(
@@ -92,7 +92,7 @@ class CoreRun:
         self.clients.check()
 
     def _plan_operator(self) -> None:
-        """Requests are not repeated for long, and nobody waits for their effect: the catalog may forget them."""
+        """Schedule moves and splits. Their effect is not awaited, because the catalog may lose these requests."""
         rng, operator = self._rng, self.faults.operator
         moves = rng.randint(1, _MOVES_MAX) if self.knobs.machines > 3 else 0
         for request in (*[operator.move] * moves, *[self._split] * self.knobs.splits):
@@ -116,7 +116,9 @@ class CoreRun:
         return stopped
 
     def _retry_until_served(self, bound_s: float, action: Action, when: str) -> None:
-        """Repeat a call for each key until it succeeds, unless a relative of the key's partition has stopped."""
+        """Retry `action` on each key until it succeeds. Skip keys whose partition is related by splits to a stopped
+        one.
+        """
         excused = self._excused_founders()
         keys = [key for key in KEYS if self.clients.founder_of(key) not in excused]
         self.world.wait_until_resolved(
@@ -130,7 +132,10 @@ class CoreRun:
         return f"no {action.value} of {', '.join(failing)} succeeds {when}" if failing else ""
 
     def _excused_founders(self) -> set[int]:
-        """A stopped partition keeps its parent's members from changing, and its children from being born."""
+        """Return the initial partitions from which the stopped groups descend.
+
+        A stopped partition blocks membership changes of its parent and the creation of its children.
+        """
         return {self.cluster.checks.ranges.founder_of(group_id) for group_id in self._stopped}
 
     def _pending_work(self) -> str:

@@ -1,1 +1,1 @@
-"""Runs of a DAX cluster. See OVERVIEW.md."""
+"""Simulation runs of a DAX cluster. See OVERVIEW.md."""

@@ -1,4 +1,6 @@
-"""The requests of a DAX run. They start and end inside the cache nodes, where the checks are strictest."""
+"""The requests of a DAX run. They start and end inside the cache nodes, which makes the checks as strict as
+possible.
+"""
 
 from __future__ import annotations
 
@@ -24,12 +26,12 @@ from simulation.dax.nodes import CacheCluster, CacheProcess, Work
 from simulation.router import REGION
 
 _SCHEMA = (("k", "S"),)
-# An item has one of these besides `k` and `v`, with its name as its value.
+# Each item has one of these attributes besides `k` and `v`. Its value equals its name.
 _EXTRA_NAMES = tuple(f"extra{number}" for number in range(6))
 _WRITES = ("put", "put", "put_new", "update", "update_old", "delete", "batch", "transaction")
 _REQUESTS_PER_NODE_MAX = 12
 _CANCEL_PROBABILITY = 0.02
-# A write waits for a leader before and after it, and a batch may retry.
+# A write may wait for a leader both before and after it reaches the database, and a batch may retry.
 _REQUEST_S_MAX = 5 * WRITE_WAIT_S
 
 
@@ -52,16 +54,16 @@ class DaxClients:
         self._values = 0
         self._kinds_of_write = [one for one in _WRITES if one != "transaction" or cluster.database.has_transactions]
         self._ends_s = 0.0
-        # What every id must mean. As real clients do, these never forget one.
+        # The attribute names first seen for each list id. Like real clients, these clients never evict an entry.
         self._lists: dict[int, Names] = {}
 
     def begin(self, seconds: float) -> None:
-        """Send requests for this long."""
+        """Start sending requests, and stop after `seconds`."""
         self._ends_s = self._world.now + seconds
         self._burst()
 
     def new_item(self, key: str) -> Item:
-        """An item with a value that no other write has."""
+        """Return an item with a unique value."""
         self._values += 1
         extra = self._rng.choice(_EXTRA_NAMES)
         return _key(key) | {"v": {"S": f"v{self._values}"}, extra: {"S": extra}}
@@ -72,7 +74,7 @@ class DaxClients:
         return self._cache_keys[key]
 
     def cached(self, process: CacheProcess, key: str) -> str | None:
-        """What the node would serve by itself right now, even if it is paused."""
+        """Return the value that the node would serve from its cache now, even if it is paused. None means a miss."""
         value = process.node.caches.hit(self.cache_key(key), process.clock.monotonic())
         if not value:
             return None if value is None else ABSENT
@@ -80,7 +82,7 @@ class DaxClients:
         return value[value.rindex(b"v") :].decode()
 
     async def read(self, process: CacheProcess, keys: Sequence[str]) -> dict[str, str]:
-        """The values of the keys that could be read. Raises DynamoError."""
+        """Read `keys` through the node, and return the values of those that were processed. Raises DynamoError."""
         reads = [self._history.begin_read(key, process.node_id) for key in keys]
         unread: list[Item] = []
         if len(keys) == 1:
@@ -99,7 +101,7 @@ class DaxClients:
         return values
 
     async def write(self, process: CacheProcess, kind: str, keys: Sequence[str]) -> None:
-        """One of _WRITES. Only batches and transactions use more than the first key. Raises DynamoError."""
+        """Send a write of a `kind` from _WRITES. Only batches and transactions use all keys. Raises DynamoError."""
         operation, request, values = self._write_request(kind, keys)
         writes = [self._history.begin_write(key, value) for key, value in values.items()]
         for key, value in values.items():
@@ -126,9 +128,9 @@ class DaxClients:
                 self._history.served(self._history.begin_read(key, process.node_id), value)
 
     def _write_request(self, kind: str, keys: Sequence[str]) -> tuple[str, Json, dict[str, str]]:
-        """The operation, its request, and the new value of each key."""
+        """Return the operation's name, its request, and the new value of each key."""
         if kind in ("batch", "transaction"):
-            # The history could not tell when a storage cluster applies the delete of a transaction.
+            # The history cannot determine when a storage cluster applies a transaction's delete.
             may_delete = kind == "batch" or not self._plan.is_stored
             items = {key: None if may_delete and self._rng.random() < 0.2 else self.new_item(key) for key in keys}
             values = {key: item["v"]["S"] if item else ABSENT for key, item in items.items()}
@@ -165,7 +167,9 @@ class DaxClients:
         return response
 
     async def _decoded(self, process: CacheProcess, item: Item | EncodedItem) -> Item:
-        """Ask the node for the item's attribute list, as a client does. Raises DynamoError and Violation."""
+        """Decode an item by fetching its attribute list from the node, as clients do. Raises DynamoError or
+        Violation.
+        """
         if not isinstance(item, EncodedItem):
             return item
         list_id = list_id_of(item.item)
@@ -186,7 +190,7 @@ class DaxClients:
         rng, plan = self._rng, self._plan
         if self._world.now >= self._ends_s:
             return
-        # Some keys are hot. The others keep a wrong entry for long enough to be noticed.
+        # Some keys are hot. The cold ones keep a wrong cache entry long enough for the checks to notice it.
         key = self.keys[int(len(self.keys) * rng.random() ** 2)]
         for _ in range(rng.choice((1, 1, 2, 4))):
             self._world.at(rng.uniform(0.0, 3 * plan.database_latency_s), partial(self._send, key))

@@ -1,4 +1,4 @@
-"""What a DAX run needs of its database, which is either a model or a simulated storage cluster."""
+"""The database interface of a DAX run, implemented by a model and by a simulated storage cluster."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TABLE = "cached"
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """A new process, and its access to the database."""
+    """A newly started cache process, with its clock and its clients of the database."""
 
     life: Incarnation
     clock: DriftingClock
@@ -30,15 +30,15 @@ class Host:
 
 
 class Database(Protocol):
-    """It reports each change of the table, in order, to the callback that it was created with."""
+    """The database behind the cache. It reports every change of the table, in order, to a callback."""
 
     settings: ClusterSettings
     table: TableInfo
-    # A table with multi-region strong consistency has none.
+    # False for a table with multi-region strong consistency.
     has_transactions: bool
 
     def start(self) -> None:
-        """Run the world until the table exists. Raises Violation."""
+        """Run the simulation until the table exists. Raises Violation."""
         ...
 
     def start_process(self, node_id: str) -> Host: ...
@@ -52,5 +52,5 @@ class Database(Protocol):
     def begin_faults(self) -> None: ...
 
     def end_faults(self) -> None:
-        """Run the world until the database works again. Raises Violation."""
+        """Run the simulation until the database is available again. Raises Violation."""
         ...

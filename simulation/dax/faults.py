@@ -1,4 +1,4 @@
-"""Injects the faults of a DAX run at random times. Every fault ends by itself."""
+"""Injects the faults of a DAX run at random times. Every fault heals automatically."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from simulation.dax.model import Conditions
 from simulation.dax.nodes import CacheCluster
 from simulation.dax.plan import DaxFault
 
-# Shorter than a lease, about as long as one, and longer than a failover.
+# Three ranges: shorter than a lease, about as long as a lease, and longer than a failover.
 _DURATIONS_S = ((0.05, 1.0), (1.0, 3.0), (3.0, 8.0))
 FAULT_S_MAX = 8.0
 _LEADER_PROBABILITY = 0.5
@@ -18,7 +18,7 @@ _LATE_WRITES_S = 0.5
 
 
 class DaxFaults:
-    """`conditions` are those of the model database. A simulated storage cluster has faults of its own."""
+    """The fault injector. `conditions` affects only the model database; a storage cluster injects its own faults."""
 
     def __init__(self, cluster: CacheCluster, conditions: Conditions) -> None:
         self.counts: Counter[str] = Counter()
@@ -31,11 +31,11 @@ class DaxFaults:
 
     @property
     def over_s(self) -> float:
-        """When all faults have ended."""
+        """The time by which all faults have ended."""
         return self._ends_s + FAULT_S_MAX
 
     def begin(self) -> None:
-        """Inject faults for the time that the plan says."""
+        """Start injecting faults, and stop after `DaxPlan.faults_s`."""
         self._ends_s = self._world.now + self._plan.faults_s
         self._cluster.network.loss_at_close = 0.3
         self._world.at(self._plan.faults_s, self._end)
@@ -45,7 +45,7 @@ class DaxFaults:
         self._cluster.network.loss_at_close = 0.0
 
     def _inject_soon(self) -> None:
-        # Some faults hit while the cluster is still dealing with the last one.
+        # Some faults hit while the cluster is still recovering from the previous one.
         interval_s = self._rng.choice((0.3, self._plan.fault_interval_s, self._plan.fault_interval_s))
         self._world.at(self._rng.expovariate(1 / interval_s), self._inject)
 

@@ -1,6 +1,6 @@
-"""What the table held and what clients were told, and the checks that compare the two.
+"""Records the table's versions and the responses to clients, and checks one against the other.
 
-Each write of an item stores a value that no other write has. The empty value means that there is no item.
+Every write of an item stores a unique value. The empty string means that the item does not exist.
 """
 
 from __future__ import annotations
@@ -24,22 +24,22 @@ class Write:
     key: str
     value: str
     began_s: float
-    # The table's version of the key at that time.
+    # The table's version of the key when the write began.
     version: int
 
 
 class Read(NamedTuple):
-    """The beginning of a read of one key."""
+    """The start of a read of one key."""
 
     key: str
     node_id: str
     began_s: float
-    # How many writes of the key had been acknowledged.
+    # The number of writes to the key that had been acknowledged when the read began.
     acknowledged: int
 
 
 class History:
-    """`doubt_s` is how long a cache node waits for a write with an unknown outcome."""
+    """The history of one run. `doubt_s` is how long a cache node waits for a write with an unknown outcome."""
 
     def __init__(self, world: World, doubt_s: float) -> None:
         self._world = world
@@ -51,11 +51,11 @@ class History:
         self._acknowledged: defaultdict[str, list[Write]] = defaultdict(list)
         self._by_value: dict[str, Write] = {}
         self._failed: list[Write] = []
-        # By key: the last version that the caches had to expect, whether or not it was acknowledged.
+        # By key: the last version that the caches had to account for, whether or not it was acknowledged.
         self._expected: dict[str, int] = {}
-        # With the value, and the number of versions at the end of the read.
+        # Each read with its value, and the number of versions of its key when it ended.
         self._reads: list[tuple[Read, str, int]] = []
-        # When a node that was no member took over, and until when it expects earlier writes.
+        # For each takeover by a non-member: its time, and the time until which the new leader expects earlier writes.
         self._takeovers: list[tuple[float, float]] = []
 
     def begin_write(self, key: str, value: str) -> Write:
@@ -68,7 +68,7 @@ class History:
         self._acknowledged[write.key].append(write)
 
     def failed(self, write: Write) -> None:
-        """The client was told that the write had no effect."""
+        """Record a write that failed with a definite error, and so must have had no effect."""
         self._failed.append(write)
 
     def begin_read(self, key: str, node_id: str) -> Read:
@@ -79,13 +79,16 @@ class History:
         self._reads.append((read, value, len(self._versions[read.key])))
 
     def outsider_took_over(self, wait_s: float) -> None:
-        """The new leader does not know the writes in progress, and caches nothing for `wait_s` on its clock."""
+        """Record a takeover by a non-member.
+
+        The new leader has no record of the writes in flight, so it caches nothing for `wait_s` on its own clock.
+        """
         self._takeovers.append((self._world.now, self._world.now + wait_s / (1 + DRIFT_MAX)))
 
     def applied(self, key: str, value: str) -> bool:
-        """The table has a new version. Returns whether the caches had to expect it.
+        """Record a new version in the table. Return whether the caches had to account for it.
 
-        A write that is not acknowledged, and takes effect after all doubts have ended, is like one that bypasses DAX.
+        An unacknowledged write that takes effect after the caches have stopped waiting for it counts as bypassing DAX.
         """
         self._world.trace_event("the table has {} = {!r}", key, value, key=key)
         self._versions[key].append(value)
@@ -99,7 +102,7 @@ class History:
         return is_expected
 
     def check_settled(self, node_id: str, key: str, value: str) -> None:
-        """Check an entry of a cache while no write is in progress. Raises Violation."""
+        """Check that a cache entry is current. Call this while no write is in flight. Raises Violation."""
         versions = self._versions[key]
         if value not in versions[self._expected.get(key, 0) :]:
             raise self._world.violation(f"{node_id} keeps {key} = {value!r}, but the table has {versions[-1]!r}")
@@ -125,7 +128,9 @@ class History:
         self._reads.clear()
 
     def _version_of(self, write: Write) -> int:
-        """Deletes cannot be told apart, so each counts as the earliest one that it can have been."""
+        """Return the version that `write` created. Deletes are indistinguishable, so assume the earliest possible
+        one.
+        """
         try:
             return self._versions[write.key].index(write.value, write.version)
         except ValueError:

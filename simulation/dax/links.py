@@ -1,6 +1,6 @@
-"""The links between simulated cache nodes, in place of gRPC.
+"""Simulated links between cache nodes, which replace gRPC.
 
-Invariant: they guarantee only what dax.cache.links.Link does. Messages arrive in order, or the link ends.
+Invariant: they guarantee no more than dax.cache.links.Link does. Messages arrive in order, or the link closes.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _ROUNDING_S = 1e-9
 
 @dataclass(slots=True)
 class Path:
-    """One direction between two nodes. As with TCP, what is sent during a cut arrives after it."""
+    """One direction between two nodes. As with TCP, data sent during a cut arrives once the cut heals."""
 
     cut_until_s: float = 0.0
     slow_until_s: float = 0.0
@@ -39,7 +39,7 @@ class LinkEnd:
         self.is_closed = False
         self._network = network
         self._path = network.paths[node_id, peer_id]
-        # Incoming, with their times of arrival. None is the end of the stream.
+        # Incoming messages with their arrival times. None marks the end of the stream.
         self._in_flight: deque[tuple[float, DaxMessage | None]] = deque()
         self._on_message: Callable[[DaxMessage], None] | None = None
         self._ended = asyncio.Event()
@@ -64,7 +64,7 @@ class LinkEnd:
             self.close()
 
     def end(self, *, loses_messages: bool, silence_s: float = 0.0) -> None:
-        """Close this end. The peer notices after the messages that still arrive, and after `silence_s`."""
+        """Close this end. The peer notices once the remaining messages have arrived and `silence_s` has passed."""
         if self.is_closed:
             return
         self.is_closed = True
@@ -77,7 +77,7 @@ class LinkEnd:
         self.peer.expect(None, self._network.delay_s(self._path) + silence_s)
 
     def expect(self, message: DaxMessage | None, delay_s: float) -> None:
-        """Let a message arrive here after the delay, but not before the earlier ones."""
+        """Schedule a message to arrive at this end after `delay_s`, but never before an earlier message."""
         world, life = self._network.world, self.life
         if life is not None and not self.is_closed:
             arrives_s = max(world.now + delay_s, self._in_flight[-1][0] if self._in_flight else 0.0)
@@ -95,13 +95,11 @@ class LinkEnd:
 
 
 class DaxNetwork:
-    """All links of a run."""
-
     def __init__(self, world: World, latency_s: float) -> None:
         self.world = world
         self.rng = world.random_stream("dax/links")
         self.paths: defaultdict[tuple[str, str], Path] = defaultdict(Path)
-        # In the order in which they were opened.
+        # Used as an ordered set, so that iteration is deterministic.
         self.open_ends: dict[LinkEnd, None] = {}
         self.listeners: dict[str, tuple[Incarnation, Accept]] = {}
         # The probability that closing a link loses messages that were already sent.
@@ -129,7 +127,7 @@ class DaxNetwork:
         return near
 
     def reset(self, node_id: str) -> None:
-        """Break the links of a node."""
+        """Break all links of a node."""
         for end in self._ends_of(node_id):
             end.end(loses_messages=True)
 

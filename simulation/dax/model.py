@@ -1,7 +1,7 @@
 """A model of the database for DAX runs: one table, the leadership record and the attribute lists.
 
-Invariant: each request takes effect atomically or not at all. One with an unknown outcome may take effect seconds after
-its error, even if its process has died.
+Invariant: each request takes effect atomically or not at all. A write with an unknown outcome may take effect seconds
+after it returned an error, even if its process has died.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _TABLE_INFO = TableInfo(
 
 @dataclass(slots=True)
 class Conditions:
-    """Until when the database misbehaves in each way. The dictionaries are by node."""
+    """The end time of each kind of database fault. The dictionaries are keyed by node id."""
 
     slow_until_s: float = 0.0
     flaky_until_s: float = 0.0
@@ -76,7 +76,7 @@ class ModelDatabase:
         self.conditions = conditions
         self.record = Record()
         self.lists: dict[int, Names] = {}
-        # By key, with the newest version last.
+        # All versions of each item, oldest first.
         self.items: defaultdict[str, list[Item | None]] = defaultdict(lambda: [None])
         self.rng = world.random_stream("dax/database")
         self.world = world
@@ -85,7 +85,7 @@ class ModelDatabase:
         self._timeout_s = settings.timeouts.operation_ms / 1000
 
     def start(self) -> None:
-        """The table exists from the beginning."""
+        """Do nothing: the model's table exists from the start."""
 
     def start_process(self, node_id: str) -> Host:
         clock = DriftingClock(self.world, self.rng, self._plan.clock_drift)
@@ -99,21 +99,23 @@ class ModelDatabase:
         self.store(item["k"]["S"], item)
 
     def begin_faults(self) -> None:
-        """simulation.dax.faults injects them through `conditions`."""
+        """Do nothing: simulation.dax.faults injects the faults through `conditions`."""
 
     def end_faults(self) -> None:
-        """They end by themselves."""
+        """Do nothing: the model's faults expire automatically."""
 
     def store(self, key: str, item: Item | None) -> None:
         self.items[key].append(item)
         self._applied(key, item["v"]["S"] if item else ABSENT)
 
     def is_flaky(self, probability: float) -> bool:
-        """Whether something goes wrong now that does so with this probability while the database is unreliable."""
+        """Return True with the given probability while the database is flaky, and False at other times."""
         return self.world.now < self.conditions.flaky_until_s and self.rng.random() < probability
 
     def maybe_later(self, effect: Callable[[], object]) -> None:
-        """The fate of a write with an unknown outcome."""
+        """Simulate a write with an unknown outcome: usually apply `effect` after a random delay, and sometimes
+        never.
+        """
 
         def apply() -> None:
             _outcome_of(effect)
@@ -246,7 +248,7 @@ class _ModelTables(_Client):
         return {"UnprocessedItems": {TABLE: unprocessed} if unprocessed else {}}
 
     def _write(self, actions: list[Json]) -> list[Item | None]:
-        """Apply all actions or none. The only condition is that the item does not exist."""
+        """Apply all actions or none. Any condition is treated as "the item does not exist"."""
         changes: dict[str, Item | None] = {}
         for action in actions:
             key = (action.get("Item") or action["Key"])["k"]["S"]

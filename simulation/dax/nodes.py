@@ -25,7 +25,7 @@ from topology.settings.dax import CacheNodeSettings, DaxSettings
 
 Work = Callable[[], Coroutine[Any, Any, None]]
 _DRAIN_S_MAX = 0.3
-# Small enough that nodes forget lists and read them again.
+# Small enough that nodes evict attribute lists and have to read them again.
 _REMEMBERED_LIST_BYTES = 2000
 
 
@@ -48,7 +48,8 @@ class _WatchedRecord:
         if is_written and record.epoch > previous.epoch:
             cluster.world.trace_event(f"{record.leader} takes over from {previous}")
             cluster.takeovers += 1
-            # A member removes itself from the record.
+            # A member that takes over removes itself from the record's members, so an unchanged list means a
+            # non-member.
             if record.members == previous.members and not previous.is_settled:
                 write_s = cluster.settings.timeouts.operation_ms / 1000
                 cluster.history.outsider_took_over(write_s + (LEASE_WAIT_S if previous.leader else 0.0))
@@ -56,7 +57,7 @@ class _WatchedRecord:
 
 
 class _WatchedTables:
-    """Tables that note which requests fall back to an eventually consistent read, which may be stale."""
+    """Wraps Tables to record which requests fall back to an eventually consistent read, which may be stale."""
 
     def __init__(self, tables: Tables, fallbacks: set[object]) -> None:
         self._tables = tables
@@ -72,13 +73,13 @@ class _WatchedTables:
 
 
 class CacheProcess:
-    """One life of a cache node."""
+    """One incarnation of a cache node, from its start to its exit."""
 
     def __init__(self, cluster: CacheCluster, node_id: str) -> None:
         self.node_id = node_id
         self.host = host = cluster.database.start_process(node_id)
         self.life, self.clock = host.life, host.clock
-        # The tasks of the requests in progress, and of those among them that have read the table weakly.
+        # The tasks of the requests in flight. `fallbacks` holds those that made an eventually consistent read.
         self.requests: dict[asyncio.Task[Any], None] = {}
         self.fallbacks: set[object] = set()
         self.has_left = asyncio.Event()
@@ -96,16 +97,16 @@ class CacheProcess:
 
     @property
     def is_leader(self) -> bool:
-        """Whether it acts as the leader under a valid lease."""
+        """Whether this node acts as the leader under a valid lease."""
         return self.node.state.leader_id == self.node_id and self.has_lease
 
     def has_write_ticket(self, cache_key: bytes) -> bool:
-        """Whether it leads and knows that the key is being written."""
+        """Whether this node is the leader and has issued a write ticket for the key."""
         leader = self.node._election._leader
         return leader is not None and leader._coordinator._tickets.is_being_written(cache_key)
 
     def begin(self, work: Work) -> None:
-        """Start a coroutine as soon as the process is running. An exception from it ends the run."""
+        """Start a coroutine as soon as the process is running. If it raises an exception, the run fails."""
 
         def start() -> None:
             self.life.loop.create_task(work()).add_done_callback(self._ended)
@@ -146,9 +147,9 @@ class CacheCluster:
             item_cache_bytes=plan.cache_bytes,
         )
         self.settings = database.settings.model_copy(update={"dax": dax})
-        # Those that are running.
+        # The running processes, by node id.
         self.processes: dict[str, CacheProcess] = {}
-        # Those that are paused until the end of the run.
+        # Processes that stay paused until the end of the run.
         self.suspended: list[CacheProcess] = []
         self.takeovers = 0
         self.record_writes = 0
@@ -161,14 +162,14 @@ class CacheCluster:
         process.begin(process.run)
 
     def leader(self) -> CacheProcess | None:
-        """The node that acts as the leader. Raises Violation if there are several."""
+        """Return the node that acts as the leader, if any. Raises Violation if there are several."""
         leaders = [process for process in self.processes.values() if process.is_leader]
         if len(leaders) > 1:
             raise self.world.violation(f"{leaders[0].node_id} and {leaders[1].node_id} both lead under valid leases")
         return leaders[0] if leaders else None
 
     def kill(self, node_id: str, down_s: float, *, is_silent: bool = False) -> None:
-        """End the node at once if it is running, and start it again after `down_s`."""
+        """Kill the node if it is running, and restart it after `down_s`."""
         if (process := self.processes.pop(node_id, None)) is not None:
             self.world.trace_event(f"{node_id} ends")
             self.database.end_process(process.host)
@@ -176,7 +177,10 @@ class CacheCluster:
             self.world.at(down_s, partial(self.start, node_id))
 
     def stop(self, node_id: str, down_s: float) -> None:
-        """The same in an orderly way. Requests that outlast the drain are still running when it resigns."""
+        """Stop the node gracefully, and restart it after `down_s`.
+
+        Requests that outlast the drain are still running when the node resigns.
+        """
         if (process := self.processes.get(node_id)) is None or process.node.state.is_draining:
             return
 
@@ -190,7 +194,7 @@ class CacheCluster:
         process.begin(stop)
 
     def end(self) -> None:
-        """End all coroutines."""
+        """Terminate the coroutines of all processes."""
         for process in (*self.processes.values(), *self.suspended):
             process.life.die()
             process.life.loop.shut_down()

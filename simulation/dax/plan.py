@@ -1,6 +1,6 @@
-"""What a seed chooses for a DAX run. Pure.
+"""Chooses the random settings of a DAX run from its seed. Pure.
 
-Each seed has few kinds of fault, few keys and short limits, so that requests overlap and limits are reached.
+Each seed has few kinds of fault, few keys and small limits, so that requests overlap and limits are reached.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ DRIFT_MAX = 0.14
 
 
 class DaxFault(enum.Enum):
-    """What can happen to a cache cluster."""
+    """A fault that can be injected into a cache cluster."""
 
     KILL = "dax_kill"
-    POWER_LOSS = "dax_power_loss"  # its peers do not notice that their links have ended
+    POWER_LOSS = "dax_power_loss"  # peers do not notice that its links have closed
     KILL_ALL = "dax_kill_all"
-    STOP = "dax_stop"  # in an orderly way
+    STOP = "dax_stop"  # a graceful stop
     STOP_ALL = "dax_stop_all"
     PAUSE = "dax_pause"
     RESET = "dax_reset"  # a node's links break
-    CUT = "dax_cut"  # one direction between two nodes is silent
+    CUT = "dax_cut"  # one direction between two nodes delivers nothing
     ISOLATE = "dax_isolate"  # a node reaches the database, but no other node
     SLOW_LINK = "dax_slow_link"
     CONGESTION = "dax_congestion"
@@ -33,10 +33,10 @@ class DaxFault(enum.Enum):
     FLUSH = "dax_flush"
     DATABASE_SLOW = "database_slow"
     DATABASE_FLAKY = "database_flaky"  # requests are refused, or end with an unknown outcome
-    DATABASE_CUT = "database_cut"  # from one node
+    DATABASE_CUT = "database_cut"  # one node cannot reach the database
     DATABASE_DOWN = "database_down"
-    RECORD_READ_ONLY = "record_read_only"  # for one node
-    LATE_WRITES = "late_writes"  # they take effect seconds later, and a node ends in the meantime
+    RECORD_READ_ONLY = "record_read_only"  # one node cannot write the leadership record
+    LATE_WRITES = "late_writes"  # writes take effect seconds late, and a node exits in the meantime
 
 
 _FAILOVERS = (DaxFault.KILL, DaxFault.PAUSE, DaxFault.ISOLATE, DaxFault.DATABASE_SLOW)
@@ -48,7 +48,7 @@ _MIXES = (_FAILOVERS, _PARTITIONS, _RESTARTS, _LINKS)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DaxPlan:
-    """The shape of one run. Times are in seconds."""
+    """The settings of one DAX run. Times are in seconds."""
 
     is_stored: bool
     nodes: int
@@ -62,13 +62,14 @@ class DaxPlan:
     link_latency_s: float
     database_latency_s: float
     clock_drift: float
-    # Replace the constants of dax.cache.doubts. With the real ones, an unknown outcome would end a key's caching.
+    # These two override the constants of dax.cache.doubts. With the real values, one write with an unknown outcome
+    # would stop the caching of its key for the rest of the run.
     doubt_s: float
     doubted_keys_max: int
     faults: tuple[DaxFault, ...]
     fault_interval_s: float
     faults_s: float
-    # Whether the last scenario cuts the leader off from the database, instead of ending it.
+    # Whether the last scenario cuts the leader off from the database, instead of stopping, killing or pausing it.
     ends_with_cut_leader: bool
 
     @property
@@ -77,7 +78,7 @@ class DaxPlan:
 
 
 def draw_plan(seed: int, rng: random.Random) -> DaxPlan:
-    """The plan of a seed."""
+    """Choose the settings of the DAX run for `seed`."""
     faults = rng.choice(_MIXES) if rng.random() < 0.4 else tuple(rng.sample(list(DaxFault), rng.randint(1, 5)))
     return DaxPlan(
         is_stored=seed % _STORED_EVERY == 0,

@@ -21,13 +21,11 @@ from simulation.trace import Trace
 from simulation.world import World
 
 _WATCH_S = 0.1
-# From the end of the last fault, not counting doubts.
+# Measured from the end of the last fault. The wait for writes with unknown outcomes is added to it.
 _RECOVERY_S_MAX = 30.0
 
 
 class DaxRun:
-    """The parts of one run."""
-
     def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
         """`splits` forces or forbids splits of the storage cluster, if the seed has one."""
         self.world = world = World(seed, trace)
@@ -48,7 +46,7 @@ class DaxRun:
         self._faults = DaxFaults(self._cluster, self._conditions)
 
     def execute(self) -> None:
-        """Run to the end. Raises Violation."""
+        """Run the faults, the recovery and the scenarios, and check the history after each. Raises Violation."""
         with _short_doubts(self.plan):
             self._run_faults()
             self._history.check()
@@ -79,7 +77,7 @@ class DaxRun:
         self.world.at(_WATCH_S, self._watch_leaders)
 
     def _applied(self, key: str, value: str) -> None:
-        """No node may have the key at the moment of a write, except a leader that has issued a ticket for it."""
+        """Record a write, and check that no node caches its key, except a leader that has issued a ticket for it."""
         # A storage cluster may apply a transaction after it has been acknowledged and cached.
         if self._history.applied(key, value) and not self.plan.is_stored:
             for process in self._cluster.processes.values():
@@ -96,7 +94,7 @@ class DaxRun:
             world.run_until(world.now + 0.5)
 
     def _pending_work(self) -> str:
-        """What keeps the cluster from being quiescent, if anything."""
+        """Describe why the cluster is not yet quiescent, or return an empty string."""
         cluster, node_ids = self._cluster, self.plan.node_ids
         if (leader := cluster.leader()) is None or len(cluster.processes) < len(node_ids):
             return "a node is down, or there is no leader"
@@ -128,7 +126,6 @@ class DaxRun:
             scenarios.caches_outlive_a_failover()
 
     def report(self, violation: str) -> Report:
-        """What happened so far."""
         report, counts = new_report(self.world, self.plan, violation), self._clients.counts
         report.faults = dict(sorted(self._faults.counts.items()))
         report.of_kind = {"cached_reads": counts["cached_reads"], "takeovers": self._cluster.takeovers}
@@ -144,7 +141,7 @@ class DaxRun:
 
 
 def _leftovers(process: CacheProcess, replicas: int) -> list[str]:
-    """What an idle node must not have."""
+    """Return the kinds of state that the node still holds although it should be idle."""
     session, leader = process.node.state.session, process.node._election._leader
     found: dict[str, object] = {"requests": process.requests, "calls": session is not None and session._awaited}
     if leader is not None:

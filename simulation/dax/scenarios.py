@@ -1,7 +1,7 @@
-"""What a healthy cache cluster promises beyond coherence. A run tries each promise after its faults have ended.
+"""Scenarios that check the guarantees of a healthy cache cluster other than coherence. They run after the faults.
 
-Every scenario needs a cluster in which all nodes cache, and those that replace the leader must come last. They raise
-Violation.
+Every scenario needs all nodes to be caching, and scenarios that replace the leader must come last. Each raises
+Violation if it fails.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ _REQUEST_S_MAX = 5.0
 # Long enough for a value to reach every node.
 _SPREAD_S = 0.1
 _TTL_S = 3.0
-# A failed write that also defines an attribute list, and a read.
+# Upper bound for one round: a failed write that also defines an attribute list, and a read.
 _ROUND_S_MAX = 1.2
-# Longer than a lease, and than a replica waits for one.
+# Longer than a lease, and longer than a replica waits for a lease.
 _OUTAGE_S = 4.0
-# The most that may pass until the other nodes have a new leader, on clocks that run at the true rate.
+# The maximum time until the other nodes have a new leader, assuming no clock drift.
 _FAILOVER_S_MAX = {"stop": 1.8, "kill": 3.2, "pause": 6.2}
 _GIVE_WAY_S_MAX = 13.0
 _FOREVER_S = 3600.0
@@ -41,7 +41,7 @@ class Scenarios:
         self._rng = cluster.world.random_stream("dax/scenarios")
 
     def bypass_stays_unseen_until_the_ttl(self) -> None:
-        """Neither reads nor failed writes on any node refresh an entry."""
+        """Check that a write that bypasses DAX is hidden until the TTL ends, despite reads and failed writes."""
         world, key = self._world, "bypassed"
         began_s, value = world.now, self._cache_everywhere(key, _TTL_S)
         expired_s, item = world.now + _TTL_S / (1 - DRIFT_MAX), self._clients.new_item(key)
@@ -73,11 +73,14 @@ class Scenarios:
         while self._world.now < ends_s:
             self._wait(0.2)
             self._expect_everywhere(key, value, "while the database is down")
-        # Until the requests that were sent during the outage have timed out.
+        # Wait until the requests that were sent during the outage have timed out.
         self._wait(self._cluster.settings.timeouts.operation_ms / 1000 / (1 - DRIFT_MAX))
 
     def leader_without_a_database_gives_way(self, conditions: Conditions) -> None:
-        """It cannot remove a restarted node's old membership from the record, and writes would wait for that."""
+        """Check that a leader that cannot reach the database is replaced.
+
+        Such a leader cannot remove a restarted node's old membership from the record, which would block writes.
+        """
         cluster, leader = self._cluster, self._cluster.leader()
         if leader is None or len(cluster.processes) == 1:
             return
@@ -89,7 +92,7 @@ class Scenarios:
         self._do(writer, partial(self._clients.write, writer, "put", ["gives way"]))
 
     def caches_outlive_a_failover(self) -> None:
-        """The other nodes keep their entries, whether the leader is stopped, killed or paused."""
+        """Check that the other nodes keep their entries when the leader is stopped, killed or paused."""
         cluster, key = self._cluster, "failover"
         value, leader = self._cache_everywhere(key), cluster.leader()
         if leader is None or len(cluster.processes) == 1:
@@ -110,7 +113,7 @@ class Scenarios:
         self._expect_everywhere(key, value, f"after a failover ({how})")
 
     def _cache_everywhere(self, key: str, ttl_s: float = _FOREVER_S) -> str:
-        """Write a new item through one node, and return its value."""
+        """Write a new item through one node, check that all nodes cache it, and return its value."""
         for process in self._cluster.processes.values():
             process.node.caches.set_ttls(round(ttl_s * 1000), 0)
         writer = self._any_process()

@@ -35,11 +35,12 @@ from topology.settings.regions import RegionSettings
 from wire import log_pb2
 
 _SETUP_S_MAX = 60.0
-# For restarts, reconnects and elections after the last fault.
+# Time for restarts, reconnects and elections after the last fault.
 _RECOVERY_S = 8.0
 _PACE = 2.0
 _EXTRA_LOADS_WEIGHT = 7.0
-# Mostly one. Two have a global table with eventual consistency, and three have one with strong consistency.
+# Most seeds have one region. With two, the table is an eventually consistent global table; with three, it is strongly
+# consistent.
 _REGION_COUNTS = (1, 1, 1, 1, 1, 1, 2, 3)
 _REGION_LATENCY_S = 0.005
 
@@ -52,7 +53,7 @@ class Storage(NamedTuple):
 
 
 def storage_knobs(world: World) -> Knobs:
-    """A small cluster whose elections take about as long as a cache node's lease, and which has few faults."""
+    """Return the knobs of a small cluster with few faults, whose elections take about as long as a DAX lease."""
     drawn = draw_knobs(world.random_stream("knobs"), may_be_dense=False)
     return replace(
         drawn,
@@ -76,7 +77,7 @@ def storage_knobs(world: World) -> Knobs:
 
 
 def draw_storage(world: World) -> Storage:
-    """Only the first cluster has faults and other tables."""
+    """Choose the storage clusters of a run. Only the first has faults and additional tables."""
     drawn = storage_knobs(world)
     names = REGIONS[: world.random_stream("dax/regions").choice(_REGION_COUNTS)]
     clusters = [with_extra_loads(drawn, world.seed, _EXTRA_LOADS_WEIGHT)]
@@ -88,7 +89,7 @@ def draw_storage(world: World) -> Storage:
 
 
 class _Changes(LogReplay):
-    """Reports the committed writes of the cached table, once that exists."""
+    """Reports each committed write of the cached table, once `table` is set."""
 
     table: TableInfo | None = None
 
@@ -110,7 +111,7 @@ class _CoreProcess(RouterProcess):
 
     def _start(self) -> None:
         super()._start()
-        # It shares its router's id.
+        # This process shares its router's id, so it must not acknowledge catalog versions.
         self.core.dispatcher.acknowledges_catalog = False
 
 
@@ -139,7 +140,7 @@ class StoredDatabase:
         self._workloads = self._home.add_workloads(world)
         self._world = world
         self._is_strong = storage.is_strong
-        # Where the writes that bypass DAX go.
+        # The region that receives the writes that bypass DAX.
         self._bypassing = self._home
         self._processes = 0
 

@@ -1,1 +1,1 @@
-"""Disks that are lost, emptied or forgetful, and what decision 0012 promises about them."""
+"""Faults that lose, empty or roll back disks, and checks of what docs/decisions/0012 guarantees after them."""

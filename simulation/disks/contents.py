@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 
 class _NoHost:
     def journal_changed(self, group_id: int) -> None:
-        """Nothing is ever synced."""
+        """Do nothing: the copy is never synced."""
 
 
 class DiskContents:
     def __init__(self, machine: Machine, copy: MemoryStore) -> None:
-        """`copy` is a state of the machine's disk that no process uses."""
+        """Open `copy`, a copy of the machine's disk that no process uses."""
         keys = StoreKeys(MemorySecretFile(machine.keys_file.text), RootKey(machine.root_key_file))
         self.store = EncryptedStore(copy, keys)
         host: Any = _NoHost()

@@ -1,7 +1,7 @@
-"""The fault EMPTIED_FOUNDERS: two founders start on empty directories, and later get their real ones back.
+"""The fault EMPTIED_FOUNDERS: two founding nodes start on empty directories, and later get their real ones back.
 
-The two found a second cluster, whose entries have the same terms and indexes as the first one's. It has its own
-simulation.checks, and simulation.network reports any message that passes between the two clusters.
+The two nodes bootstrap a second cluster, whose entries have the same terms and indexes as those of the first. That
+cluster has its own simulation.checks, and simulation.network reports any message between the two clusters.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ from simulation.process import Machine
 
 
 def empty_founders(cluster: Cluster, rng: random.Random, seconds: float) -> None:
-    """Do nothing unless all nodes know the first directories of the two."""
+    """Restart two founding nodes on empty directories for `seconds`.
+
+    Does nothing unless every node has durably recorded the original data directories of both.
+    """
     machines = cluster.machines
     founders = [machines[node_id] for node_id in cluster.knobs.nodes if node_id in machines]
     victims = rng.sample(founders, min(2, len(founders)))

@@ -1,7 +1,7 @@
-"""The fault FORGETFUL_DISKS: after a power cut, some disks return to an earlier moment, and one may be lost as well.
+"""The fault FORGETFUL_DISKS: after a power cut, some disks lose synced writes, and one disk may be lost entirely.
 
-Invariant: unless the seed allows losses (`Knobs.may_lose`), every group stays recoverable, and one of its voters keeps
-all committed entries. Such a run must pass every check of a run with honest disks.
+Invariant: unless the seed allows data loss (`Knobs.may_lose`), every group stays recoverable, and one of its voters
+keeps all committed entries. Such a run must pass the same checks as a run with reliable disks.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from simulation.disks.recoverable import Disks, can_recover, groups_on, membersh
 from simulation.disks.store import SimulatedStore
 from simulation.process import Machine
 
-# How far a disk goes back at most, in a cluster of pace 1. If that loses too much, the shorter times are tried.
+# The maximum rollback of a disk, scaled by `Knobs.pace`. If a value would lose too much, the next one is tried.
 _FORGOTTEN_S = (2.0, 0.5, 0.05, 0.0)
 _LOST_DISK_PROBABILITY = 0.4
 _RESTART_S = (0.01, 0.5)
@@ -25,7 +25,7 @@ class ForgetfulDisks:
         self._cluster = cluster
         self._world = cluster.world
         self._rng = randomness
-        # No disk forgets what happened before the faults began, such as the founding of the cluster.
+        # No disk is rolled back to before the start of the faults, so the cluster's bootstrap is never lost.
         self.earliest_s = 0.0
 
     def strike(self, first: Machine) -> None:
@@ -50,7 +50,10 @@ class ForgetfulDisks:
             return
 
     def _draw_lost(self) -> Machine:
-        """Preferably a machine with a replica that it got later, and cannot know of from its settings."""
+        """Choose the machine that loses its disk.
+
+        Prefer one that received a replica after bootstrap, because it cannot learn of that replica from its settings.
+        """
         cluster = self._cluster
         voters = {
             (voter, group_id) for group_id, one in cluster.checks.majorities.newest.items() for voter in one.voters

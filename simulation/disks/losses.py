@@ -1,7 +1,7 @@
-"""The fault LOST_DISK: a machine comes back with an empty disk, marked to be rebuilt.
+"""The fault LOST_DISK: a machine restarts with an empty disk that is marked for rebuilding.
 
-Created by simulation.faults. Invariant: what replication promises is that one lost disk at a time does no harm, so none
-is lost while another machine is not whole again, durably, or while a group is short of a replica.
+Invariant: replication only guarantees to survive one lost disk at a time. Unless the seed allows data loss, no disk is
+therefore lost until every other machine is durably rebuilt and every group has all its replicas.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from topology.placement.assignment import REPLICAS
 from topology.placement.moves import is_assigned_to
 from topology.placement.nodes import held_by
 
-# How often, and how many times at most, somebody looks whether an isolated leader has a successor.
+# The interval and the maximum number of polls for the successor of an isolated leader.
 _POLL_S = 0.02
 _POLLS_MAX = 60
 _SUCCESSOR_CUT_S = (0.5, 3.0)
@@ -24,7 +24,7 @@ _RESTART_S = (0.005, 0.05)
 
 
 class LostDisks:
-    """The one who takes disks away."""
+    """Injects the loss of disks and machines."""
 
     def __init__(
         self,
@@ -45,22 +45,23 @@ class LostDisks:
         self._is_stopped = False
 
     def stop(self) -> None:
-        """No disk is lost from now on."""
         self._is_stopped = True
 
     def lose(self, machine: Machine) -> None:
-        """Take a machine's disk, unless another one is not whole."""
+        """Destroy a machine's disk, if the cluster may lose one now."""
         if self._may_lose_disk:
             machine.lose_disk()
 
     def lose_machine(self, machine: Machine) -> None:
-        """Switch a machine off for good, if its zone has another one. If losses may overlap, a disk often follows."""
+        """Remove a machine permanently if its zone has another. If data loss is allowed, usually destroy a disk too."""
         zone = [one for one in self._machines.values() if one.az == machine.az]
-        # A cluster that loses a second machine at once takes that for an outage, and replaces neither.
+        # If two machines are lost at once, the cluster assumes an outage and replaces neither.
         if len(zone) > 1 and len(self._machines) == len(machine.founders) and self._may_lose_disk:
             machine.retire()
             if self._may_lose and self._randomness.random() < 0.8:
-                # In another zone, or no group has both. Less often its only machine, which stops every such group.
+                # Choose a disk in another zone, since otherwise no group would have replicas on both machines. A zone's
+                # only machine is chosen less often, because losing it stops every group that was on the removed
+                # machine.
                 zones = [one.az for one in self._machines.values()]
                 others = [one for one in self._machines.values() if one.az != machine.az]
                 self._randomness.choices(others, [zones.count(one.az) for one in others])[0].lose_disk()
@@ -79,7 +80,7 @@ class LostDisks:
         return not any(self._needs_rebuild(one) for one in machines)
 
     def _sees_full_groups(self, machine: Machine) -> bool:
-        """Whether a machine runs, and knows of no group with a voter that is missing, gone or about to be dropped."""
+        """Whether the machine is running, and none of its groups has a voter that is missing, lost or being dropped."""
         if machine.process is None:
             return False
         host = machine.process.host
@@ -92,13 +93,15 @@ class LostDisks:
         )
 
     def _needs_rebuild(self, machine: Machine) -> bool:
-        """Whether a group counts on what this machine has lost. A group that is not here, and that nobody believes to
-        be here, may keep its mark for ever."""
+        """Whether the machine has yet to rebuild a replica that some group relies on.
+
+        A group that no node places on this machine may keep its rebuild mark forever, so it is ignored.
+        """
         marked = machine.rebuilding
         return bool(marked) and any(group_id in self._groups_expecting(machine.node_id) for group_id in marked)
 
     def _groups_expecting(self, node_id: str) -> set[int]:
-        """Groups in which somebody takes a node for a member, or may, being down."""
+        """Return the groups in which any node considers `node_id` a member. If a node is down, return all groups."""
         groups: set[int] = set()
         for machine in self._machines.values():
             if machine.process is None:
@@ -114,7 +117,11 @@ class LostDisks:
         return groups
 
     def lose_voter(self) -> None:
-        """The worst moment: a leader that does not know of its successor meets the voter that has forgotten it."""
+        """Destroy a voter's disk at the worst moment.
+
+        Isolate a leader until it has a successor, then wipe a voter of that election and reconnect it to the old
+        leader.
+        """
         children = next(iter(self._machines.values())).checks.ranges.children
         group_id = self._randomness.choice((*self._groups, *children))
         for machine in self._machines.values():
@@ -157,6 +164,6 @@ class LostDisks:
 
 
 def _led_term(machine: Machine, group_id: int) -> int | None:
-    """The term in which a machine leads a group, None if it does not."""
+    """Return the term in which the machine leads the group, or None if it is not the leader."""
     partition = machine.process.host.replicas.get(group_id) if machine.process is not None else None
     return partition.group.term if partition is not None and partition.group.is_leader else None

@@ -1,6 +1,6 @@
-"""Decides from the disks alone which groups must recover, according to decision 0012. Pure.
+"""Decides from the disks alone which groups must recover according to docs/decisions/0012. Pure.
 
-None of the code that recovers is used here. A node that is not among `disks` is gone for good.
+It shares no code with the recovery itself. A node that is not in `disks` is permanently lost.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def can_recover(disks: Disks, group_id: int, membership: Membership) -> bool:
 
 
 def memberships_on(disks: Disks, group_id: int) -> Iterator[Membership]:
-    """Every membership that a replica of the group could count by."""
+    """Yield every membership that any replica of the group could use to count a quorum."""
     for disk in disks.values():
         if group_id in disk.logs:
             candidates = disk.logs[group_id].membership, read_known_membership(disk.store, group_id)
@@ -38,7 +38,7 @@ def memberships_on(disks: Disks, group_id: int) -> Iterator[Membership]:
 
 
 def misses_a_move(disks: Disks, group_id: int) -> bool:
-    """Whether a most recent log ends before a move that only other disks know of. A child may then wait."""
+    """Whether one of the most recent logs ends before a move that other disks record. A child may then be blocked."""
     ends = {name: (log.last_term, log.last_index) for name, one in disks.items() if (log := one.logs.get(group_id))}
     known = {name: read_known_membership(disk.store, group_id).index for name, disk in disks.items()}
     return any(
@@ -47,10 +47,11 @@ def misses_a_move(disks: Disks, group_id: int) -> bool:
 
 
 def has_voter_before_split(disks: Disks, child: int, parents: Mapping[int, int]) -> bool:
-    """Whether a voter of a child has no replica of it, but one of an ancestor, from which it expects to get the rows.
+    """Whether a voter of `child` has no replica of it, but has a replica of an ancestor.
 
-    If the voter has been removed from that ancestor, only the catalog can tell it so. A child that needs this voter
-    may therefore wait for as long as the catalog has stopped.
+    Such a voter expects to get the child's rows from the ancestor. If it has been removed from that ancestor, it can
+    learn this only from the catalog. A child that needs this voter may therefore be blocked while the catalog is
+    unavailable.
     """
     ancestors = [parents[child]]
     while ancestors[-1] in parents:
@@ -68,7 +69,7 @@ def may_stop(disks: Disks, group_id: int) -> bool:
     newest = max(logs.values(), key=lambda log: (log.last_term, log.last_index))
     known = max((read_known_membership(disk.store, group_id) for disk in disks.values()), key=lambda one: one.index)
     membership = known if known.index > newest.last_index else newest.membership
-    # The group waits if only a node that it has left remembers the most recent entries.
+    # The group is blocked if only a former member has the most recent entries.
     best = [node_id for node_id, log in logs.items() if log.ends_with(newest.last_index, newest.last_term)]
     conditions = [disks[one].condition(group_id) for one in membership.voters if one in disks]
     is_newest_on_non_voter = (

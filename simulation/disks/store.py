@@ -1,4 +1,4 @@
-"""The store of a simulated node, which can also return to a moment before its latest syncs."""
+"""The store of a simulated node, which can also be rolled back to a time before its latest syncs."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from node.storage.in_memory import MemoryStore, _UnsyncedBatch
 from simulation.splits.sums import RangeSums
 from simulation.world import World
 
-# Several seconds of a busy node.
+# Enough for several seconds of writes on a busy node.
 _FORGETTABLE_BATCHES_MAX = 1000
 
 
@@ -28,7 +28,7 @@ class SimulatedStore(MemoryStore):
         super().sync_first(batches)
 
     def flush(self) -> None:
-        """Sync, and make sure that not even a forgetful disk goes back before this moment."""
+        """Sync, and prevent any later rollback to before this moment."""
         self.sync()
         self._synced.clear()
 
@@ -40,7 +40,7 @@ class SimulatedStore(MemoryStore):
         return survivor
 
     def as_of(self, moment: float) -> SimulatedStore:
-        """A copy without the batches that were synced after `moment`."""
+        """Return a copy without the batches that were synced after `moment`."""
         copy = self.crash()
         while copy._synced and copy._synced[-1][0] > moment:
             for family, key, value in reversed(copy._synced.pop()[1].before):

@@ -1,1 +1,1 @@
-"""Encryption at rest in the simulation: changes of keys, and checks of what reaches the disks."""
+"""Encryption at rest in the simulation: key changes, and checks of the data that reaches the disks."""

@@ -1,6 +1,6 @@
-"""A user who encrypts a cluster's tables, changes their KMS keys and rotates the root key during the faults.
+"""A simulated user who encrypts tables, changes their KMS keys and rotates the root key during the faults.
 
-Invariant: once the faults are over, every table becomes encrypted in a bounded time.
+Invariant: after the faults, every table becomes encrypted within a bounded time.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from topology.settings.security import SecuritySettings
 from wire import catalog_pb2 as pb
 from wire import data_pb2, services
 
-# Times of a cluster of pace 1, in seconds.
+# These times are in seconds, and are scaled by `Knobs.pace`.
 _PAUSE_S = (0.2, 2.0)
 _POLL_S = 0.2
 _FINISH_BOUND_S = 60.0
-# For leases and for waits that are equally long at any pace.
+# Extra time for leases and other waits that do not scale with `Knobs.pace`.
 _TIMERS_S = 90.0
 _REQUEST_TIMEOUT_S = 40.0
 _MANAGED_KEY = {"Enabled": True, "SSEType": "KMS"}
@@ -56,11 +56,11 @@ class KeyChanges:
             self._task = self._cluster.clients.loop.create_task(self._run(), name="encryption")
 
     def stop(self) -> None:
-        """Begin no further change, except to encrypt what is not encrypted yet."""
+        """Stop changing keys. Tables that are not encrypted yet will still be encrypted."""
         self._is_stopped = True
 
     def finish(self, world: World) -> None:
-        """Run the world until everything is encrypted. Raises Violation."""
+        """Run the simulation until all tables are encrypted. Raises Violation."""
         if self._task is None:
             return
         bound_s = _FINISH_BOUND_S * self._knobs.pace + _TIMERS_S
@@ -120,7 +120,7 @@ class KeyChanges:
                     await self._update(table, _MANAGED_KEY)
 
     async def _remove_lost_nodes(self) -> None:
-        """A table is not reported as encrypted while a member that has not purged its disk might come back."""
+        """Remove lost nodes. A table is not reported as encrypted while a member with an unpurged disk could return."""
         machines = self._cluster.machines
         for node in (self._cluster.newest_catalog() or pb.Catalog()).nodes:
             if node.lost and node.id not in machines and node.state != pb.NODE_LEAVING:
@@ -129,9 +129,9 @@ class KeyChanges:
                 await self._operator.call(contacted, services.ADMIN_SET_NODE, request, data_pb2.NodeReply)
 
     async def _change_key(self, table: pb.Table) -> None:
-        """To a new customer managed key, to the AWS managed key, or to the AWS owned key."""
+        """Switch the table to a new customer managed key, the AWS managed key, or the AWS owned key."""
         specification = self._rng.choice((_MANAGED_KEY, {"Enabled": False}))
-        # With a customer managed key, the user who adds replicas would have to name a key for each one.
+        # Global tables get no customer managed key, because adding a replica would then require a key for it.
         if self._rng.random() < 0.5 and not self._knobs.regions.own:
             created = await self._call(lambda cluster: create_key(cluster, table.region, {}))
             if not created:
@@ -149,7 +149,7 @@ class KeyChanges:
         self.key_changes += updated.is_ok
 
     async def _call(self, handler: Callable[[RouterCluster], Awaitable[Json]]) -> Json:
-        """Run a handler of the KMS or the admin port on a router. Returns its response, or nothing if it failed."""
+        """Run a KMS or admin handler on a random router. Return its response, or an empty dict if it failed."""
         if (router := self._cluster.routers[self._rng.choice(ROUTERS)].process) is None:
             return {}
 

@@ -1,4 +1,4 @@
-"""Switches encryption on in a cluster without routers, by proposing what a router would ask the catalog for."""
+"""Enables encryption in a cluster without routers, by proposing the catalog command that a router would send."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _RETRY_S = 0.5
 
 
 def encrypt_all(cluster: Cluster, until_s: float) -> None:
-    """Repeat the request until the cluster has a root key, or until that time."""
+    """Request encryption of all tables, and retry until the cluster has a root key or `until_s` is reached."""
     world, leader = cluster.world, leaders_of(cluster.machines).get(CATALOG_PARTITION)
     if world.now >= until_s or (cluster.newest_catalog() or pb.Catalog()).encryption.root_key_id:
         return

@@ -1,4 +1,4 @@
-"""Checks that no process ever encrypts with a key and a nonce that have been used before, not even after a crash."""
+"""Checks that no process ever reuses a nonce with the same key, even after a crash."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class _WatchedCipher:
 
 @contextmanager
 def unique_nonces(world: World) -> Iterator[None]:
-    """Watch every cipher that is created in this block. It replaces the library's class, so none is missed."""
+    """Check every cipher that is created in this block. The library's class is patched, so no cipher is missed."""
     from cryptography.hazmat.primitives.ciphers import aead
 
     module: Any = aead

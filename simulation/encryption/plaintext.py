@@ -1,8 +1,9 @@
-"""Checks that no disk and no object of the archive has the plaintext of a table that is reported as encrypted.
+"""Checks that no disk and no archive object contains plaintext of a table that is reported as encrypted.
 
-A row belongs to a table by its key. Logs, outboxes, stream records, the catalog and the archive mix tables, so they are
-checked whenever every table that the cluster ever had is encrypted. A log entry from before the cluster had a root key
-may stay until the first purge: it holds a request that created no table. None of the code that encrypts is used here.
+A row is attributed to a table by its key. Logs, outboxes, stream records, the catalog and the archive mix tables, so
+they are checked only while every table that the cluster ever had is encrypted. A log entry from before the cluster had
+a root key may remain until the first purge, because its request created no table. The checks share no code with the
+encryption.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from simulation.table import TABLE_KEY
 from simulation.world import World
 from wire import catalog_pb2 as pb
 
-# The name and the start of the value of any attribute in an item, or a key attribute in a table's definition.
+# Matches the name and the start of the value of any item attribute, or a key attribute in a table definition.
 _MARKER = re.compile(rb'\w":\{"[SN]":"|\x05\n\x01[gkv]\x10\x01|"AttributeName"')
 _ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 _ALL_KEYS = b"", b"\xff" * 64
@@ -41,7 +42,7 @@ def _is_encrypted(table: pb.Table) -> bool:
 
 
 class WatchedStore:
-    """A node's raw store, which shows every write to a check first."""
+    """Wraps a node's raw store, and passes every write to a check before applying it."""
 
     def __init__(self, store: MemoryStore, check: Callable[[Family, bytes, bytes], None]) -> None:
         self._store = store
@@ -60,7 +61,7 @@ class WatchedStore:
 
 
 class PlaintextChecks:
-    """All methods raise Violation."""
+    """Searches stores and archive objects for plaintext. The check methods raise Violation."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -71,13 +72,13 @@ class PlaintextChecks:
         self._owners: dict[int, int] = {}
         self.is_all_encrypted = False
         self._has_root_key = False
-        # The log entries that were written before the cluster had a root key, until a purge is due to remove them.
+        # Log entries written before the cluster had a root key. Cleared when a purge starts, which must remove them.
         self._early_entries: set[bytes] = set()
         # The number of writes and stored rows that had to be encrypted.
         self.checked = 0
 
     def update_catalog(self, catalog: pb.Catalog) -> bool:
-        """Take note of a committed catalog. Returns whether a table has just become ENCRYPTED."""
+        """Record a committed catalog. Return whether a table has just become ENCRYPTED."""
         if catalog.version <= self._version:
             return False
         self._version = catalog.version
@@ -95,7 +96,7 @@ class PlaintextChecks:
         return any(table.encryption == pb.ENCRYPTED and table.table_id not in before for table in catalog.tables)
 
     def check_pair(self, where: str, family: Family, key: bytes, value: bytes) -> None:
-        """Check a key and a value as the raw store has them."""
+        """Check a key and a value in the form in which the raw store holds them."""
         row_id = int.from_bytes(key[keyspace.PREFIX_BYTES : keyspace.ITEM_HEAD_BYTES], "big")
         table = self._tables.get(self._owners.get(row_id, 0)) if family is Family.DATA else None
         if table is not None and _is_encrypted(table):
@@ -112,7 +113,7 @@ class PlaintextChecks:
             raise self._world.violation(f"{where} plaintext in {family.name} under {key!r}: {value[:200]!r}")
 
     def check_stores(self, stores: Mapping[str, MemoryStore]) -> None:
-        """Check what these nodes would have after a power loss."""
+        """Check the data that would survive a power loss on these nodes."""
         for node_id, store in stores.items():
             durable = store.crash()
             for family in Family:
@@ -120,7 +121,6 @@ class PlaintextChecks:
                     self.check_pair(f"{node_id} still has", family, key, value)
 
     def check_object(self, name: str, data: bytes) -> None:
-        """Check an object of the archive."""
         if self.is_all_encrypted:
             self.checked += 1
             frame_at = data.find(_ZSTD_MAGIC, 0, 16)

@@ -1,1 +1,1 @@
-"""Runs in which one table has every feature at once: see OVERVIEW.md."""
+"""Simulation runs in which one table has every feature enabled. See OVERVIEW.md."""

@@ -1,4 +1,4 @@
-"""The workload of backups, with its transfers, on the table that has every feature."""
+"""The `backups` workload, including its transfers, adapted to the table that has every feature."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ class Ledger(Backups):
     table = TABLE
 
     async def make_tables(self) -> None:
-        """Without indexes: the features add theirs."""
+        """Create the table without indexes. The features add their own."""
         await self.make_table(TABLE, ("g", "k"))
 
     async def finish(self) -> None:
-        """Check the accounts. Unlike in a run of backups, the table is not deleted."""
+        """Check the accounts. Unlike the `backups` workload, do not delete the table."""
         await Transfers.finish(self)
 
     async def items_of(self, table: str) -> list[Json]:
-        """All items of a restored table, which is smaller than one page."""
+        """Return all items of a restored table, which must fit in one page."""
         page = (await self.send_until("Scan", {"TableName": table, "ConsistentRead": True}, lambda one: one.is_ok)).body
         assert "LastEvaluatedKey" not in page
         return list(page["Items"])

@@ -1,7 +1,7 @@
-"""One run of two regions in which a single table has every feature, from one seed.
+"""One run of two regions in which a single table has every feature enabled.
 
-Called by simulation.run. Transactions, restores and conflicting writes in both regions come from the workloads of the
-other kinds of run. All other features come from testbed.histories.features, which chaos runs use too.
+Transactions, restores and conflicting writes in both regions reuse the workloads of the other kinds of run. All other
+features come from testbed.histories.features, which chaos runs use too.
 """
 
 from __future__ import annotations
@@ -44,20 +44,20 @@ from topology.settings.regions import RegionSettings
 
 HOME, REPLICA = "us-east-1", "us-west-1"
 FAULTS_S = 35.0
-# For each phase without faults: elections, leases that run out, restores and copies, one after the other.
+# The time limit of each fault-free phase. It covers elections, lease expiries, restores and copies in sequence.
 BOUND_S = 200.0
 _POLL_S = 0.5
 # The mean pause of a feature's client, and the mean time between two faults of workers at pace 1.
 _STEP_PAUSE_S = 0.5
 _WORKER_FAULT_INTERVAL_S = 2.5
-# How far two clocks are apart at most (simulation.clock), since none is set in these runs.
+# The maximum offset between two clocks (simulation.clock). These runs have no clock jumps.
 _CLOCK_ERROR_S = 2.1
 
 _Result = TypeVar("_Result")
 
 
 def draw_region(rng: random.Random, name: str) -> Knobs:
-    """The knobs of HOME or REPLICA."""
+    """Choose the knobs of the region `name`, which is HOME or REPLICA."""
     drawn = with_backups(draw_knobs(rng, may_be_dense=False), rng)
     drawn = replace(
         drawn,
@@ -79,14 +79,12 @@ def draw_region(rng: random.Random, name: str) -> Knobs:
 
 
 class EverythingRun:
-    """The parts of one run."""
-
     def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, trace)
         self._rng = rng = world.random_stream("everything")
         self.regions = {name: Region(world, draw_region(rng, name), 0, splits) for name in (HOME, REPLICA)}
         self.home = home = self.regions[HOME]
-        # Constants of modules (simulation.scaled_limits) cannot differ between regions.
+        # Module constants are patched globally, so all regions use the limits from these knobs.
         self.knobs = home.cluster.knobs
         self.function = RecordingFunction(home.context)
         kinds = {**possible_job_kinds(self.knobs, has_backups=True), MAPPING: Kind(self.function.run_job)}
@@ -104,7 +102,7 @@ class EverythingRun:
         return reply_of(await run_on(workload.clients.loop, sending))
 
     def execute(self) -> None:
-        """Run to the end. Raises Violation."""
+        """Set up the table, run the workloads under faults, and check every feature. Raises Violation."""
         for region in self.regions.values():
             region.cluster.start()
             region.workers.begin()
@@ -173,7 +171,7 @@ class EverythingRun:
         return self.home.cluster.clients.loop.create_task(work)
 
     def complete(self, what: str, work: Coroutine[Any, Any, _Result]) -> _Result:
-        """Run the world until a client has done `work`. Raises Violation if that takes too long."""
+        """Run the simulation until `work` finishes, and return its result. Raises Violation on a timeout."""
         return self._result_of(what, self._start(work))
 
     def _result_of(self, what: str, task: asyncio.Task[_Result]) -> _Result:
@@ -188,19 +186,19 @@ class EverythingRun:
 
     # ------------------------------------------------------------------ checks
     def check_features(self) -> None:
-        """Raises Violation, which names every feature whose check does not hold."""
+        """Run the check of every feature. Raises Violation, which lists all features that failed."""
         self._findings = self.complete("check the features", self.features.check())
         if problems := problems_of(self._findings):
             raise self.world.violation(problems)
 
     def differences(self) -> Iterator[str]:
-        """The items that are not the same in both regions, byte for byte."""
+        """Describe each item that is not byte-for-byte identical in the two regions."""
         here, there = (region.rows(region.table().table_id) for region in self.regions.values())
         for key, _ in sorted(here.items() ^ there.items()):
             yield f"{name_of(key)} is {here.get(key)!r} in {HOME}, and {there.get(key)!r} in {REPLICA}"
 
     def _check_conflicts(self) -> None:
-        """The last writer wins, for the items that both regions write."""
+        """Check that the last writer wins for the items that both regions write."""
         calls = {one.name: one.calls + one.eventual for one in self.writers}
         keys = {call.key for own in calls.values() for call in own}
         rows = self.home.rows(self.home.table().table_id)
@@ -209,7 +207,6 @@ class EverythingRun:
             raise self.world.violation(problems[0])
 
     def report(self, violation: str) -> Report:
-        """What happened so far."""
         report = new_report(self.world, self.knobs, violation)
         report.faults = dict(self.links.faults)
         for region in self.regions.values():

@@ -1,6 +1,6 @@
 """Heals a majority of each group without restarting it, and makes the faults of the other nodes permanent.
 
-This finds what only a restart or a full heal would cure. TigerBeetle's simulator has the same phase.
+This finds bugs that a restart or a full heal would hide. TigerBeetle's simulator has the same phase.
 """
 
 from __future__ import annotations
@@ -21,13 +21,16 @@ _ELECTION_TIMEOUTS = 10
 
 
 def progress_bound_s(knobs: Knobs) -> float:
-    """For a drain that has begun, for noticing and replacing a broken stream, and for elections."""
+    """Return the time allowed for finishing a drain, for detecting and replacing a broken stream, and for elections."""
     elections_s = _ELECTION_TIMEOUTS * knobs.replication.election_timeout_max_s
     return DRAIN_S + NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + elections_s
 
 
 def choose_faulty_minority(cluster: Cluster, rng: random.Random) -> list[Machine] | None:
-    """The machines of one zone, one machine or none, which no group needs. None if a group has no intact majority."""
+    """Choose the machines that stay faulty: a whole zone, a single machine, or none.
+
+    Every group keeps an intact majority without them. Returns None if some group has no intact majority at all.
+    """
     machines = list(cluster.machines.values())
     disks = {machine.node_id: DiskContents(machine, machine.store.crash()) for machine in machines}
     zones = list(dict.fromkeys(machine.az for machine in machines))
@@ -40,13 +43,13 @@ def choose_faulty_minority(cluster: Cluster, rng: random.Random) -> list[Machine
 
 
 def _voters(cluster: Cluster, disks: Disks) -> Iterator[tuple[int, tuple[str, ...]]]:
-    """Every set of voters that a group may count by, even if no disk remembers the group."""
+    """Yield every set of voters that a group may use to count a quorum, even if no disk has the group any more."""
     for group_id, commit in cluster.checks.majorities.newest.items():
         yield group_id, commit.voters
     for group_id in groups_on(disks):
         for membership in memberships_on(disks, group_id):
             yield group_id, membership.voters
-            # A learner may yet be promoted, because its leader has heard from it a moment ago.
+            # A learner may still be promoted, because its leader was in contact with it a moment ago.
             yield group_id, membership.members
 
 

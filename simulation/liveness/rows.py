@@ -1,6 +1,6 @@
-"""The table of background jobs. Each row yields the jobs that are due, with their measures, and has a bound.
+"""The background jobs that must make progress: for each one, a function that samples it, and a time limit.
 
-tests/simulation/test_simulation_job_progress.py fails if a task or a kind of job has neither a row nor a reason.
+tests/simulation/test_simulation_job_progress.py fails if a task or job kind is neither listed here nor exempted.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _TIMED = (kinds.SCHEDULE, kinds.UPKEEP, kinds.KEY_CHECKS, kinds.KMS_DELETION)
 
 # ------------------------------------------------------------------ replicas
 def _copy_progress(view: ClusterSnapshot, group_id: int) -> Hashable:
-    """How far the members of a group have been changed and brought up to date."""
+    """Return a progress measure for a group's membership changes and for the catch-up of its members."""
     if group_id not in view.leaders:
         return None
     group = view.group(group_id)
@@ -57,14 +57,14 @@ def _copy_progress(view: ClusterSnapshot, group_id: int) -> Hashable:
 
 
 def _snapshot(view: ClusterSnapshot, group_id: int, nodes: tuple[str, ...]) -> Hashable:
-    """Identifies the snapshot that is being sent to one of these nodes."""
+    """Return an identifier of the snapshot that is being sent to one of `nodes`, or None."""
     leader = view.group(group_id).leader
     senders = {} if leader is None else leader.replicator.snapshots._senders
     return next(((node_id, senders[node_id].index) for node_id in nodes if node_id in senders), None)
 
 
 def _can_move(view: ClusterSnapshot, group_id: int, target: tuple[str, ...]) -> bool:
-    """A replica that is being rebuilt needs a confirmation from every member."""
+    """Whether a move to `target` can progress. A rebuilding replica also needs a confirmation from every member."""
     members = view.group(group_id).membership.members if any(view.rebuilding(group_id)) else ()
     return view.is_healthy(view.relatives(group_id), (*target, *members)) and view.have_space(target)
 
@@ -109,13 +109,13 @@ def _losses(view: ClusterSnapshot) -> Samples:
     present = [node for node in view.catalog.nodes if not node.lost]
     gone = [node for node in present if any(node.id == one.node_id for one in view.cluster.retired)]
     for node in gone if not is_outage(gone, len(present)) else ():
-        # Each new leader of the catalog starts to count anew.
+        # Each new catalog leader restarts the failure timer.
         is_healthy = view.is_healthy(nodes=view.cluster.machines)
         yield Sample(node.id, view.group(CATALOG_PARTITION).term if is_healthy else None, is_healthy)
 
 
 def _heals(view: ClusterSnapshot) -> Samples:
-    """A replica on a lost or draining node waits for a move, perhaps behind the moves of other partitions."""
+    """Sample the replicas on lost or draining nodes. Each waits for a move, possibly queued behind other moves."""
     nodes = {node.id: node for node in view.catalog.nodes}
     for old in (node.id for node in nodes.values() if not is_serving(node)):
         for one in (one for one in view.partitions if old in one.replicas and not one.target_replicas):
@@ -143,7 +143,7 @@ def _feeds(view: ClusterSnapshot) -> Samples:
 def _backfills(view: ClusterSnapshot) -> Samples:
     for group_id, state in view.states.items():
         for index_id in state.unfinished_backfills:
-            # It waits while the outbox is full, and while another index is being built.
+            # A backfill waits while the outbox is full, and while another index is being built.
             measure = tuple(one.cursor for one in state.backfills.values()), tuple(one.measure for one in _feeds(view))
             is_healthy = view.can_serve and view.have_space(view.running)
             yield Sample(f"index {index_id} in partition {group_id}", measure, is_healthy)
@@ -164,13 +164,13 @@ def _table_work(view: ClusterSnapshot) -> Hashable:
 
 
 def _waits_for_learner(view: ClusterSnapshot, table: pb.Table) -> bool:
-    """A node confirms a purge only when its new replicas have their copies. The row for moves watches those."""
+    """Whether the table's purge waits for a learner to get its copy. The "move" job watches that copy."""
     learns = any(view.group(group_id).membership.learners for group_id in view.leaders)
     return learns and table.encryption == pb.ENCRYPTION_PURGING
 
 
 def _table_changes(view: ClusterSnapshot) -> Samples:
-    """Creating, deleting or encrypting a table or an index, unless that waits for a worker."""
+    """Sample the tables and indexes being created, deleted or encrypted, except those that wait for a worker."""
     for table in unsettled_tables(view.catalog):
         if not (table.load_job_json or table.recordings or table.has_plaintext_archive or table.global_table.id):
             nodes = [node.id for node in view.catalog.nodes]
@@ -200,7 +200,7 @@ def _expiries(view: ClusterSnapshot) -> Samples:
 
 # ------------------------------------------------------------------ streams
 def _records(view: ClusterSnapshot, age_ms: float = -math.inf) -> Iterator[tuple[str, int, pb.Stream, StreamRecords]]:
-    """Each stream in each partition in which it has records of at least this age."""
+    """Yield each pair of a stream and a partition that has records at least `age_ms` old."""
     for stream in view.catalog.streams:
         for group_id, state in view.states.items():
             records, clock = state.history.streams.get(stream.stream_id), view.leaders[group_id].machine.clock
@@ -242,18 +242,18 @@ def _triggers(view: ClusterSnapshot) -> Samples:
 
 # ------------------------------------------------------------------ workers and routers
 def _one_off_jobs(view: ClusterSnapshot) -> Samples:
-    """They wait for each other's turn, and for the indexes and the encryption of their tables."""
+    """Sample backups and other one-off jobs, which may wait for each other and for index builds and encryption."""
     if jobs := [job for job in view.jobs if job.kind in _ONE_OFF]:
         saved = tuple(orjson.dumps(job.progress | {"problem": ""}) for job in jobs), _table_work(view)
         is_healthy = view.can_run_workers and not any(_waits_for_learner(view, one) for one in view.catalog.tables)
         for job in jobs:
-            # This kind saves no progress.
+            # ENCRYPT_ARCHIVE saves no progress, so use the last object written to the archive.
             written = next(reversed(view.cluster.objects.stored), "") if job.kind == kinds.ENCRYPT_ARCHIVE else ""
             yield Sample(f"{job.kind} {job.id}", (saved, written), is_healthy, job.lease_counter)
 
 
 def _leases(view: ClusterSnapshot) -> Samples:
-    """A job without an end must be held by a worker, which saves its progress with every renewal."""
+    """Sample long-running jobs. Each must be leased by a worker, which saves its progress with every renewal."""
     for job in (job for job in view.jobs if job.kind in (*_ENDLESS, *_TIMED)):
         yield Sample(f"{job.kind} {job.id}/{job.revision}", job.renewals, view.can_run_workers, job.lease_counter)
 
@@ -271,18 +271,18 @@ class WatchedJob(NamedTuple):
     job: str
     due: Callable[[ClusterSnapshot], Samples]
     bound_s: float
-    # The tasks and the kinds of job that do this work.
+    # The names of the tasks and job kinds that do this work.
     done_by: tuple[str, ...]
-    # Whether the phase in which only a majority is healed lasts until the job has moved.
+    # Whether the phase in which only a majority is healed waits for this job to make progress.
     is_awaited: bool = True
 
 
 def rows(knobs: Knobs, settings: ClusterSettings) -> list[WatchedJob]:
-    """The bounds follow from the timers of this cluster."""
+    """Return the watched jobs, with time limits derived from this cluster's timers."""
     replication = knobs.replication
-    # To notice and replace a broken stream, to find the catalog's leader, and for elections and transfers.
+    # Time to detect and replace a broken stream, find the catalog's leader, and finish elections and transfers.
     step_s = NOTICED_LATE_S[1] + HELLO_TIMEOUT_S + 2 * REPORT_TIMEOUT_S + 4 * replication.election_timeout_max_s
-    # The speed limit puts a pause after each chunk of a snapshot.
+    # The rate limit adds a pause after each snapshot chunk.
     chunk_bytes = 2 * max(replication.snapshot_chunk_bytes, knobs.padding_bytes)
     copy_s = step_s + MOVES_MAX * chunk_bytes / replication.learner_bytes_per_s
     worker_s = step_s + LEASE_S + FAILURE_PAUSE_S + 2 * knobs.operation_ms / 1000

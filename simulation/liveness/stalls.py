@@ -1,6 +1,6 @@
 """Decides from samples of one kind of background job whether it is stuck, or ignores a full disk. Pure.
 
-Invariant: only an unbroken series of healthy samples counts against a job's bound.
+Invariant: only an unbroken series of healthy samples counts against a job's time limit.
 """
 
 from __future__ import annotations
@@ -10,21 +10,21 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 RESTARTS_MAX = 5
-# The first step after the rest of an earlier rewrite was deleted counts as one that continues it.
+# One step is tolerated: the first step after the remainder of an earlier rewrite was deleted counts as continuing it.
 STEPS_WITHOUT_SPACE_MAX = 1
 
 
 class Sample(NamedTuple):
-    """One job that is due."""
+    """The state of one pending job at one point in time."""
 
     subject: str
-    # Only a value that it has not had before is progress, so going round in circles is not.
+    # Only a value that is new for this job counts as progress, so cycling through old values does not.
     measure: Hashable
     # Whether everything that the job needs is available.
     is_healthy: bool
-    # Changes when the job starts over. None: it is between two attempts.
+    # Changes whenever the job restarts. None between two attempts.
     attempt: Hashable = None
-    # Set if its disk has been short of space since the previous sample: the count of its steps, which must not grow.
+    # The job's step count, which must not grow. Set only if its disk has been low on space since the previous sample.
     frozen_steps: int | None = None
 
 
@@ -39,16 +39,16 @@ class Stalls:
     def __init__(self, job: str, bound_s: float) -> None:
         self._job = job
         self._bound_s = bound_s
-        # By subject.
+        # Both are keyed by `Sample.subject`.
         self._healthy: dict[str, _Series] = {}
         self._without_space: dict[str, int] = {}
 
     def have_progressed(self, since_s: float) -> bool:
-        """Whether every job that has been due and healthy since then has made progress."""
+        """Whether every pending, healthy job has made progress after `since_s`."""
         return all(series.progressed_at > since_s for series in self._healthy.values())
 
     def check(self, samples: Iterable[Sample], now: float) -> str:
-        """Take the samples of all jobs that are due. Returns what is wrong, or an empty string."""
+        """Record the samples of all pending jobs. Return a description of the first problem, or an empty string."""
         healthy, self._healthy = self._healthy, {}
         without_space, self._without_space = self._without_space, {}
         for sample in samples:

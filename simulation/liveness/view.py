@@ -1,4 +1,6 @@
-"""A cluster at the moment of one sample: who leads, which jobs are stored, and what is healthy. It only reads."""
+"""A read-only view of a cluster at the time of one sample: its leaders, its stored jobs, and which parts are
+healthy.
+"""
 
 from __future__ import annotations
 
@@ -36,23 +38,23 @@ class ClusterSnapshot:
         self._ran: dict[str, Process] = previous.running if previous else {}
 
     def group(self, group_id: int) -> RaftReplica:
-        """The leader's replica."""
+        """Return the leader's replica of the group."""
         return self.leaders[group_id].host.group(group_id)
 
     @cached_property
     def states(self) -> dict[int, PartitionState]:
-        """Of the leaders of data partitions."""
+        """The leader's state of each data partition."""
         led = self.leaders.items()
         return {one: leader.host.replicas[one].state for one, leader in led if one != CATALOG_PARTITION}
 
     @cached_property
     def partitions(self) -> list[pb.Partition]:
-        """Those that have a leader."""
+        """The partitions that have a leader."""
         return [partition for partition in self.catalog.partitions if partition.id in self.leaders]
 
     @cached_property
     def jobs(self) -> list[Job]:
-        """The active jobs in the table of jobs, if the run's workers know their kind."""
+        """The active jobs in the jobs table, limited to the kinds that this run's workers can execute."""
         if (workers := self.cluster.progress.workers) is None:
             return []
         ids = [one.table_id for one in self.catalog.tables if (one.region, one.name) == (SYSTEM_REGION, JOBS_TABLE)]
@@ -61,14 +63,18 @@ class ClusterSnapshot:
         return [job for item in items if item["kind"]["S"] in workers.job_kinds and (job := _job(item)).is_active]
 
     def relatives(self, group_id: int) -> list[int]:
-        """A partition and all that have the same founder. Each may wait for the others after a split."""
+        """Return all partitions that descend from the same initial partition. After a split, they may block each
+        other.
+        """
         ranges = self.cluster.checks.ranges
         founder = ranges.founder_of(group_id)
         return [one for one in (*self.cluster.placement, *ranges.children) if ranges.founder_of(one) == founder]
 
     # ------------------------------------------------------------------ health
     def is_healthy(self, groups: Iterable[int] = (), nodes: Iterable[str] = ()) -> bool:
-        """Whether these groups and the catalog can commit, and their leaders and these nodes can work together."""
+        """Whether `groups` and the catalog can commit, and their leaders and `nodes` are up and can reach each
+        other.
+        """
         groups = (CATALOG_PARTITION, *groups)
         if not all(one in self.leaders and self._has_majority(one) for one in groups):
             return False
@@ -79,7 +85,7 @@ class ClusterSnapshot:
         return all(one.host.space.gauge.free_bytes() >= one.machine.disk_bytes for one in processes)
 
     def lacks_space(self, process: Process) -> bool:
-        """Whether a process has been running since the previous sample, with less space than any job needs."""
+        """Whether the process has been running and short of disk space ever since the previous sample."""
         is_short = process.machine.space_taken_at < self._since_s and bool(process.host.space.shortage())
         return is_short and self._ran.get(process.node_id) is process
 
@@ -90,20 +96,20 @@ class ClusterSnapshot:
 
     @cached_property
     def can_run_workers(self) -> bool:
-        """Whether every partition, router and worker is healthy, the archive too, and every disk has space."""
+        """Whether all partitions, routers and workers and the archive are healthy, and every disk has space."""
         workers = self.cluster.progress.workers
         return workers is not None and workers.are_healthy and self.has_routers and self.have_space(self.running)
 
     @cached_property
     def has_routers(self) -> bool:
-        """Whether every router is running and can use every partition."""
+        """Whether every router is running and can reach every partition."""
         routers, leaders = self.cluster.routers, {leader.node_id for leader in self.leaders.values()}
         pairs = [pair for router in routers for node in leaders for pair in ((router, node), (node, router))]
         are_running = all(one.process is not None and not one.process.is_paused for one in routers.values())
         return self.can_serve and are_running and not any(self.cluster.pipes.is_cut(*pair) for pair in pairs)
 
     def rebuilding(self, group_id: int) -> Iterator[Process]:
-        """The nodes whose replica is being rebuilt."""
+        """Yield the processes whose replica of the group is being rebuilt."""
         for process in self.running.values():
             if group_id in process.host.replicas and process.host.group(group_id).journal.is_rebuilding:
                 yield process

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from simulation.cluster import Cluster
     from simulation.jobs import Workers
 
-# At pace 1.
+# Scaled by `Knobs.pace`.
 _SAMPLE_S = 0.5
-# With a low speed limit for copies, a move may rest for minutes. Waiting for that would cost too much.
+# With a low rate limit for copies, a move may pause for minutes. Waiting that long would make runs too slow.
 _AWAITED_BOUND_S_MAX = 75.0
 
 
@@ -27,7 +27,8 @@ class ProgressWatcher:
     def __init__(self, cluster: Cluster) -> None:
         self.workers: Workers | None = None
         self.are_regions_healthy: Callable[[], bool] = lambda: False
-        # As of the latest sample, for the other regions. A view is valid only at its own moment.
+        # The value at the latest sample, cached for the other regions because a snapshot is valid only when it is
+        # taken.
         self.can_run_workers = False
         self._view: ClusterSnapshot | None = None
         self._cluster = cluster
@@ -39,11 +40,11 @@ class ProgressWatcher:
         self._cluster.world.at(self._interval_s, self._sample)
 
     def note_fault(self) -> None:
-        """A fault may be over before the next sample, so nothing counts as healthy in that one."""
+        """Treat every job as unhealthy in the next sample, because the fault may have healed by then."""
         self._is_disturbed = True
 
     def wait_for_progress(self) -> None:
-        """Run the world until each job that is due and healthy has moved, so that no restart can hide a stall."""
+        """Run until every pending, healthy job has made progress, so that a later restart cannot hide a stall."""
         world = self._cluster.world
         awaited = [stalls for row, stalls in self._rows if row.is_awaited and row.bound_s <= _AWAITED_BOUND_S_MAX]
         world.run_until(world.now + (2 if self._is_disturbed else 1) * self._interval_s)

@@ -1,1 +1,1 @@
-"""A small model of our Raft extensions, searched exhaustively: see OVERVIEW.md."""
+"""A small model of our Raft extensions, which is searched exhaustively. See OVERVIEW.md."""

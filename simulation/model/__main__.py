@@ -37,5 +37,5 @@ def main(arguments: Sequence[str]) -> int:
 
 if __name__ == "__main__":
     logs.configure(component="model", level="critical")
-    gc.disable()  # a search keeps nearly all that it allocates
+    gc.disable()  # a search keeps nearly every object that it allocates
     sys.exit(main(sys.argv[1:]))

@@ -1,4 +1,4 @@
-"""Writes a replica of the model to an in-memory store, so that the product's code can be asked about it."""
+"""Writes a model replica to an in-memory store, so that the production code can be run on it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ GROUP_IDS = (1, 2)
 
 
 class Disk:
-    """Implements replication.ports.Host, and what simulation.disks.recoverable reads of a disk."""
+    """Implements replication.ports.Host, and the part of DiskContents that simulation.disks.recoverable reads."""
 
     def __init__(self, replicas: Iterable[tuple[int, Replica]], known: Membership) -> None:
         """`replicas` are pairs of a group and its replica. `known` is the parent's membership in the catalog."""
@@ -50,7 +50,7 @@ class Disk:
         return TAIL_LOST if has_lost_tail_mark(self.store, group_id) else DISK_LOST
 
     def start(self, node: str, known: Membership) -> RaftReplica:
-        """Start the disk's only replica, and let so much time pass that it is loyal to nobody and due to campaign."""
+        """Start the disk's only replica, and advance its clock until it follows no leader and is due to campaign."""
         ((group_id, journal),) = self.logs.items()
         clock, machine = ManualClock(), ListMachine()
         machine.applied_index = journal.last_index
@@ -76,6 +76,6 @@ class Disk:
         self.sent.append((target, message))
 
     def journal_changed(self, group_id: int) -> None:
-        """Nothing is ever synced."""
+        """Do nothing: the store is never synced."""
 
     wake = leadership_changed = journal_changed

@@ -1,4 +1,4 @@
-"""All steps from a state: those of its groups, and the events from outside (moves, time, lost and cut disks)."""
+"""Generates all steps from a state: those of its groups, and external events (moves, lease expiry, disk failures)."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from simulation.model.steps import GroupSteps
 
 
 def steps_from(state: State, rules: Rules) -> Iterator[Step]:
-    """The steps that are possible in `state`, always in the same order."""
+    """Yield the steps that are possible in `state`, in a deterministic order."""
     if state.undecided:
         yield from _power_returns(state)
         return
     groups = [
         GroupSteps(state, group, rules) for group in ((PARENT, CHILD) if state.catalog.child_replicas else (PARENT,))
     ]
-    # This bound saves most of the states: after the last fault, followers catch up first and in a fixed order.
+    # This restriction prunes most states: after the last fault, followers catch up first and in a fixed order.
     for group in () if state.left.losses or state.left.cuts or state.left.leader_changes else groups:
         if steps := group.catch_up():
             yield from steps
@@ -54,7 +54,7 @@ def steps_from(state: State, rules: Rules) -> Iterator[Step]:
 
 
 def _with_disk(state: State, node: str, parent: Replica, child: Replica) -> State:
-    # Without a split, the marks of the child would only multiply the states.
+    # Without a split, the child's rebuild marks would only add redundant states.
     child = child if state.left.splits else Replica()
     return state.with_replica(PARENT, node, parent).with_replica(CHILD, node, child)
 
@@ -66,7 +66,7 @@ def _lose_disk(state: State, node: str) -> State:
 
 
 def _power_returns(state: State) -> Iterator[Step]:
-    """Decide the fate of one node. Deciding for all of them in one step would repeat the same work many times."""
+    """Yield the outcomes of a power cut for one node. Handling all nodes in one step would repeat much work."""
     node, state = state.undecided[0], state._replace(undecided=state.undecided[1:])
     outcomes = [(f"{node} is not affected", state)]
     for text, parent, child in _earlier_disks(node, state.replica(PARENT, node), state.replica(CHILD, node)):
@@ -79,10 +79,13 @@ def _power_returns(state: State) -> Iterator[Step]:
 
 @cache
 def _earlier_disks(node: str, parent: Replica, child: Replica) -> list[tuple[str, Replica, Replica]]:
-    """What a disk may return to. The child appears in the same batch in which the parent applies the split."""
+    """Return the earlier states that a disk may be rolled back to.
+
+    The child is created in the same write batch in which the parent applies the split.
+    """
     disks = []
     no_child = _with_lost_tail(child, None)
-    # A cut may undo the deletion of a replica.
+    # A rollback may undo the deletion of a replica.
     newest = parent.log or parent.former
     for log in newest.prefixes() if newest else ():
         if node in FOUNDERS or node in log.membership.members:
@@ -102,7 +105,7 @@ def _with_lost_tail(replica: Replica, log: Log | None) -> Replica:
 
 
 def _excuse_lost_entries(state: State) -> State:
-    """Stop expecting the committed entries that no voter has any more. A recovery asks no learner or former voter."""
+    """Stop expecting committed entries that no voter has any more. Recovery ignores learners and former voters."""
     for number, group in enumerate(state.groups):
         known = known_membership(state.catalog, number)
         logs = [

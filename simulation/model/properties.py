@@ -1,4 +1,4 @@
-"""What must hold in every state of the model, and which states serve or must recover."""
+"""The model's safety properties, and the predicates for states that serve and states that must recover."""
 
 from __future__ import annotations
 
@@ -39,7 +39,10 @@ def _has_lost_entry(group: Group) -> bool:
 
 
 def _too_few_rows(state: State) -> str | None:
-    """The rows are in a child, or in a parent that will still create one. A failed disk counts for what it had."""
+    """Check that a majority holds the child's rows, either in the child or in a parent that will still create it.
+
+    A failed disk counts as still holding its data.
+    """
     committed = state.groups[PARENT].committed
     entry = committed and committed.split_entry
     if entry is None:
@@ -66,7 +69,7 @@ def _stale_lease(state: State, rules: Rules) -> str | None:
 
 
 def _serving_leader(group: Group) -> Replica | None:
-    """The leader that has committed an entry in its term, and that a majority of intact voters still follows."""
+    """Return the leader that has committed an entry in its term and is still followed by an intact majority."""
     for leader in group.replicas:
         if leader.log and leader.commit:
             voters = (group.replicas[NODES.index(voter)] for voter in leader.log.membership.voters)
@@ -88,9 +91,9 @@ def _disk(parent: Replica, child: Replica, known: Membership) -> Disk:
 
 
 def is_recoverable(state: State) -> bool:
-    """Whether decision 0012 promises that all groups recover."""
+    """Whether docs/decisions/0012 guarantees that all groups recover from `state`."""
     known = known_membership(state.catalog)
-    # An empty log never adopts the catalog's voters, so a moved partition waits if they have no entry left at all.
+    # An empty log never adopts the catalog's voters, so a moved partition is blocked if none of them has an entry.
     if known.index > 1 and all((state.replica(PARENT, node).log or EMPTY).before is None for node in known.voters):
         return False
     disks: Any = {node: _disk(state.replica(PARENT, node), state.replica(CHILD, node), known) for node in NODES}

@@ -1,4 +1,4 @@
-"""The rules that the model's steps follow. They ask the product's code, and remember its answers.
+"""The decision rules of the model. Each one calls the production code, and most cache their results.
 
 Where that code expects a running node, it gets a stub with only the attributes that it reads.
 """
@@ -31,11 +31,11 @@ _PARENT_ID, _CHILD_ID = GROUP_IDS
 
 
 class Candidacy(NamedTuple):
-    """What a replica without a leader does."""
+    """The requests that a replica without a leader sends when it campaigns."""
 
     membership: Membership
-    pre_votes: tuple[str, ...]  # the nodes that it asks for an ordinary pre-vote
-    surveyed: tuple[str, ...]  # the nodes that it asks for the state of their logs
+    pre_votes: tuple[str, ...]  # the nodes that get an ordinary pre-vote request
+    surveyed: tuple[str, ...]  # the nodes that get a log survey request
 
 
 @cache
@@ -132,7 +132,7 @@ def _split_record(entry: Log) -> log_pb2.Split:
 def next_step(
     node: str, parent: Replica, child: Replica, catalog: Catalog, ready: tuple[str, ...]
 ) -> move_steps.Step | None:
-    """What the daemon of the parent's leader does for a move. The followers in `ready` are nearly caught up."""
+    """Return the next step that the parent's leader takes for a move. Followers in `ready` are nearly caught up."""
     assert parent.log is not None
     entry, real = parent.log.split_entry, _real_catalog(catalog)
     split = entry and _split_record(entry)
@@ -157,7 +157,7 @@ def next_step(
 
 @cache
 def child_after_split(node: str, parent: Replica, child: Replica, entry: Log, snapshot: Log | None) -> Replica:
-    """The node's child after its parent has applied the Split `entry`, or has installed a `snapshot` that shows it."""
+    """Return the node's child replica after its parent applies the Split `entry`, or installs a `snapshot` with it."""
     assert parent.log is not None
     disk, split = Disk([(PARENT, parent), (CHILD, child)], Membership()), _split_record(entry)
     journal = disk.logs[_PARENT_ID]

@@ -12,7 +12,7 @@ from simulation.model.rules import Rules
 from simulation.model.state import GROUP_NAMES, Bounds, State, first_state
 
 STATES_MAX = 200_000
-# A pair has two searches where one with all of their events would be too large.
+# A pair has two searches if a single search with all of their events would be too large.
 PAIRS = {
     "move+lost": [Bounds(moves=1, losses=1, leader_changes=1), Bounds(moves=2, losses=1)],
     "move+cut": [Bounds(moves=1, cuts=1)],
@@ -30,14 +30,14 @@ PAIRS = {
 @dataclass(frozen=True, slots=True)
 class SearchResult:
     states: int
-    failure: str | None = None  # what is wrong, followed by the shortest way there
+    failure: str | None = None  # the violation, followed by the shortest trace that leads to it
 
 
 def search(bounds: Bounds, rules: Rules, states_max: int = STATES_MAX) -> SearchResult:
     """Check all properties. Stops at the first violation, or after `states_max` states."""
     states = [first_state(bounds)]
     numbers = {states[0]: 0}
-    # For each state, the state from which it was found, and all from which it follows without a fault.
+    # For each state: the state from which it was first reached, and all states that lead to it without a fault.
     found_from = [0]
     sources: list[list[int]] = [[]]
     for number, state in enumerate(states):
@@ -57,7 +57,7 @@ def search(bounds: Bounds, rules: Rules, states_max: int = STATES_MAX) -> Search
                 sources[target].append(number)
     can_serve = _leading_to((number for number, state in enumerate(states) if is_serving(state)), sources)
     stuck = [number for number, state in enumerate(states) if number not in can_serve and not state.undecided]
-    # A state that is stuck and unrecoverable is a violation too, if a recoverable one leads to it without a fault.
+    # A stuck, unrecoverable state is also a violation if a recoverable state leads to it without a fault.
     recoverable = {number for number in _leading_to(stuck, sources) if is_recoverable(states[number])}
     if not recoverable:
         return SearchResult(len(states))

@@ -28,7 +28,7 @@ class Log:
     is_split: bool
 
     def prefixes(self) -> list[Log]:
-        """This log and all shorter ones, longest first."""
+        """Return this log and all its prefixes, longest first."""
         return [self, *(self.before.prefixes() if self.before else ())]
 
     def contains(self, other: Log | None) -> bool:
@@ -60,7 +60,7 @@ def append(log: Log, term: int, membership: Membership | None = None, *, skip: i
     return _appended(log, term, log.index + skip, membership and membership.at(0), is_split)
 
 
-# The log of a replica that a message has opened, and the one that a founder starts with.
+# EMPTY is the log of a replica that was opened by an incoming message. FOUNDING is a founding node's initial log.
 EMPTY, FOUNDING = first_log(0, 1, ()), first_log(0, 1, FOUNDERS)
 
 
@@ -68,16 +68,16 @@ class Replica(NamedTuple):
     log: Log | None = None  # None: the node has no replica of the group
     term: int = 0
     mark: LogCondition = INTACT
-    former: Log | None = None  # the log that the node has deleted, whose end is the floor
-    has_split: bool = False  # it has applied the Split entry
+    former: Log | None = None  # the log that the node has deleted; its last position is the replica's floor
+    has_split: bool = False  # whether the replica has applied the Split entry
     leads: bool = False
     commit: Log | None = None  # only on a leader that has committed an entry in its term
-    is_elector: bool = False  # it was marked when it voted in the election by all of this term
+    is_elector: bool = False  # whether it had a rebuild mark when it voted in this term's recovery election
 
 
 class Group(NamedTuple):
     replicas: tuple[Replica, ...] = (Replica(),) * len(NODES)
-    # Only the properties read these two: all that was committed, and the term of every leader so far.
+    # Read only by the property checks: the longest committed log, and the term of every leader so far.
     committed: Log | None = None
     terms: tuple[int, ...] = ()
 
@@ -93,14 +93,14 @@ class Catalog(NamedTuple):
 
 
 class Bounds(NamedTuple):
-    """How often each event may still happen."""
+    """How many more times each event may happen."""
 
-    moves: int = 0  # c to d. A second one cancels the first, or moves the replica back.
+    moves: int = 0  # the first moves a replica from c to d; the second cancels or reverses it
     losses: int = 0
     cuts: int = 0
     splits: int = 0
-    leases: int = 0  # not used up: 1 enables leases
-    leader_changes: int = 0  # a leader restarts, hands over, or is replaced without noticing it
+    leases: int = 0  # a flag rather than a count: 1 enables leases
+    leader_changes: int = 0  # a leader restarts, transfers leadership, or is deposed without noticing
 
 
 class State(NamedTuple):
@@ -108,7 +108,7 @@ class State(NamedTuple):
     left: Bounds
     catalog: Catalog = Catalog()
     promises: frozenset[tuple[str, str]] = frozenset()  # (follower, leader): the parent's leases
-    undecided: tuple[str, ...] = ()  # during a power cut, the nodes whose fate is still open
+    undecided: tuple[str, ...] = ()  # during a power cut, the nodes whose outcome has not been chosen yet
 
     def with_group(self, group: int, changed: Group) -> State:
         groups = (changed, self.groups[CHILD]) if group == PARENT else (self.groups[PARENT], changed)
@@ -128,11 +128,11 @@ class State(NamedTuple):
 class Step(NamedTuple):
     text: str
     state: State
-    is_fault: bool = False  # progress must not depend on it
+    is_fault: bool = False  # liveness must not depend on such a step
 
 
 def first_state(bounds: Bounds) -> State:
-    """Node a leads, and all founders have its first entry."""
+    """Return the initial state, in which node a leads and all founding nodes have its first entry."""
     log = append(FOUNDING, 1)
     replicas = (Replica(log, 1, leads=True, commit=log), Replica(log, 1), Replica(log, 1), Replica())
     return State((Group(replicas, log, (1,)), Group()), bounds)

@@ -60,7 +60,7 @@ class GroupSteps:
             yield from (Step(text, state.spend("leader_changes"), True) for text, state, _ in self._elections())
 
     def catch_up(self) -> list[Step]:
-        """The steps of the first follower that lags behind the only leader, unless a split is still to reach it."""
+        """Return the steps of the first follower that lags behind the only leader, unless it still awaits a split."""
         leaders = [(node, replica) for node, replica in self.replicas.items() if replica.leads]
         for node, leader in leaders if len(leaders) == 1 else ():
             assert leader.log is not None
@@ -75,7 +75,7 @@ class GroupSteps:
         return [(peer, follower) for peer, follower in reached if follower]
 
     def _reach(self, node: str, kind: Kind) -> Replica | None:
-        """The replica that receives a message. The node may open an empty one for it."""
+        """Return the replica that would receive a message of `kind`, or None. The node may open an empty replica."""
         replica, state = self.replicas[node], self.state
         if replica.log is not None:
             return replica
@@ -94,7 +94,7 @@ class GroupSteps:
         for node, (log, candidacy) in candidates.items():
             free = tuple(voter for voter in candidacy.pre_votes if not self._has_promised_lease(voter))
             yield from self._elect(self.state, node, log, candidacy._replace(pre_votes=free), "is elected")
-            # A voter that hears of a more recent log neither campaigns nor votes in a recovery.
+            # A voter that learns of a more recent log neither campaigns nor votes in a recovery.
             if candidacy.surveyed and not any(
                 other.position > log.position and {*rival.pre_votes, *rival.surveyed} & {*candidacy.membership.voters}
                 for other, rival in candidates.values()
@@ -119,7 +119,7 @@ class GroupSteps:
             yield Step(f"{self.name}: {node} {how} in term {term}, with the vote of {', '.join(quorum)}", after)
 
     def _recover(self, node: str, log: Log, candidacy: Candidacy) -> Iterator[Step]:
-        """The census, the election by all voters, and the start of the winner's new log."""
+        """Run a recovery as one step: the log survey, the election by all voters, and the winner's first new entry."""
         reports = {}
         for asked in (node, *candidacy.surveyed):
             replica = self._reach(asked, Kind.PRE_VOTE_REQUEST)
@@ -199,12 +199,12 @@ class GroupSteps:
         return set(self._following(leader)) >= voters
 
     def _following(self, leader: Replica) -> tuple[str, ...]:
-        """The intact replicas in the leader's term, including the leader."""
+        """Return the nodes whose replicas are intact and in the leader's term, including the leader."""
         replicas = self.replicas.items()
         return tuple(node for node, one in replicas if one.log and one.term == leader.term and one.mark is INTACT)
 
     def _copy(self, node: str, leader: Replica, log: Log, peer: str, follower: Replica) -> Iterator[Step]:
-        """The follower gets the leader's whole log. Only for a split does it matter whether by a snapshot."""
+        """Copy the leader's entire log to the follower. Appends and snapshots differ only if the log has a split."""
         copied = follower._replace(log=log, has_split=follower.has_split or leader.has_split)
         state = self.state.with_replica(self.group, peer, copied)
         entry = log.split_entry
@@ -213,7 +213,7 @@ class GroupSteps:
             child, split = state.replica(CHILD, peer), self.rules.child_after_split
             ways = {"sends a snapshot": state.with_replica(CHILD, peer, split(peer, follower, child, entry, log))}
             assert follower.log is not None
-            if log.index - follower.log.index < INDEXES_SKIPPED // 2:  # a recovery leaves no entries to send
+            if log.index - follower.log.index < INDEXES_SKIPPED // 2:  # a gap left by a recovery requires a snapshot
                 ways["copies its log"] = state.with_replica(CHILD, peer, split(peer, copied, child, entry, None))
         for way, after in ways.items():
             yield Step(f"{self.name}: {node} {way} to {peer}", self._count_copies(after, node, log))
@@ -235,7 +235,7 @@ class GroupSteps:
         return self._apply(state.with_replica(self.group, node, leader._replace(commit=commit)), node, commit)
 
     def _apply(self, state: State, node: str, log: Log) -> State:
-        """Of all entries, only the split has an effect. The parent's leader becomes the child's, if it is intact."""
+        """Apply `log`, in which only the Split entry has an effect. The parent's leader also leads an intact child."""
         parent, child, entry = state.replica(PARENT, node), state.replica(CHILD, node), log.split_entry
         if entry is None or parent.has_split:
             return state
@@ -268,7 +268,7 @@ class GroupSteps:
             yield Step(f"parent: {node} proposes to {step.kind.value} {step.node_id}", after)
 
     def _hand_over(self, node: str, log: Log, targets: Sequence[str]) -> Iterator[Step]:
-        """The leader gives up its lease, and the voters ignore their promises."""
+        """Transfer leadership to one of `targets`. The leader gives up its lease, which frees the voters to vote."""
         state = self.state._replace(promises=frozenset(one for one in self.state.promises if one[1] != node))
         for target in targets:
             replica = self.replicas[target]

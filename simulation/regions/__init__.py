@@ -1,1 +1,1 @@
-"""Several simulated clusters in one world, with a global table: see OVERVIEW.md."""
+"""Simulation runs of several clusters that share a global table. See OVERVIEW.md."""

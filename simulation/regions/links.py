@@ -1,6 +1,6 @@
-"""The network between routers of all regions, in the place of router.regions.transport, and the faults of regions.
+"""The network between the routers of all regions, which replaces router.regions.transport, and region-level faults.
 
-Invariants: a request arrives at most once, in any order and however late; one that is refused never does.
+Invariants: a request arrives at most once, in any order and with any delay. A refused request never arrives.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _SLOW_S_MAX = 3.0
 _LOSS_PROBABILITY = 0.3
 # Longer than a short `regions.leave_wait_ms`, and shorter than the timeout of a call.
 _SLOW_SHIPMENT_S = 5.0
-# That a caller knows of a cut or a paused router, and does not send.
+# The probability that a caller detects a cut or a paused router, and fails without sending.
 _NOTICED_PROBABILITY = 0.7
 
 _Respond = Callable[[RegionAnswer | RegionUnreachable], None]
@@ -39,13 +39,13 @@ def _broken() -> RegionUnreachable:
 class Links:
     def __init__(self, world: World, regions: Mapping[str, Region], latency_s: float) -> None:
         self.faults: Counter[str] = Counter()
-        # Regions that reach no other, and whose clients go on.
+        # Regions that are isolated from all others, while their clients keep running.
         self.severed: set[str] = set()
-        # Pairs of regions of which the first cannot call the second, as behind a firewall.
+        # (caller, callee) pairs of regions whose calls are blocked, as by a firewall.
         self.cut: set[tuple[str, str]] = set()
-        # Regions whose shipments of writes take seconds, while their other calls are as fast as ever.
+        # Regions whose SHIP calls take seconds, while their other calls are unaffected.
         self.slow_shippers: set[str] = set()
-        # By caller: when each exchange of news that was answered began and ended.
+        # By calling region: the start and end time of each MEMBER_NEWS call that got a response.
         self._exchanges: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
         self.on_sent: Callable[[RegionRequest], None] = lambda _request: None
         self._world = world
@@ -54,7 +54,7 @@ class Links:
         self._rng = world.random_stream("links")
         self._kinds = self._rng.sample(_FAULTS, self._rng.randint(1, len(_FAULTS)))
         self._interval_s = self._rng.choice((8.0, 20.0))
-        # By fault, source and target.
+        # The end time of each link fault, by (fault, source, target).
         self._until_s: defaultdict[tuple[str, str, str], float] = defaultdict(lambda: -math.inf)
         self._routers: dict[str, RouterMachine] = {}
         for region in regions.values():
@@ -95,7 +95,7 @@ class Links:
         return outcome
 
     def longest_silence_s(self, region: str, since_s: float) -> float:
-        """The longest time since `since_s` in which a region may have reached no other."""
+        """Return the longest interval since `since_s` during which `region` may have reached no other region."""
         longest_s = 0.0
         for began_s, ended_s in self._exchanges[region]:
             longest_s, since_s = max(longest_s, ended_s - since_s), max(since_s, began_s)
@@ -105,7 +105,7 @@ class Links:
         task = server.loop.create_task(server.core.cluster.regions.serve(RegionRequest.FromString(sent)))
         task.add_done_callback(lambda _: end(task.result() if server.is_alive and not task.cancelled() else _broken()))
         if is_lost:
-            # A method is cancelled, wherever it is, when the end of its connection is noticed.
+            # A real server cancels a handler at an arbitrary point when it notices that the connection has closed.
             server.loop.call_later(self._rng.expovariate(1 / self._latency_s), task.cancel)
 
     def _deliver(self, source: str, target: str, receiver: RouterProcess, arrive: Action) -> None:
@@ -125,7 +125,7 @@ class Links:
 
     # ------------------------------------------------------------------ faults
     def inject_faults_until(self, end_s: float) -> None:
-        """Faults come again and again, and are all over by then."""
+        """Inject region faults at random times. All of them end by `end_s`."""
         pause_s = self._rng.expovariate(1 / self._interval_s)
         if self._world.now + pause_s < end_s:
             self._world.at(pause_s, partial(self._inject_fault, end_s))

@@ -1,4 +1,4 @@
-"""A user who adds and removes replicas during writes, and waits for the states that DescribeTable returns."""
+"""A simulated user who adds and removes replicas during writes, and polls DescribeTable for their states."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from simulation.world import World
 from topology.catalog.global_tables import others_of
 
 _RETRY_S = 0.7
-# Longer than any pause of a router: a request that she has given up could undo her next one.
+# Longer than any pause of a router. Otherwise a request that timed out could still run and undo the next one.
 _REQUEST_TIMEOUT_S = 40.0
-# A replica that was never silent for so long must not be given up. The margin is for clocks that disagree.
+# A replica that was never unreachable for this long must not be abandoned. The margin allows for clock drift.
 _EXCUSING_SILENCE_S = 0.7 * SHORT_LEAVE_WAIT_S
 _REFUSALS = ("ResourceInUse", "ResourceNotFound", "ValidationException")
 
@@ -32,10 +32,11 @@ async def _pause() -> None:
 class TableOwner:
     def __init__(self, world: World, plan: RegionsPlan, regions: Mapping[str, Region], links: Links) -> None:
         self.counts = Counter(dict.fromkeys(("added", "removed", "removed_lost", "removed_healing"), 0))
-        # Of all replicas that there ever were; and by region, of those that are meant to stay.
+        # `writers` has the clients of every replica that ever existed. `replicas` has those of the current ones, by
+        # region.
         self.writers: list[Writers] = []
         self.replicas: dict[str, Writers] = {}
-        # Removed replicas that may have been given up, and may have taken writes along.
+        # Removed replicas that may have been abandoned before they shipped all their writes.
         self.abandoned: list[Writers] = []
         self.current_step = ""
         self._world = world
@@ -45,7 +46,7 @@ class TableOwner:
         self._rng = world.random_stream("owner")
 
     async def create_table(self) -> None:
-        """Make the table. A strong one gets its replicas at once, for it has to be empty."""
+        """Create the table and start its writers. A strong table gets its replicas now, while it is still empty."""
         first, *others = self._regions
         await self._new_writers(first).setup()
         if self._plan.is_strong:
@@ -61,7 +62,7 @@ class TableOwner:
             writers.clients.begin(writers.start)
 
     async def change_replicas(self, until_s: float) -> None:
-        """Leaves two or three of them ACTIVE."""
+        """Add and remove replicas until `until_s`, and leave two or three of them ACTIVE."""
         pause_s_max = self._rng.choice((10.0, 30.0, 100.0))
         ends_healing = self._plan.has_short_leave_wait and self._rng.random() < 0.6
         if ends_healing:
@@ -75,7 +76,8 @@ class TableOwner:
                 await self._remove(self._rng.choice(list(self.replicas)))
             if len(self.replicas) > 1 and self._rng.random() < 0.7:
                 await asyncio.sleep(min(self._rng.uniform(0.0, pause_s_max), until_s - self._world.now))
-        # It comes last: a later loss of the one replica that has its writes would excuse their loss.
+        # This must come last. If the only replica that received the writes were lost later, the check would excuse
+        # their loss.
         if ends_healing:
             for region in [one for one in self._regions if one not in self.replicas]:
                 await self._add(region)
@@ -83,7 +85,7 @@ class TableOwner:
         await self._all_active()
 
     async def dissolve(self, survivor: str) -> None:
-        """Make an ordinary table of a strong one."""
+        """Turn a strong table into an ordinary one by removing all replicas except `survivor`."""
         self._begin(f"keeps only {survivor}")
         while (await self._describe(survivor)).get("Replicas"):
             await self._send(survivor, "UpdateTable", **self._all_but(survivor, "Delete"))
@@ -129,7 +131,7 @@ class TableOwner:
         remover = self._rng.choice([one for one in self.replicas if one != region])
         how = self._rng.choice(("down", "severed", "up") if self._plan.has_short_leave_wait else ("up", "by itself"))
         if self._plan.has_short_leave_wait:
-            # A new replica that only a lost one knew of is lost with it.
+            # Wait first, because a new replica that is known only to the abandoned one would be lost with it.
             await self._all_active()
         self._begin(f"removes {region} ({how}) in {remover}")
         await self._wait(remover, remover, "ACTIVE")
@@ -148,7 +150,7 @@ class TableOwner:
         self.counts["removed"] += 1
 
     async def _remove_while_links_heal(self, region: str, remover: str, third: str) -> None:
-        """All links are cut at the request. Then one replica reaches the removed one again, and the other does not."""
+        """Remove a replica while all links are cut, then restore its link to only one of the other two replicas."""
         await self._all_active()
         self._begin(f"removes {region} (while links heal) in {remover}")
         links, removed = self._links, self.replicas.pop(region)
@@ -159,7 +161,7 @@ class TableOwner:
         healed_s = self._world.now
         self._world.at(5 * SHORT_LEAVE_WAIT_S, links.slow_shippers.clear)
         receiver = self._rng.choice((remover, remover, remover, third))
-        # Sometimes only the removed region can call: its writes arrive at a replica whose own calls all fail.
+        # Sometimes heal only one direction, so that the writes arrive at a replica whose own calls all fail.
         links.cut -= {(region, receiver)} if self._rng.random() < 0.3 else {(region, receiver), (receiver, region)}
         await asyncio.sleep(self._rng.uniform(0.0, 1.0))
         links.cut -= {(remover, third), (third, remover)}
@@ -176,7 +178,10 @@ class TableOwner:
             await self._send(remover, "UpdateTable", ReplicaUpdates=[{"Delete": {"RegionName": region}}])
 
     async def _lose(self, remover: str, region: str, *, is_down: bool) -> None:
-        """It comes back when the remover has given it up, perhaps before the third region knows."""
+        """Remove a replica while its region is unreachable.
+
+        The region returns once `remover` has abandoned it, possibly before the third region learns of the removal.
+        """
         self._links.severed.add(region)
         if is_down:
             self._regions[region].power_off()
@@ -200,7 +205,7 @@ class TableOwner:
             await _pause()
 
     async def _status(self, queried: str, about: str) -> str:
-        """Of a replica, as a region tells it; empty: there is none."""
+        """Return the status of the replica in `about` as reported by the region `queried`, or "" if there is none."""
         table = await self._describe(queried)
         statuses = {one["RegionName"]: one["ReplicaStatus"] for one in table.get("Replicas", ())}
         status: str = table.get("TableStatus", "") if queried == about else statuses.get(about, "")
@@ -215,7 +220,7 @@ class TableOwner:
         return dict(response.body.get("Table", {}))
 
     async def _send(self, region: str, action: str, **request: Any) -> ClientResponse:
-        """Pauses behind all but a description."""
+        """Send one request to a region, and pause afterwards unless it was a successful DescribeTable."""
         clients, is_describe = self._regions[region].cluster.clients, action == "DescribeTable"
         request["TableName"] = TABLE
         response = await clients.send(

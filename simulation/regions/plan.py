@@ -1,4 +1,4 @@
-"""What a seed decides about its regions and their table. Pure."""
+"""Chooses the random settings of a multi-region run and its global table from the seed. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SHORT_LEAVE_WAIT_S = 3.0
 _STRONG_PROBABILITY = 0.3
 # Extra workloads add little to the cost of three clusters.
 _EXTRA_LOADS_WEIGHT = 4.0
-# Between two machines whose clocks nobody has set wrong (simulation.clock).
+# The maximum offset between two clocks that have not been set wrong on purpose (simulation.clock).
 _CLOCK_ERROR_S = 2.1
 _OUTBOX_LIMITS: tuple[dict[str, Any], ...] = (
     {},
@@ -30,28 +30,28 @@ _OUTBOX_LIMITS: tuple[dict[str, Any], ...] = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegionsPlan:
-    """The shape of one run."""
+    """The settings of one multi-region run."""
 
     knobs: dict[str, Knobs] = field(repr=False)
     clock_offsets_ms: dict[str, int]
-    # One way between two regions.
+    # The one-way latency between two regions.
     latency_s: float
     is_strong: bool
     has_witness: bool
-    # Whether a silent replica is soon given up when it is removed. If not, a removal must lose no write.
+    # Whether an unreachable replica is abandoned soon after its removal. If not, a removal must lose no write.
     has_short_leave_wait: bool
-    # Whether versions are dropped within the run.
+    # Whether the horizon advances during the run, so that old versions are dropped.
     has_short_horizon: bool
 
     @property
     def clock_error_s(self) -> float:
-        """How far two clocks can be apart."""
+        """The maximum offset between any two clocks."""
         are_set = any(Fault.CLOCK_JUMP in knobs.faults for knobs in self.knobs.values())
         return math.inf if are_set or any(self.clock_offsets_ms.values()) else _CLOCK_ERROR_S
 
 
 def draw_plan(rng: random.Random) -> RegionsPlan:
-    """Each region has a cluster as ordinary seeds do, with a number of partitions that no other has."""
+    """Choose the settings of a run. Each region gets an ordinary random cluster with a different partition count."""
     is_strong, has_short_leave_wait, has_short_horizon = (
         rng.random() < _STRONG_PROBABILITY,
         rng.random() < 0.5,
@@ -59,7 +59,7 @@ def draw_plan(rng: random.Random) -> RegionsPlan:
     )
     shared = RegionSettings(
         token="known-to-all-regions",
-        # Nodes' clocks are set by hours, and no run lasts until such writes would be let through.
+        # Clocks jump by hours. With the default limit, such writes would be held back for longer than a run lasts.
         clock_ahead_max_ms=DAY_MS,
         horizon_interval_ms=rng.choice((1000, 4000)) if has_short_horizon else DAY_MS,
         leave_wait_ms=int(SHORT_LEAVE_WAIT_S * 1000) if has_short_leave_wait else DAY_MS,
@@ -78,13 +78,13 @@ def draw_plan(rng: random.Random) -> RegionsPlan:
 
 
 def with_loads_at_home(plan: RegionsPlan, seed: int) -> RegionsPlan:
-    """The same plan, whose first region in some seeds also has workloads on tables of its own."""
+    """Return `plan`, in some seeds with extra workloads on separate tables in the first region."""
     home = with_extra_loads(plan.knobs[REGIONS[0]], seed, _EXTRA_LOADS_WEIGHT)
     return replace(plan, knobs=plan.knobs | {REGIONS[0]: home})
 
 
 def other_regions(own: str, names: Sequence[str]) -> tuple[OtherRegion, ...]:
-    """The setting `regions.others` of one of these regions."""
+    """Return the value of the setting `regions.others` for the region `own`."""
     return tuple(
         OtherRegion(name=other, routers=tuple(f"{other}:{port}" for port in GRPC_PORTS.values()))
         for other in names
@@ -98,12 +98,12 @@ def _draw_region(rng: random.Random, name: str, partitions: int, shared: RegionS
         drawn,
         loads=(),
         partitions=partitions,
-        # Rare: a write needs two clusters and a lease at once, and a horizon all of them.
+        # Faults are rare, because a write needs two clusters and a lease at once, and a horizon needs all clusters.
         fault_interval_s=rng.choice((8.0, 20.0, 60.0)),
         faults_end_s=FAULTS_S,
         request_rate=rng.choice((1.5, 4.0)),
         padding_bytes=min(drawn.padding_bytes, 50),
-        # With batches of two and slow disks, the index of a new replica is never filled while the others write.
+        # With batches of two and slow disks, a new replica's index would never finish while the other regions write.
         index_limits=IndexLimits(step_items_max=rng.choice((5, 200))),
         object_bytes=rng.choice((0, 500)),
         streams=StreamSettings(when_full="trim").model_copy(update=rng.choice(_OUTBOX_LIMITS)),

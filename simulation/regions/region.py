@@ -1,4 +1,4 @@
-"""One region: a simulated cluster with its workers and its faults, in a world that it shares."""
+"""One region: a simulated cluster with its workers and faults, in a World that it shares with the other regions."""
 
 from __future__ import annotations
 
@@ -17,14 +17,18 @@ from simulation.world import Action, Violation, World
 from wire import catalog_pb2
 
 TABLE = "everywhere"
-# At pace 1. A killed worker's job may wait for its lease.
+# Scaled by `Knobs.pace`. A killed worker's job may have to wait for its lease to expire.
 _WORKER_FAULT_INTERVAL_S = 5.0
-# UpdateTable asks other regions one after the other, each with a time-out of its own.
+# Extra time for a response, because UpdateTable calls the other regions in sequence, each with its own timeout.
 _OTHER_REGIONS_S = 70.0
 
 
 class _RegionWorld(World):
-    """The time of another world. Machines are named alike in all regions, so they draw and tell under theirs."""
+    """A region's view of the shared World.
+
+    Machines have the same names in all regions, so random streams, trace lines and violations get the region's name as
+    a prefix.
+    """
 
     def __init__(self, world: World, name: str) -> None:
         self._world, self._name = world, name
@@ -53,7 +57,7 @@ class _RegionWorld(World):
 
 
 class Region:
-    """That of `knobs.regions.own`, which is empty for a cluster that is alone."""
+    """The region named by `knobs.regions.own`. The name is empty for a standalone cluster."""
 
     def __init__(self, world: World, knobs: Knobs, clock_offset_ms: int, splits: bool | None = None) -> None:
         self.name = knobs.regions.own
@@ -73,19 +77,19 @@ class Region:
             router.response_bound_s += _OTHER_REGIONS_S
 
     def add_workloads(self, world: World) -> Workloads:
-        """Create those of `Knobs.loads`, and workers that can run their jobs. Call this before the workers begin."""
+        """Create the workloads of `Knobs.loads`, and workers that can run their jobs. Call before the workers begin."""
         workloads = Workloads(world, self.cluster)
         self.workers = Workers(self.cluster, WORKER_FAULTS, _WORKER_FAULT_INTERVAL_S, workloads.job_kinds())
         return workloads
 
     def pending_router_work(self) -> str:
-        """Whether one may still carry out a write that its client has given up."""
+        """Return a reason if a router may still execute a write that its client has abandoned, or else ""."""
         routers = [router.process for router in self.cluster.routers.values()]
         is_idle = all(router is not None and router.core.dispatcher.state.idle for router in routers)
         return "" if is_idle else "a router is down or still repeats operations"
 
     def power_off(self) -> None:
-        """Every machine loses power, until `power_on` has been called as often."""
+        """Cut the power of every machine. Calls nest: power returns after the same number of `power_on` calls."""
         self.cluster.world.trace_event("the power is off")
         self._outages += 1
         for machine in self.cluster.machines.values():
@@ -105,17 +109,17 @@ class Region:
             router.start()
 
     def table(self) -> catalog_pb2.Table:
-        """As the newest catalog of a running node has it; an empty one if it does not."""
+        """Return the global table from the newest catalog of any running node, or an empty Table if it is absent."""
         catalog = self.cluster.newest_catalog() or catalog_pb2.Catalog()
         return next((table for table in catalog.tables if table.name == TABLE), catalog_pb2.Table())
 
     def states(self) -> dict[int, PartitionState]:
-        """By partition, the running replica that has applied most."""
+        """Return, for each partition, the state of the running replica that has applied the most."""
         held = [pair for process in self.context.processes() for pair in process.data_states().items()]
         return dict(sorted(held, key=lambda pair: pair[1].applied_time))
 
     def rows(self, table_id: int) -> dict[bytes, bytes]:
-        """By their keys with the public hash, which are the same in all regions. Raises Violation."""
+        """Return a table's rows, with keys rehashed by the public hash so that all regions match. Raises Violation."""
         rows = {key: row for state in self.states().values() for key, row in state.rows_after(table_id, b"")}
         schema = schema_of(self.table())
         if foreign := [key for key in rows if schema.rehashed(key) != key]:

@@ -1,7 +1,7 @@
-"""One run of three regions with a global table, from one seed.
+"""One run of three regions with a global table.
 
-Called by simulation.run. Invariant: when the faults are over, all that was asked for comes to its end in a bounded
-time, the replicas become equal, and they hold what the answers to clients allow.
+Invariant: after the faults, every requested change finishes within a bounded time, the replicas converge, and their
+contents are consistent with the responses that clients received.
 """
 
 from __future__ import annotations
@@ -23,19 +23,17 @@ from simulation.world import World
 from testbed.histories.regions import check_regions
 from wire import catalog_pb2
 
-# For elections, leases and copies, one after the other.
+# Long enough for elections, lease expiries and copies in sequence.
 BOUND_S = 150.0
 _POLL_S = 0.5
 
 
 class RegionsRun:
-    """The parts of one run."""
-
     def __init__(self, seed: int, trace: Trace | None = None, *, splits: bool | None = None) -> None:
         self.world = world = World(seed, trace)
         self._rng = world.random_stream("regions")
         self.plan = plan = with_loads_at_home(draw_plan(self._rng), seed)
-        # Constants of modules (simulation.scaled_limits) cannot differ between regions.
+        # Module constants are patched globally, so all regions use the limits from these knobs.
         self.knobs = plan.knobs[REGIONS[0]]
         self.regions = {name: Region(world, plan.knobs[name], plan.clock_offsets_ms[name], splits) for name in REGIONS}
         self.workloads = self.regions[REGIONS[0]].add_workloads(world)
@@ -46,7 +44,7 @@ class RegionsRun:
         self._horizons_amid_faults = 0
 
     def execute(self) -> None:
-        """Run to the end. Raises Violation."""
+        """Create the table, run the writes and faults, wait for convergence and check the results. Raises Violation."""
         owner, home = self.owner, self.regions[REGIONS[0]]
         self.world.trace_event("{}", self.plan)
         for region in self.regions.values():
@@ -93,7 +91,9 @@ class RegionsRun:
             region.faults.finish(self.world)
 
     def _run_without(self, lost: Region) -> None:
-        """The other two serve a strong table, and can make an ordinary one of it."""
+        """Check that two regions can serve a strong table while `lost` is down. Sometimes also reduce it to one
+        replica.
+        """
         lost.power_off()
         left = [writers for writers in self.owner.replicas.values() if writers.region is not lost]
         self._finish(f"go on without {lost.name}", [self._begin(one.region, one.write_and_read()) for one in left])
@@ -121,9 +121,9 @@ class RegionsRun:
     def _converge(self, problems: Callable[[], Iterable[str]]) -> None:
         self.world.wait_until_resolved(lambda: next(filter(None, problems()), ""), BOUND_S, _POLL_S)
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     def differences(self) -> Iterator[str]:
-        """What the regions have yet to do, or have done wrong."""
+        """Describe each way in which the regions have not yet converged."""
         yield from (f"{writers.name} waits for answers" for writers in self.owner.writers if writers.busy_workers)
         first = next(iter(self.owner.replicas.values())).region
         expected = first.rows(first.table().table_id)
@@ -178,7 +178,6 @@ class RegionsRun:
             raise self.world.violation(problems[0])
 
     def report(self, violation: str) -> Report:
-        """What happened so far."""
         report, all_writers = new_report(self.world, self.knobs, violation), self.owner.writers
         report.faults = dict(self.links.faults)
         for region in self.regions.values():

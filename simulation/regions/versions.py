@@ -1,7 +1,7 @@
-"""Every write that got a version, as it lay in its member's outbox: what the tables are compared with in the end.
+"""Records every versioned write from the replicas' outboxes, for comparison with the final tables.
 
-Told by simulation.checks of every state. Invariant: it looks and never touches; none of the code that sends, copies or
-merges is used here.
+simulation.checks reports every state change to this module. Invariant: it only observes, and shares no code with
+shipping, copying or merging.
 """
 
 from __future__ import annotations
@@ -46,15 +46,15 @@ class _Outbox:
 
 class Versions:
     def __init__(self, world: World, regions: Mapping[str, Region]) -> None:
-        # Writes that first left for an ACTIVE peer when their outbox had lost them.
+        # The number of writes that were first sent to an ACTIVE peer after their outbox had trimmed them.
         self.healed = 0
-        # Pages of a copy that an ACTIVE replica of a strong table asked for.
+        # The number of copy pages that an ACTIVE replica of a strong table requested.
         self.strong_pages = 0
-        # How often a partition has dropped versions up to a new time.
+        # The number of times that a partition advanced its horizon.
         self.horizons = 0
         self._world = world
         self._regions = regions
-        # By member and partition.
+        # By member id and then by partition.
         self._outboxes: defaultdict[int, dict[int, _Outbox]] = defaultdict(dict)
         self._origins: dict[tuple[bytes, bytes], _Outbox] = {}
         self._sent: set[tuple[int, bytes, bytes]] = set()
@@ -82,7 +82,7 @@ class Versions:
                     world.trace_event("{} = {} has version {}", name, from_item(record), version.hex(), key=name)
 
     def sent(self, request: RegionRequest) -> None:
-        """A call leaves a process."""
+        """Record a call that a region sends, for the counters and the trace."""
         if request.method == COPY:
             self.strong_pages += self._regions[request.source].table().state == catalog_pb2.TABLE_ACTIVE
         if request.method != SHIP:
@@ -104,7 +104,10 @@ class Versions:
         return [write for outbox in self._outboxes[member_id].values() for write in outbox.writes]
 
     def wrong_winners(self, region: Region) -> Iterator[str]:
-        """Items that are not their largest version. A member that is gone may have taken a larger one along."""
+        """Describe each item whose value is not that of its highest version.
+
+        A removed member's higher version is accepted but not required, because it may never have been shipped.
+        """
         table = region.table()
         members, rows = table.global_table.members, region.rows(table.table_id)
         gone = {one.id for one in members if one.state == catalog_pb2.MEMBER_GONE}
@@ -120,7 +123,10 @@ class Versions:
                 yield f"{name_of(key)} is {from_item(record)} in {region.name}, and {largest}"
 
     def wrong_version_counts(self, writers: Writers, all_writers: Iterable[Writers]) -> Iterator[str]:
-        """Each acknowledged write has one version, also if it changed nothing; what failed has none."""
+        """Describe each write with a wrong version count.
+
+        An acknowledged write must have one version, even if it changed nothing. A failed write must have none.
+        """
         member_id = writers.region.table().global_table.own_id
         opened_s = max(outbox.opened_s for outbox in self._outboxes[member_id].values())
         calls = [call for call in writers.calls if call.action is not Action.READ and not call.failed]
@@ -135,5 +141,5 @@ class Versions:
 
 
 def name_of(key: bytes) -> str:
-    """What clients call an item: its sort key."""
+    """Return the name that clients use for an item, which is its sort key."""
     return key[_SORT_KEY_AT:].decode()

@@ -1,7 +1,7 @@
-"""The clients of one replica, from before it is added until it is gone.
+"""The clients of one replica. They run from before the replica is added until after it is removed.
 
 Invariant: all regions write the same few keys at a time and then mostly leave them alone, so that later writes do not
-cover what went wrong.
+hide an earlier error.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def _key(number: int) -> str:
 
 
 class Writers(Registers):
-    """The workload. A region that joins again has other ones."""
+    """The workload of one replica. A region that rejoins the table gets a new instance."""
 
     table = TABLE
 
@@ -38,7 +38,7 @@ class Writers(Registers):
         self._is_strong = is_strong
 
     async def setup(self) -> None:
-        """The table, in this region alone; mostly with an index."""
+        """Create the table in this region only, usually with an index."""
         index = {"IndexName": "by-value", "KeySchema": key_schema(("v",)), "Projection": {"ProjectionType": "ALL"}}
         more: dict[str, Any] = {}
         if self.rng.random() < 0.7:
@@ -50,7 +50,6 @@ class Writers(Registers):
         await self.make_table(TABLE, ("g", "k"), **more)
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """Mostly one request."""
         await concurrently(self._request(worker, rng) for _ in range(rng.choice((1, 1, 1, 3))))
 
     async def _request(self, worker: int, rng: random.Random) -> None:
@@ -69,7 +68,7 @@ class Writers(Registers):
         elif chance < 0.78:
             await self._set(worker, "Update", key, self.next_value())
         elif self._is_strong:
-            # It has no transactions, and the order of values that come again takes a search.
+            # Strong tables have no transactions, and repeated values would make the linearizability check expensive.
             await self._get(worker, key, is_strong=True)
         elif chance < 0.92:
             await self._set(worker, rng.choice(("Put", "Update")), key, self._same_value(key))
@@ -106,17 +105,17 @@ class Writers(Registers):
                 self._record_write(call, response, request)
 
     def check_not_rejected(self, response: ClientResponse, request: dict[str, Any]) -> None:
-        """The table comes and goes."""
+        """Also accept ResourceNotFound, because replicas are added and removed during the run."""
         if not response.code.startswith("ResourceNotFound"):
             super().check_not_rejected(response, request)
 
     async def write_and_read(self) -> None:
-        """Return when a write and a strong read have succeeded."""
+        """Retry until a write and a strong read have succeeded."""
         while not await self._set(0, "Put", _key(0), self.next_value()):
             await self.pause()
         await self.read(_key(0))
 
     async def read(self, key: str) -> None:
-        """Strongly, until it succeeds."""
+        """Retry a strong read of `key` until it succeeds."""
         while not await self._get(0, key, is_strong=True):
             await self.pause()

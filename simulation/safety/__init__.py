@@ -1,1 +1,1 @@
-"""The safety rules that are checked directly, after each turn of a node."""
+"""Safety invariants that are checked directly, after each turn of a node."""

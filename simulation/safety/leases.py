@@ -1,4 +1,4 @@
-"""Checks that no lease is valid while a majority is free to vote, whether or not anybody reads."""
+"""Checks that no lease is valid while a majority is free to vote, whether or not a read uses the lease."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from simulation.world import World
 
 class _Lease(NamedTuple):
     leader: RaftReplica
-    # In true time.
+    # In simulation time, not on the leader's drifting clock.
     ends_at: float
 
 
 class Leases:
     def __init__(self, world: World, hosts: Mapping[str, NodeHost], clocks: Mapping[str, DriftingClock]) -> None:
-        """`hosts` are the running nodes."""
+        """`hosts` maps the id of each running node to its host."""
         self._world = world
         self._hosts = hosts
         self._clocks = clocks
         self._leases: dict[int, _Lease] = {}
 
     def turn_ended(self, node_id: str, host: NodeHost) -> None:
-        """Raises Violation."""
+        """Record the leases that a node holds after a turn, and check the leases of its groups. Raises Violation."""
         for group_id, group in host.replicas.groups.items():
             lease = self._leases.get(group_id)
             if lease is not None and lease.leader is not group and self._is_valid(lease):
@@ -40,7 +40,7 @@ class Leases:
                     self._check(lease)
 
     def promised(self, follower: str, leader: str, asked_at: float) -> None:
-        """A short lease must not outlast the promise that it rests on, in true time. Raises Violation."""
+        """Check that a short lease ends before the follower's promise does, in simulation time. Raises Violation."""
         clock = self._clocks[follower]
         promise_s = clock.seconds_until(clock.monotonic() + SHORT_LEASE_S)
         lease_s = self._clocks[leader].seconds_until(lease_end([asked_at], 1, SHORT_LEASE_S))
@@ -76,18 +76,21 @@ class Leases:
             )
 
     def _free_at(self, voter: str, leader: RaftReplica) -> float:
-        """When a voter may help to replace the leader. One that is not running waits for a timeout when it starts."""
+        """Return the earliest time at which a voter may help to replace the leader.
+
+        A voter that is down is never free, because it waits for an election timeout when it restarts.
+        """
         host = self._hosts.get(voter)
         group = host.replicas.groups.get(leader.group_id) if host is not None else None
         if host is None or group is None or group.journal.is_rebuilding:
             return math.inf
         if group.term > leader.term and group.leader_id is not None:
             return -math.inf
-        # A quiescent node tells its groups of heartbeats only when something else arrives.
+        # A quiescent node passes heartbeats to its groups only when another message arrives.
         if host.quiescence.is_on:
             return math.inf
         settings = host.settings.replication
-        # Without long leases, a follower's loyalty ends as soon as its leader's stream breaks.
+        # Without long leases, leader stickiness ends as soon as the stream from the leader breaks.
         sticky_until = (
             group.election.leader_contact_at + settings.election_timeout_min_s if settings.read_lease else -math.inf
         )

@@ -1,7 +1,7 @@
-"""Checks that a majority has every committed entry: on its synced disks at first, and in its replicas from then on.
+"""Checks that a majority has every committed entry: synced to disk at the commit, and in its replicas ever after.
 
-Until a child has committed an entry, its rows count as that entry. A disk that was lost or has forgotten writes counts
-for what it had. Told by simulation.checks; all methods raise Violation.
+Until a child has committed an entry, its initial rows count as that entry. A disk that was lost or rolled back counts
+as still holding its data. simulation.checks calls these methods, which raise Violation.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Commit:
 
     position: Position
     voters: tuple[str, ...]
-    # The group whose Split entry this is, if the group itself has not committed anything.
+    # The parent whose Split entry this is. Set only while the group has not committed an entry of its own.
     parent: int | None = None
     # The voters that had the entry when their disks failed.
     excused: set[str] = field(default_factory=set)
@@ -39,9 +39,9 @@ class Majorities:
     def __init__(self, world: World) -> None:
         self._world = world
         self.newest: dict[int, Commit] = {}
-        # By node and group: the most recent log end that was ever synced.
+        # By (node, group): the highest log position that was ever synced.
         self._synced: dict[tuple[str, int], Position] = {}
-        # The same key: the log end and the applied index after the last turn.
+        # By (node, group): the last log position and the applied index after the latest turn.
         self._ends: dict[tuple[str, int], Position] = {}
         self._applied: dict[tuple[str, int], int] = {}
 
@@ -51,18 +51,18 @@ class Majorities:
                 self._synced[node_id, group_id] = end
 
     def split(self, parent: int, index: int, split: log_pb2.Split) -> None:
-        """The first replica applies a Split entry."""
+        """Record a Split entry when the first replica applies it."""
         commit = Commit((split.term, index), tuple(split.voters), parent)
         if split.child not in self.newest:
             self._begin(split.child, commit, parent)
             copies = self._synced_on(parent, commit.position, commit.voters)
             # The winner of a recovery also applies entries that were never committed. The other voters have never had
-            # such a child, and start it from their older state (decision 0042).
+            # such a child, and start it from their older state (docs/decisions/0042).
             if 2 * len(copies) <= len(commit.voters):
                 commit.excused.update(set(commit.voters).difference(copies))
 
     def changed(self, node_id: str, group: RaftReplica, commit_before: int) -> None:
-        """A replica's log, commit index or applied index has changed in this turn."""
+        """Record a change of a replica's log, commit index or applied index, and check any new commit."""
         key, journal = (node_id, group.group_id), group.journal
         self._ends[key], self._applied[key] = (journal.last_term, journal.last_index), group.applied_index
         # The winner of a recovery skips indexes without committing them.
@@ -83,7 +83,7 @@ class Majorities:
         )
 
     def _check_children(self, parent: RaftReplica) -> None:
-        """A parent keeps its members until its child has committed an entry (decision 0042)."""
+        """Check that a parent keeps its members until its child has committed an entry (docs/decisions/0042)."""
         members = set(parent.journal.membership_at(parent.commit_index).members)
         for child, commit in self.newest.items():
             if commit.parent == parent.group_id and members != set(commit.voters):
@@ -92,7 +92,7 @@ class Majorities:
                 )
 
     def forget_splits(self) -> None:
-        """Disks have failed so badly that a split may be undone."""
+        """Stop tracking children without a commit, after disk failures that may have undone their splits."""
         self.newest = {group_id: commit for group_id, commit in self.newest.items() if commit.parent is None}
 
     def _synced_on(self, group_id: int, position: Position, voters: Iterable[str]) -> list[str]:
@@ -113,7 +113,7 @@ class Majorities:
         return self._ends.get(parent, _NOTHING) >= commit.position and self._applied[parent] < commit.position[1]
 
     def check_copies(self, node_id: str, held: Mapping[int, RaftReplica]) -> None:
-        """After a turn in which a node has deleted a replica, or changed one."""
+        """Check that a majority still has each commit, after a turn in which a node changed or deleted a replica."""
         for group_id in self.newest:
             if group_id not in held:
                 self._ends.pop((node_id, group_id), None)
@@ -131,9 +131,9 @@ class Majorities:
         self._ends = {key: end for key, end in self._ends.items() if key[0] != node_id}
 
     def recovered(self, node_id: str, group: RaftReplica, *, may_lose: bool) -> bool:
-        """All voters have elected this replica. Returns whether it has every committed entry.
+        """Check the winner of a recovery election, and return whether it has every committed entry.
 
-        Only entries that none of their disks has may be missing.
+        It may lack only entries that no voter's disk has, and only if `may_lose` is set.
         """
         group_id = group.group_id
         commit, end = self.newest.pop(group_id, None), self._ends.get((node_id, group_id), _NOTHING)

@@ -1,4 +1,4 @@
-"""Checks that a strong read is answered from a state with every entry that was committed before the read arrived."""
+"""Checks that a strong read is served from a state with every entry that was committed before the read arrived."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ _STRONG_READS = frozenset((data_pb2.GET_STRONG, data_pb2.RANGE_STRONG, data_pb2.
 
 
 class ReadWatch:
-    """Watches one session of a node."""
+    """Checks the strong reads of one session of a node."""
 
     def __init__(self, process: Process) -> None:
         self._process = process
         self._checks = process.machine.checks
-        # By operation id: its group, and the index that it must see.
+        # By operation id: the read's group, and the lowest applied index at which it may be served.
         self._waiting: dict[int, tuple[int, int]] = {}
 
     def arrived(self, operations: Iterable[data_pb2.Operation]) -> None:
@@ -30,7 +30,7 @@ class ReadWatch:
                 self._waiting[operation.id] = operation.partition, commit.position[1]
 
     def answered(self, results: Iterable[data_pb2.Result]) -> None:
-        """Raises Violation."""
+        """Check the results of the strong reads among `results`. Raises Violation."""
         for result in results:
             if (read := self._waiting.pop(result.id, None)) is None or result.status != data_pb2.OK:
                 continue
@@ -60,7 +60,7 @@ class _WatchedFrames:
 
 
 def watched_pipe(process: Process, pipe: StreamHandler) -> StreamHandler:
-    """The handler of a router's stream, with its reads checked."""
+    """Wrap the handler of a router's stream so that its strong reads are checked."""
 
     async def serve(frames: AsyncIterator[data_pb2.RouterFrame], context: Any) -> AsyncIterator[data_pb2.NodeFrame]:
         watch = ReadWatch(process)

@@ -29,7 +29,7 @@ def _summary(journal: GroupJournal, state: PartitionState) -> dict[str, object]:
 
 
 def check_reopened(process: Process) -> None:
-    """Call it when the node's batch is empty. Raises Violation."""
+    """Check that a restart would restore the running state. The node's write batch must be empty. Raises Violation."""
     machine = process.machine
     disk = DiskContents(machine, machine.store.crash(machine.store.unsynced_batches))
     if (stored := list(disk.logs)) != (held := sorted(process.host.replicas)):

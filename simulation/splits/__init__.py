@@ -1,1 +1,1 @@
-"""Partition splits in a simulated cluster: who asks for them, what delays them, and what must hold across them."""
+"""Partition splits in a simulated cluster: the operator who requests them, delayed reports, and invariant checks."""

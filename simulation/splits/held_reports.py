@@ -1,4 +1,4 @@
-"""Keeps the news of a split from the catalog for a while, so that routers, workers and nodes act on old maps."""
+"""Delays the reports of splits to the catalog, so that routers, workers and nodes act on stale partition maps."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from wire import data_pb2
 
 
 class HeldReports:
-    """Decides when the catalog's leader may hear of each split in a cluster."""
+    """Decides when the report of each split may reach the catalog's leader."""
 
     def __init__(self, world: World, delay_s_max: float) -> None:
         self._world = world
         self._delay_s_max = delay_s_max
         self._rng = world.random_stream("held reports")
-        # By child.
+        # By child partition id.
         self._held_until: dict[int, float] = {}
 
     def stop(self) -> None:
-        """Hold nothing back from now on."""
+        """Stop delaying reports."""
         self._delay_s_max = 0.0
 
     def without_held(self, report: data_pb2.NodeReport) -> data_pb2.NodeReport:
@@ -37,7 +37,7 @@ class HeldReports:
 
 
 class LateTableDaemon(TableDaemon):
-    """The real daemon, with the delay at the one place that both its own reports and those of other nodes pass."""
+    """The real TableDaemon, delayed in the one method that receives both its own node's reports and those of others."""
 
     held_reports: HeldReports
 

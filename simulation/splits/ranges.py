@@ -1,6 +1,7 @@
 """Checks that every hash belongs to exactly one partition: in the logs, among leaders, in the catalog and on disks.
 
-Told by simulation.checks of every entry and leader. Invariant: the ranges are derived from the Split entries alone.
+simulation.checks reports every entry and leader to this module. Invariant: the expected ranges are derived from the
+Split entries alone.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _ALL_KEYS = b"", b"\xff" * 64
 
 
 class RangeChecks:
-    """All methods raise Violation."""
+    """Tracks the hash range of each partition. Its methods raise Violation when a check fails."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -33,19 +34,19 @@ class RangeChecks:
         self._ranges: dict[int, tuple[bytes, bytes]] = {}
         # The leader of the highest term of each group.
         self._leaders: dict[int, tuple[int, str, Replica]] = {}
-        # By group and source, the last index change that the group has been fed, and the same as of a child's birth.
+        # By group and source: the sequence number of the last index change applied, now and when the child was created.
         self._fed: defaultdict[int, dict[int, int]] = defaultdict(dict)
         self._fed_at_birth: dict[int, dict[int, int]] = {}
-        # By node, the children that it has had, and those that it has not opened again since it lost its disk.
+        # By node: the children that it has ever held, and those that it has not reopened since it lost its disk.
         self._held: defaultdict[str, set[int]] = defaultdict(set)
         self._lost: defaultdict[str, set[int]] = defaultdict(set)
 
     def founder_of(self, group_id: int) -> int:
-        """The founding partition from which a group descends, or the group itself."""
+        """Return the initial partition from which a group descends, which may be the group itself."""
         return self.founder_of(self.children[group_id]) if group_id in self.children else group_id
 
     def applied(self, group_id: int, entry: log_pb2.LogEntry) -> None:
-        """Take an entry when the first replica applies it."""
+        """Record and check an entry when the first replica applies it."""
         for feed in entry.feeds:
             fed = self._fed[group_id]
             fed[feed.source] = max(fed.get(feed.source, 0), feed.index_changes[-1].sequence)
@@ -59,7 +60,7 @@ class RangeChecks:
 
     def _split(self, parent: int, split: log_pb2.Split) -> None:
         if self.children.get(split.child) == parent and self._ranges[split.child][0] == split.first_hash:
-            return  # a repeat, which has no effect
+            return  # a duplicate entry, which has no effect
         first, end = self._ranges.get(parent, (split.parent_first_hash, split.end))
         if split.child in self._ranges or split.end != end or not first < split.first_hash < (end or _ALL_KEYS[1]):
             raise self._world.violation(f"group {parent} has the range {first!r} to {end!r}, and splits by {split}")
@@ -69,7 +70,9 @@ class RangeChecks:
         self._world.trace_event(f"partition {parent} splits off {split.child}")
 
     def leads(self, node_id: str, replica: Replica) -> None:
-        """A child's leader serves no hash that its parent's newest leader serves, and continues its parent's feeds."""
+        """Check that a child's leader does not overlap its parent's newest leader, and resumes the parent's index
+        feeds.
+        """
         group_id, term = replica.group.group_id, replica.group.term
         if group_id not in self._leaders or self._leaders[group_id][0] < term:
             self._leaders[group_id] = term, node_id, replica
@@ -86,7 +89,7 @@ class RangeChecks:
         self._lost[node_id] |= self._held[node_id]
 
     def opened(self, node_id: str, replica: Replica) -> None:
-        """A child that was on a lost disk must be rebuilt, even if the node applies its parent's Split entry again."""
+        """Check that a child from a lost disk is rebuilt, even if the node applies the parent's Split entry again."""
         group_id = replica.group.group_id
         if group_id in self._lost[node_id] and not replica.group.journal.is_rebuilding:
             raise self._world.violation(f"{node_id} has lost group {group_id}, and opens it without a rebuild")
@@ -95,7 +98,9 @@ class RangeChecks:
             self._held[node_id].add(group_id)
 
     def check_catalog(self, catalog: catalog_pb2.Catalog) -> None:
-        """The partitions cover the ring once, and each child is one that its parent's log has created."""
+        """Check that the partitions cover the ring exactly once, and that each child was created by its parent's
+        log.
+        """
         try:
             splits.ring_of(catalog)
         except ValueError as error:
@@ -113,7 +118,7 @@ def _written_keys(mutation: log_pb2.Mutation) -> Iterator[bytes]:
 
 
 def pending_range_work(catalog: catalog_pb2.Catalog, hosts: Mapping[str, NodeHost]) -> str:
-    """Which split is not finished, or which replica has another range than the catalog says; empty if none."""
+    """Describe an unfinished split, or a replica whose range differs from the catalog's. Return "" if there is none."""
     if splits.has_plans(catalog):
         return "a planned split is not finished"
     ring, founding = splits.ring_of(catalog), splits.founding_ring(catalog)
@@ -130,7 +135,7 @@ def pending_range_work(catalog: catalog_pb2.Catalog, hosts: Mapping[str, NodeHos
 
 
 def stray_record(store: StoreReader, host: NodeHost) -> str:
-    """Describes something in a node's store that none of its replicas uses; empty if there is nothing."""
+    """Describe data in a node's store that none of its replicas uses. Return "" if there is none."""
     states = [replica.state for replica in host.replicas.values()]
     shared = {state.group_id: state.lineage.rows_prefix for state in states if state.lineage.is_shared}
     if stored_prefixes(store) != shared:

@@ -1,7 +1,7 @@
-"""An operator who splits partitions through Admin.Split while the other faults go on, and often moves one half.
+"""A simulated operator who splits partitions through Admin.Split during the faults, and often moves one half.
 
-Created by simulation.faults. Invariant: a request always names its split point, so repeating it plans no second split,
-and a cluster never has more children than `Knobs.splits`.
+Invariant: a request always names its split point, so a retry never plans a second split, and a cluster never has more
+children than `Knobs.splits`.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from topology.placement import splits
 from topology.placement.moves import find
 from wire import catalog_pb2, data_pb2, services
 
-# Times of a cluster of pace 1, in seconds.
+# These times are in seconds, and are scaled by `Knobs.pace`.
 _POLL_S = 0.05
 _FINISH_BOUND_S = 30.0
-# Of splitting the parent or the child of the previous split, of cutting at a key in use, and of moving one half.
+# The probabilities of splitting a half of the previous split, of splitting at a key in use, and of moving one half.
 _FAMILY_PROBABILITY = 0.5
 _AT_KEY_PROBABILITY = 0.7
 _MOVE_PROBABILITY = 0.5
@@ -50,7 +50,7 @@ class Splitter:
         self._cluster.held_reports.stop()
 
     def finish(self, world: World) -> None:
-        """Run the world until the catalog has the child of every planned split. Raises Violation."""
+        """Run the simulation until the catalog has the child of every planned split. Raises Violation."""
         if self._task is None:
             return
         bound_s = _FINISH_BOUND_S * self._knobs.pace
@@ -102,7 +102,7 @@ class Splitter:
         return bool(splits.child_at(self._catalog, parent, first_hash))
 
     def _hashes_in_use(self, partition: int) -> list[bytes]:
-        """Those of a partition's items and index entries, except the one that its range starts with."""
+        """Return the hashes of a partition's items and index entries, except the first hash of its range."""
         leader = leaders_of(self._cluster.machines).get(partition)
         if leader is None:
             return []
@@ -112,7 +112,7 @@ class Splitter:
         return sorted(hashes - {state.lineage.first_hash})
 
     async def _request_split(self, request: data_pb2.SplitRequest) -> data_pb2.SplitReply:
-        """Ask until the catalog's leader responds."""
+        """Send the request to each node in turn until the catalog's leader responds."""
         while True:
             for node_id in list(self._cluster.machines):
                 reply = await self._operator.call(node_id, services.ADMIN_SPLIT, request, data_pb2.SplitReply)

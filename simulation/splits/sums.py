@@ -16,7 +16,7 @@ _TOKEN_HEAD_BYTES = keyspace.PREFIX_BYTES + len(keyspace.token_key(0, b""))
 
 
 def ring_hash_of(family: Family, key: bytes) -> bytes:
-    """The ring hash in the stored key of a row or a token. Empty for a record that a split leaves behind."""
+    """Return the ring hash in the stored key of a row or token, or b"" for a record that stays with the parent."""
     if family is Family.DATA and not key.startswith(keyspace.OWN_RECORDS, keyspace.PREFIX_BYTES):
         return key[keyspace.ITEM_HEAD_BYTES : keyspace.ITEM_HEAD_BYTES + HASH_BYTES]
     if family is Family.OUTBOX and key.startswith(keyspace.TOKENS, keyspace.PREFIX_BYTES):
@@ -29,7 +29,7 @@ def is_in_range(ring_hash: bytes, lineage: Lineage) -> bool:
 
 
 class RangeSums(StateSums):
-    """Also keeps a sum for each ring hash under each prefix."""
+    """State checksums that also keep a sum for each ring hash under each prefix."""
 
     def __init__(self) -> None:
         super().__init__(STATE_FAMILIES, keyspace.PREFIX_BYTES)
@@ -49,7 +49,7 @@ class RangeSums(StateSums):
             sums[ring_hash] = sums.get(ring_hash, 0) ^ term
 
     def of_replica(self, prefix: bytes, lineage: Lineage) -> int:
-        """The sum of a replica's logical state. It is the same whether or not the replica shares its rows."""
+        """Return the checksum of a replica's logical state, which is the same whether or not it shares its rows."""
         if not lineage.is_shared:
             return self.of(prefix)
         without_rows = reduce(xor, self._by_hash.get(prefix, {}).values(), self.of(prefix))
