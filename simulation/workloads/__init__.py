@@ -1,4 +1,4 @@
-"""What clients do in a run, one workload a module: see OVERVIEW.md."""
+"""The client workloads of simulation runs, one per module. See OVERVIEW.md."""
 
 from __future__ import annotations
 
@@ -35,5 +35,5 @@ _WORKLOADS: dict[Load, type[Workload]] = {
 
 
 def make_workload(load: Load, context: WorkloadContext, pause_s: float) -> Workload:
-    """The workload of a name; every one of its workers pauses for `pause_s` seconds in the mean."""
+    """Create the workload for `load`. Each of its workers pauses for a mean of `pause_s` seconds between steps."""
     return _WORKLOADS[load](context, pause_s)

@@ -1,8 +1,8 @@
-"""Backups: one table of accounts and notes is backed up and restored, to any millisecond, while everybody writes.
+"""Backups: a table of accounts and notes is backed up, and restored to any millisecond, while clients write to it.
 
-Invariants: when a restored table becomes ACTIVE it is, byte for byte, what the committed logs say of its moment, and
-has the bank's total; a backup has all that was acknowledged before it was asked for; whatever was accepted comes to its
-end.
+Invariants: when a restored table becomes ACTIVE, it matches the committed logs at its restore time byte for byte, and
+its accounts have the correct total. A backup contains every write that was acknowledged before it was requested. Every
+accepted backup or restore finishes.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from simulation.workloads.transfers import TOTAL, Account, Transfers, balance_of
 from wire import catalog_pb2
 
 NOTES = tuple(f"n{group}-{number}" for group in range(6) for number in range(3))
-# Between two backups or restores of one person, in seconds of a cluster of pace 1.
+# The pause between two backups or restores by one client, in seconds, scaled by `Knobs.pace`.
 PAUSE_S = (0.0, 1.5)
 _INDEXES = (
     ("GlobalSecondaryIndexes", "by-value", ("v",), "ALL"),
@@ -44,27 +44,29 @@ def _is_definite(response: ClientResponse) -> bool:
 class Backups(Transfers):
     name = "backups"
     table = "ledger"
-    # Changes that wait for the archive may fill the room for history.
+    # Changes that wait to be archived may fill the space for history, which throttles writes.
     harmless_reasons = (*Transfers.harmless_reasons, "ThrottlingError")
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._replay = self.context.checks.replay = self.context.checks.replay or LogReplay()
         self._table = catalog_pb2.Table()
-        # Names of restored tables, and their moments.
+        # The restore time in milliseconds of each restored table, by name.
         self.restored: dict[str, int] = {}
-        # By the same names: how many writes each table id had when that one was seen ACTIVE.
+        # By restored table name: the number of writes of each table id when that table was first seen ACTIVE.
         self._writes_when_active: dict[str, dict[int, int]] = {}
         self._acknowledged: set[str] = set()
         self._reported_earliest_ms: set[int] = set()
 
     def table_and_key(self, account: Account) -> dict[str, Any]:
-        """All in one table: a backup is of one."""
+        """Keep all accounts in one table, because a backup covers a single table."""
         name = {"S": "/".join(account)}
         return {"TableName": self.table, "Key": {"g": name, "k": name}}
 
     async def make_tables(self) -> None:
-        """With no index, a global one, or a local one too: each is loaded in its own way."""
+        """Create the table with no index, a global index, or a global and a local one. A restore loads each
+        differently.
+        """
         more: dict[str, Any] = {}
         for member, name, keys, projection in _INDEXES[: self.rng.randint(0, len(_INDEXES))]:
             shape = {"KeySchema": key_schema(keys), "Projection": {"ProjectionType": projection}}
@@ -74,7 +76,7 @@ class Backups(Transfers):
         self.note_table()
 
     def note_table(self) -> None:
-        """Remember the table's id and indexes, which restored tables are compared with."""
+        """Record the table's id and indexes, for comparison with the restored tables."""
         self._table = self._catalog_table(self.table)
 
     def _catalog_table(self, name: str) -> catalog_pb2.Table:
@@ -88,7 +90,7 @@ class Backups(Transfers):
 
     # ------------------------------------------------------------------ writes
     async def step(self, worker: int, rng: random.Random) -> None:
-        """Transfers, or plain writes of notes."""
+        """Send a transfer, or a non-transactional write of notes."""
         chance, value = rng.random(), self._new_name("note")
         key, other = map(key_item, rng.sample(NOTES, 2))
         item = {**key, "v": {"S": value}, "pad": {"S": "x" * rng.randint(0, self.context.knobs.padding_bytes)}}
@@ -102,9 +104,9 @@ class Backups(Transfers):
         elif (await self.send(worker, "PutItem", {"TableName": self.table, "Item": item})).is_ok:
             self._acknowledged.add(value)
 
-    # ------------------------------------------------------------------ people who back up and restore
+    # ------------------------------------------------------------------ backups and restores
     def start(self) -> None:
-        """Writers, one person with backups and two with recovery."""
+        """Start the writers, one client that takes backups, and two that restore to a point in time."""
         super().start()
         for act in (self._back_up, self._restore_to_random_time, self._restore_to_random_time):
             self._workers.append(asyncio.get_running_loop().create_task(self._repeat(act)))
@@ -115,11 +117,11 @@ class Backups(Transfers):
                 await asyncio.sleep(self.rng.uniform(*PAUSE_S) * self.context.knobs.pace)
                 await act()
         except Exception as error:
-            # Nobody awaits this task.
+            # Nothing awaits this task, so only a violation makes the error visible.
             raise self.violation(f"a client broke: {error!r}") from error
 
     async def _send_until_definite(self, action: str, *refusals: str, **request: Any) -> ClientResponse:
-        """Ask until it succeeds, or is refused with one of these codes."""
+        """Retry a request until it succeeds or fails with one of `refusals`. Raises Violation on any other error."""
         while not _is_definite(response := await self.send(self.rng.randrange(2), action, request)):
             await self.pause()
         if not response.is_ok and not response.code.startswith(refusals):
@@ -159,7 +161,7 @@ class Backups(Transfers):
             return None
 
     async def _window_ms(self) -> tuple[int, int]:
-        """The earliest and the latest time. Who asks first switches recovery on."""
+        """Return the earliest and latest restorable times, after enabling point-in-time recovery if necessary."""
         while True:
             response = await self._send_until_definite("DescribeContinuousBackups", TableName=self.table)
             window = response.body["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
@@ -176,7 +178,7 @@ class Backups(Transfers):
     async def _restore_to_random_time(self) -> None:
         earliest_ms, latest_ms = await self._window_ms()
         writes = self._replay.writes[self._table.table_id]
-        # Mistakes show at the ends, and just at or before a write.
+        # Bugs are most likely at the ends of the window, and exactly at or just before a write.
         near = [write.time_ms for write in writes if earliest_ms < write.time_ms <= latest_ms] or [latest_ms]
         times_ms = earliest_ms, latest_ms, near[-1], self.rng.choice(near), self.rng.choice(near) - 1
         time_ms = self.rng.choice(times_ms)
@@ -186,7 +188,7 @@ class Backups(Transfers):
 
     async def _restore(self, action: str, moment_ms: int, **request: Any) -> None:
         name = self._new_name("restored")
-        # An earlier try may have made the table; and the latest time is another one at each router.
+        # An earlier attempt may have created the table, and the latest restorable time differs between routers.
         refusals = "TableAlreadyExists", "TableInUse", "InvalidRestoreTime"
         response = await self._send_until_definite(action, *refusals, TargetTableName=name, **request)
         if "damage" in response.code:
@@ -202,21 +204,22 @@ class Backups(Transfers):
         self.restored[name] = moment_ms
         self._writes_when_active[name] = {key: len(writes) for key, writes in self._replay.writes.items()}
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """The table is deleted, and comes back from the backup that recovery leaves."""
+        """Delete the table, and restore it from the system backup that point-in-time recovery leaves behind."""
         await super().finish()
         await self._window_ms()
         while not (
             left := (await self._send_until_definite("ListBackups", BackupType="SYSTEM")).body["BackupSummaries"]
         ):
-            # Refused while a backup is taken whose answer was lost.
+            # DeleteTable is refused while a backup is in progress, which can happen if a CreateBackup response was
+            # lost.
             await self._send_until_definite("DeleteTable", "ResourceNotFound", "ResourceInUse", TableName=self.table)
             await self.pause()
         await self._restore_backup(left[0]["BackupArn"], self._acknowledged, self._done)
 
     def check(self) -> None:
-        """Only now, when no transaction is open, do the logs say all about each moment."""
+        """Compare each restored table with the logs, which are complete only now that no transaction is open."""
         leaders = leaders_of(self.context.machines)
         states = {group_id: leader.host.replicas[group_id].state for group_id, leader in leaders.items() if group_id}
         for name, moment_ms in self.restored.items():
@@ -237,7 +240,7 @@ class Backups(Transfers):
 
 
 def _index_names(table: catalog_pb2.Table) -> list[str]:
-    """Without the hidden copies of global indexes that a table has while it is being encrypted."""
+    """Return the table's index names, omitting the hidden copies of global indexes that exist during encryption."""
     return sorted(index.name for index in table.indexes if index.name or index.kind != catalog_pb2.INDEX_GLOBAL)
 
 

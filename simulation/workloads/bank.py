@@ -1,7 +1,7 @@
-"""Banks: one item each, whose attributes are accounts; money moves between two of them if there is enough.
+"""Banks: each bank is one item whose attributes are accounts. Conditional updates move money between the accounts.
 
-Invariant: every read of the whole item, strong or eventual, shows the same total and no debt; transfers that were
-acknowledged are seen by later strong reads.
+Invariant: every read of an item, strong or eventual, shows the same total and no negative balance. Acknowledged
+transfers are visible to later strong reads.
 """
 
 from __future__ import annotations
@@ -25,25 +25,24 @@ class Bank(Workload):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        # Of each bank: acknowledged transfers, those that may have happened, and the counter of transfers seen last.
+        # By bank: the number of acknowledged transfers, of transfers with an unknown outcome, and the final stored
+        # count.
         self._done = dict.fromkeys(BANKS, 0)
         self._unknown = dict.fromkeys(BANKS, 0)
         self._final: dict[str, int] = {}
 
     async def setup(self) -> None:
-        """A table, and every bank opened once."""
         await self.make_table(self.table, ("k",))
         accounts = {account: {"N": str(OPENING_BALANCE)} for account in ACCOUNTS}
         for bank in BANKS:
             item = {"k": {"S": bank}, **accounts, "transfers": {"N": "0"}}
-            # Only once: a first try that seemed lost may happen when money has moved already.
+            # The condition keeps a delayed earlier attempt from resetting the balances after money has moved.
             request = {"TableName": self.table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
             await self.send_until(
                 "PutItem", request, lambda response: response.is_ok or response.outcome is RequestOutcome.FAILED
             )
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """A few requests at once."""
         await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
     async def _request(self, worker: int, rng: random.Random) -> None:
@@ -80,7 +79,7 @@ class Bank(Workload):
                 raise self.violation(f"{request} was answered {response.code}")
 
     async def _read(self, worker: int, bank: str, *, is_strong: bool) -> int | None:
-        """The number of transfers that the item counts; None when there is no answer."""
+        """Read and check a bank. Return its transfer count, or None if the read failed or found no item."""
         done_before = self._done[bank]
         request = {"TableName": self.table, "Key": {"k": {"S": bank}}, "ConsistentRead": is_strong}
         response = await self.send(worker, "GetItem", request)
@@ -90,7 +89,7 @@ class Bank(Workload):
         if item is None:
             if is_strong:
                 raise self.violation(f"bank {bank} is gone")
-            return None  # a replica that has not heard of its opening
+            return None  # a stale replica that has not yet applied the bank's creation
         self._check_balances(bank, item)
         transfers = int(item["transfers"]["N"])
         if is_strong and transfers < done_before:
@@ -104,9 +103,9 @@ class Bank(Workload):
         if sum(balances) != OPENING_BALANCE * len(ACCOUNTS) or min(balances) < 0:
             raise self.violation(f"the money in {bank} is not what it was: {item}")
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """How many transfers each bank counts."""
+        """Read the final transfer count of each bank."""
         for number, bank in enumerate(BANKS):
             transfers = None
             while transfers is None:
@@ -114,7 +113,7 @@ class Bank(Workload):
             self._final[bank] = transfers
 
     def check(self) -> None:
-        """Transfers that were acknowledged happened once, those with an unknown end at most once."""
+        """Check that acknowledged transfers happened once, and those with an unknown outcome at most once."""
         for bank, transfers in self._final.items():
             least, most = self._done[bank], self._done[bank] + self._unknown[bank]
             if not least <= transfers <= most:

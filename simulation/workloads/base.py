@@ -1,7 +1,7 @@
-"""A workload: what it sets up, what its workers do while things break, what must be true of all that they were told.
+"""The base class of workloads, which set up tables, send requests during the faults, and check the responses.
 
-Driven by simulation.run: `setup` before the first fault, `work` again and again, `finish` and `check` when the cluster
-is quiescent. Invariant: a workload speaks DynamoDB to routers; only what it checks then may look into nodes.
+A run calls `setup` before the first fault, `step` repeatedly during the faults, and `finish` and `check` once the
+cluster is quiescent. Invariant: a workload sends DynamoDB requests to routers. Only its checks may inspect the nodes.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ from testbed.histories.linearizability import Verdict, check_linearizability
 from testbed.histories.records import Call
 
 WORKERS = 4
-# How often setting up is tried again while the cluster is not there yet, in seconds of a cluster of pace 1.
+# The pause before a retry, in seconds, scaled by `Knobs.pace`.
 _RETRY_S = 0.2
 _ON_DEMAND = {"BillingMode": "PAY_PER_REQUEST"}
 _SLEEP = asyncio.sleep
-# Answered when they have had their effect.
+# These operations respond only after they have taken effect, so they get a longer timeout.
 _SLOW_ACTIONS = frozenset(("CreateTable", "DeleteTable", "UpdateTable"))
 READS = frozenset(("GetItem", "Query", "Scan", "TransactGetItems", "DescribeStream", "GetShardIterator", "GetRecords"))
 
 
 @dataclass(frozen=True, slots=True)
 class WorkloadContext:
-    """What every workload of a run is given."""
+    """The parts of a run that every workload can access."""
 
     world: World
     knobs: Knobs
@@ -43,15 +43,15 @@ class WorkloadContext:
     objects: MemoryObjectStore
 
     def processes(self) -> list[Process]:
-        """The node processes that run."""
+        """Return the running node processes."""
         return [machine.process for machine in self.machines.values() if machine.process is not None]
 
 
 class Workload:
-    """The parts that all workloads share."""
+    """Base class with the worker loop, request helpers and common checks."""
 
     name = ""
-    # Whether its single writes go through the SDK in the seeds that use it.
+    # Whether single-item writes go through the SDK, in the seeds that enable it.
     uses_sdk = True
 
     def __init__(self, context: WorkloadContext, pause_s: float) -> None:
@@ -63,32 +63,32 @@ class Workload:
         self._pause_s = pause_s
         self._workers: list[asyncio.Task[None]] = []
 
-    # ------------------------------------------------------------------ to be said by each
+    # ------------------------------------------------------------------ overridden by subclasses
     async def setup(self) -> None:
-        """Make what the workers need, however often it has to be asked for."""
+        """Create the tables and items that the workers need, retrying as often as necessary."""
         raise NotImplementedError
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """What one worker does next."""
+        """Send the next request, or burst of requests, of one worker."""
         raise NotImplementedError
 
     def writes_end_in(self, seconds: float) -> None:
-        """Workers go on for `seconds` only, without faults."""
+        """Notify the workload that the faults have ended and that its workers will stop in `seconds`."""
 
     def pending_work(self) -> str:
-        """What is not done yet; empty: nothing."""
+        """Describe any background work that must finish before the final reads, or return an empty string."""
         return ""
 
     async def finish(self) -> None:
-        """Read what there is, for the judgement."""
+        """Read the final state that `check` needs."""
 
     def check(self) -> None:
-        """Everything that clients were told, and what is left. Raises Violation."""
+        """Check the recorded responses and the final state. Raises Violation."""
         raise NotImplementedError
 
     # ------------------------------------------------------------------ workers
     def start(self) -> None:
-        """Let workers work until `stop`."""
+        """Start the workers, which run until `stop` is called."""
         self.is_working = True
         loop = asyncio.get_running_loop()
         self._workers = [
@@ -103,22 +103,22 @@ class Workload:
                 await self.step(number, rng)
 
     def stop(self) -> None:
-        """Workers end what they have under way and begin nothing."""
+        """Let the workers finish their requests in flight, and start no new ones."""
         self.is_working = False
 
     @property
     def busy_workers(self) -> int:
-        """Workers that are not done."""
+        """The number of workers that have not finished."""
         return sum(not task.done() for task in self._workers)
 
     @property
     def tokens_stay_valid(self) -> bool:
-        """Whether the token of a transaction is good for all of the run: its ten minutes are those of the clocks."""
+        """Whether a transaction token stays valid for the whole run. A clock jump can end its ten-minute lifetime."""
         return Fault.CLOCK_JUMP not in self.context.knobs.faults
 
     # ------------------------------------------------------------------ requests
     async def send(self, worker: int, action: str, request: dict[str, Any]) -> ClientResponse:
-        """One request of a worker, mostly to the router in its zone."""
+        """Send one request, usually to the router in the worker's zone."""
         router_id = self.clients.choose_router(self.rng, ROUTERS[worker % len(ROUTERS)])
         timeout_s = self.context.knobs.client_timeout_s * (4 if action in _SLOW_ACTIONS else 1)
         response = await self.clients.send(router_id, action, request, timeout_s, may_use_sdk=self.uses_sdk)
@@ -129,7 +129,9 @@ class Workload:
     async def send_until(
         self, action: str, request: dict[str, Any], is_accepted: Callable[[ClientResponse], bool]
     ) -> ClientResponse:
-        """Ask, in turn of all routers, until an answer is enough; the run's own bound ends what never is."""
+        """Send a request to each router in turn until `is_accepted` holds. Only the run's time limit ends the
+        retries.
+        """
         while True:
             for router_id in ROUTERS:
                 response = await self.clients.send(router_id, action, request)
@@ -138,27 +140,27 @@ class Workload:
             await _SLEEP(_RETRY_S * self.context.knobs.pace)
 
     async def send_until_ok(self, router_id: str, action: str, request: dict[str, Any]) -> None:
-        """Ask one router until it succeeds."""
+        """Retry a request at one router until it succeeds."""
         while not (await self.clients.send(router_id, action, request)).is_ok:
             await self.pause()
 
     async def pause(self) -> None:
-        """Before somebody looks or asks again."""
+        """Sleep before a retry or the next poll."""
         await _SLEEP(_RETRY_S * self.context.knobs.pace)
 
     async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
-        """Create a table with text keys, and wait until it is ACTIVE."""
+        """Create a table with string keys, and wait until it is ACTIVE."""
         request = {"TableName": name, **table_shape(keys), **more}
         await self.send_until("CreateTable", request, lambda response: response.is_ok or "InUse" in response.code)
         await self.send_until("DescribeTable", {"TableName": name}, is_active)
 
-    # ------------------------------------------------------------------ judging
+    # ------------------------------------------------------------------ checks
     def violation(self, what: str) -> Exception:
-        """What to raise when clients were told what cannot be."""
+        """Return the Violation to raise for `what`, prefixed with the workload's name."""
         return self.context.world.violation(f"{self.name}: {what}")
 
     def check_linearizable(self, calls: Iterable[Call]) -> None:
-        """Every key's history could be that of one copy."""
+        """Check that the history of every key is linearizable. Raises Violation."""
         by_key: dict[str, list[Call]] = {}
         for call in calls:
             by_key.setdefault(call.key, []).append(call)
@@ -170,7 +172,7 @@ class Workload:
 
 
 def table_shape(keys: tuple[str, ...]) -> dict[str, Any]:
-    """The members of CreateTable that say what the key is: one or two texts."""
+    """Return the CreateTable parameters of an on-demand table with one or two string keys."""
     return {
         "AttributeDefinitions": [{"AttributeName": name, "AttributeType": "S"} for name in keys],
         "KeySchema": key_schema(keys),
@@ -179,12 +181,11 @@ def table_shape(keys: tuple[str, ...]) -> dict[str, Any]:
 
 
 def key_schema(keys: tuple[str, ...]) -> list[dict[str, str]]:
-    """A KeySchema of these attributes."""
     return [{"AttributeName": name, "KeyType": kind} for name, kind in zip(keys, ("HASH", "RANGE"), strict=False)]
 
 
 def is_active(response: ClientResponse) -> bool:
-    """Whether DescribeTable shows a table that is ACTIVE, with all its indexes."""
+    """Whether a DescribeTable response shows that the table and all its global indexes are ACTIVE."""
     if not response.is_ok:
         return False
     table = response.body["Table"]
@@ -193,5 +194,4 @@ def is_active(response: ClientResponse) -> bool:
 
 
 def concurrently(work: Iterable[Awaitable[Any]]) -> Awaitable[list[Any]]:
-    """Requests that leave at the same moment."""
     return asyncio.gather(*work)

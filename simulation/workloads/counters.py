@@ -1,7 +1,7 @@
-"""Counters: one is added to, one is raised only if it is what its client last saw.
+"""Counters: some are incremented with ADD, others on the condition that they still have the value last seen.
 
-Invariant: every addition that was acknowledged is counted once, one that may have happened at most once, a refused one
-never; of clients that raise the same number only one succeeds.
+Invariant: an acknowledged increment is counted once, one with an unknown outcome at most once, and a refused one never.
+Of several conditional increments from the same value, at most one succeeds.
 """
 
 from __future__ import annotations
@@ -39,7 +39,6 @@ class Counters(Workload):
         await self.make_table(self.table, ("k",))
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """A few requests at once."""
         await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
     async def _request(self, worker: int, rng: random.Random) -> None:
@@ -80,7 +79,7 @@ class Counters(Workload):
         self._record_write(call, await self.send(worker, "UpdateItem", request))
 
     async def _compare_and_increment(self, worker: int, key: str) -> None:
-        """To the next number, if it is what was seen: an item that is not there counts as zero."""
+        """Increment a counter if it still has the value last seen. A missing item counts as zero."""
         seen = self._last_seen.get(key)
         values = {":next": {"N": str(int(seen or "0") + 1)}}
         condition = "attribute_not_exists(n)"
@@ -111,15 +110,15 @@ class Counters(Workload):
             self._record_observed(call, _number_in(response.body.get("Item")))
         self._calls.append(call)
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """A strong read of every counter."""
+        """Add a strong read of every counter to the history."""
         for number, key in enumerate((*ADD_KEYS, *CONDITIONAL_KEYS)):
             while not await self._read(number, key, is_strong=True):
                 pass
 
     def check(self) -> None:
-        """One order for each counter, and no eventual read of more than was asked for by then."""
+        """Check that each counter is linearizable, and that no eventual read exceeds the increments sent so far."""
         self.check_linearizable(self._calls)
         for read in self._eventual:
             if read.observed is None:

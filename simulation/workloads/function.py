@@ -1,4 +1,4 @@
-"""The function of a simulated trigger.
+"""The function that a simulated trigger invokes.
 
 The real worker runs the real stream consumer, with its lease, lanes, retries and checkpoints. Only the call itself is
 simulated: it takes time, and sometimes fails.
@@ -58,7 +58,7 @@ class RecordingFunction:
         return self.records
 
     async def run_job(self, context: Context, lease: Lease) -> None:
-        """What a worker runs in place of services.triggers.functions.run."""
+        """Run the mapping's job. Workers call this instead of services.triggers.functions.run."""
         await StreamConsumer(
             Delivery(context, lease, self._policy, self, TriggerStatus(lease.job, context.clock))
         ).run()
@@ -67,7 +67,7 @@ class RecordingFunction:
         return orjson.dumps(record)
 
     async def send(self, batch: list[Record]) -> DeliveryFailure | None:
-        """See Receiver. The worker can die before the function runs, or before it learns the result."""
+        """Invoke the function. The two sleeps let the worker die before the call, or before it learns the result."""
         await asyncio.sleep(self._rng.expovariate(1 / _CALL_S))
         if self._rng.random() < _FAILURE_PROBABILITY:
             return DeliveryFailure("the function raised an exception")
@@ -76,5 +76,5 @@ class RecordingFunction:
         return None
 
     async def report(self, discarded: Discarded) -> None:
-        """See Receiver. The policy has no limits, so nothing may be discarded."""
+        """Fail the run: the delivery policy has no limits, so no record may be discarded."""
         raise self._context.world.violation(f"the trigger discarded records: {discarded}")

@@ -1,7 +1,7 @@
-"""Indexes: registers in a table with local and global indexes, more of them added, dropped and added again meanwhile.
+"""Indexes: registers in a table with local and global indexes, while further indexes are added and dropped.
 
-Invariant: what the rows of an index must be follows from the items of all partitions and the definitions alone
-(simulation.index_rows); the moment an index counts as filled only later writes may be on their way to it.
+Invariant: the rows of an index are determined by the items and the index definition alone (simulation.index_rows). When
+an index is reported as backfilled, it may lack only rows whose writes are still in flight to it.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from simulation.workloads.registers import Registers, value_in
 from testbed.histories.records import Action, Call
 from wire import catalog_pb2
 
-# Times of a cluster of pace 1, in seconds. From when clients begin to write:
+# These times are in seconds, and are scaled by `Knobs.pace`. The first is measured from the start of the writes.
 ADDED_AFTER_S = (0.5, 4.0)
 DROPPED_AFTER_S = (0.0, 0.3)
-# An index that is added when clients are about to stop: what its backfill overlooks nobody writes again.
+# The last index is added just before the writes stop, so that no later write hides a row that its backfill missed.
 ADDED_LAST_BEFORE_S = (0.0, 0.03)
 CHECK_INTERVAL_S = 0.05
 BY_VALUE = "by-value"
 
 
 def _added_index(name: str) -> dict[str, Any]:
-    """An index whose entries stay where they are and change."""
+    """Return the definition of an index whose entries are updated in place, because their keys never change."""
     projection = {"ProjectionType": "INCLUDE", "NonKeyAttributes": ["v"]}
     return {"IndexName": name, "KeySchema": key_schema(("k", "g")), "Projection": projection}
 
@@ -44,16 +44,16 @@ class Indexes(Registers):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        # Indexes that people wanted to be there in the end, and whether those who ask for them have been answered.
+        # The indexes that must exist at the end, and the tasks that add and drop indexes.
         self._added_names: set[str] = set()
         self._changes: list[asyncio.Task[None]] = []
-        # Ids of every index of the table that a catalog ever showed; those that were seen filled.
+        # Every index that the catalog has ever listed for the table, by id, and the ids of those seen backfilled.
         self._seen_indexes: dict[int, catalog_pb2.Index] = {}
         self._filled: set[int] = set()
         self._found_at_end: dict[str, str] = {}
 
     async def setup(self) -> None:
-        """A table with a local index, and a global one whose entries move from partition to partition."""
+        """Create a table with a local index, and a global index whose entries move between partitions."""
         local = {
             "IndexName": "by-value-local",
             "KeySchema": key_schema(("g", "v")),
@@ -68,16 +68,15 @@ class Indexes(Registers):
             GlobalSecondaryIndexes=[moving],
         )
 
-    # ------------------------------------------------------------------ indexes that come and go
+    # ------------------------------------------------------------------ adding and dropping indexes
     def start(self) -> None:
-        """Begin to write, and to change indexes."""
         super().start()
         self._poll()
         if self.context.knobs.adds_index:
             self._begin(self._change_indexes())
 
     def writes_end_in(self, seconds: float) -> None:
-        """One more index, at the last moment."""
+        """Schedule one more index to be added just before the writes stop."""
         if self.context.knobs.adds_index:
             early_s = self._scaled(ADDED_LAST_BEFORE_S)
             self._begin(self._add("by-key-last", max(0.0, seconds - early_s)))
@@ -94,7 +93,7 @@ class Indexes(Registers):
             await asyncio.sleep(self._scaled(DROPPED_AFTER_S))
             self._added_names.discard("by-key")
             await self._update({"Delete": {"IndexName": "by-key"}}, "ResourceNotFound")
-            # The same in the stead of the one that was dropped, which clients write to as they do to the dropped one.
+            # Replace it with an identical index, which receives the same writes as the dropped one.
             await self._add("by-key-again", 0.0)
 
     async def _add(self, name: str, after_s: float) -> None:
@@ -103,7 +102,7 @@ class Indexes(Registers):
         await self._update({"Create": _added_index(name)}, "already exist")
 
     async def _update(self, change: dict[str, Any], done_already: str) -> None:
-        """Ask until it is accepted, or was before: an answer may have been lost."""
+        """Retry an index update until it succeeds. The error `done_already` means that an earlier attempt succeeded."""
         request = {
             "TableName": self.table,
             "AttributeDefinitions": _string_attributes("g", "k", "v"),
@@ -116,7 +115,7 @@ class Indexes(Registers):
         await self.send_until("UpdateTable", request, is_accepted)
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """What is done with registers, and now and then a look into an index."""
+        """Send register requests, and occasionally query an index."""
         if rng.random() < 0.1:
             await self._query_index(worker, rng)
         else:
@@ -140,9 +139,9 @@ class Indexes(Registers):
             call.returned_at, call.observed = self.clients.now, value_in(item)
             self.eventual.append(call)
 
-    # ------------------------------------------------------------------ the moment an index is filled
+    # ------------------------------------------------------------------ checking a finished backfill
     def _poll(self) -> None:
-        """Once every partition says that an index is filled, a row may lack only as a later write is on its way."""
+        """Periodically check each newly backfilled index. It may lack only rows whose writes are still in flight."""
         states = self._newest_states()
         table = self._newest_table()
         if states is not None and table is not None:
@@ -173,7 +172,7 @@ class Indexes(Registers):
         return next((table for table in tables if table.name == self.table), None)
 
     def _newest_states(self) -> dict[int, PartitionState] | None:
-        """What the leaders have applied; None while one may have been deposed, or there may be a newer one."""
+        """Return the leader's state of each partition, or None if any leader might be stale."""
         hosts = [process.host for process in self.context.processes()]
         if len(hosts) < len(self.context.machines):
             return None
@@ -186,9 +185,9 @@ class Indexes(Registers):
             states[group_id] = newest.state
         return states
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     def pending_work(self) -> str:
-        """Whether people still change indexes, or the cluster still builds or feeds them."""
+        """Describe any index that is still being changed, built or updated, or return an empty string."""
         if not all(task.done() for task in self._changes):
             return "changes of indexes are not accepted"
         table = self._newest_table()
@@ -209,7 +208,7 @@ class Indexes(Registers):
         return ""
 
     async def finish(self) -> None:
-        """Every register, and every row of an index as a client sees it."""
+        """Read every register, and scan the global index as a client would."""
         await super().finish()
         request: dict[str, Any] = {"TableName": self.table, "IndexName": BY_VALUE}
         while True:
@@ -221,7 +220,7 @@ class Indexes(Registers):
             request["ExclusiveStartKey"] = response.body["LastEvaluatedKey"]
 
     def check(self) -> None:
-        """Every row of every index is what the items say, and no other. All replicas are equal: one is enough."""
+        """Check that every index matches the items exactly. One replica per partition suffices, since all are equal."""
         table = self._newest_table()
         assert table is not None, "at rest it is there"
         processes = self.context.processes()
@@ -237,7 +236,7 @@ class Indexes(Registers):
                     if left:
                         raise self.violation(f"{process.node_id} holds rows of a dropped index: {left[:5]}")
         super().check()
-        # The last read of each key is that of `finish`.
+        # The last read of each key is the one that `finish` made.
         last = {call.key: call.observed for call in self.calls if call.action is Action.READ}
         expected = {key: value for key, value in last.items() if value is not None}
         if self._found_at_end != expected:

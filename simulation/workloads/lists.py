@@ -1,7 +1,7 @@
-"""Lists that clients append to: what any read shows is the beginning of what is there in the end.
+"""Lists: clients append to lists, and every read must return a prefix of the final list.
 
-Invariant: an element that was acknowledged is in the list once, one that may have been appended at most once, a refused
-one never; a strong read shows every element whose append had been answered before it began.
+Invariant: an acknowledged element is in the list once, one with an unknown outcome at most once, and a refused one
+never. A strong read contains every element whose append was acknowledged before the read began.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class _Append:
     key: str
     element: str
     invoked_at: float
-    # Infinite: it may have happened, then or later.
+    # Infinite if the outcome is unknown: the append may take effect at any later time.
     returned_at: float = math.inf
 
 
@@ -51,7 +51,6 @@ class Lists(Workload):
         await self.make_table(self.table, ("k",))
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """A few requests at once."""
         await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
     async def _request(self, worker: int, rng: random.Random) -> None:
@@ -92,9 +91,9 @@ class Lists(Workload):
         self._reads.append(_Read(key, elements, began, self.clients.now, is_strong))
         return elements
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """What is there in the end."""
+        """Read the final contents of each list."""
         for number, key in enumerate(LISTS):
             elements = None
             while elements is None:
@@ -102,7 +101,7 @@ class Lists(Workload):
             self._final[key] = elements
 
     def check(self) -> None:
-        """Everything that is said above."""
+        """Check the final lists against the appends, and every read against the final lists."""
         for key, elements in self._final.items():
             appends = {append.element: append for append in self._appends if append.key == key}
             if len(set(elements)) != len(elements) or not set(elements) <= appends.keys():
@@ -115,7 +114,7 @@ class Lists(Workload):
             self._check_read(read)
 
     def _check_order(self, key: str, appends: list[_Append]) -> None:
-        """Nothing stands before what had been answered when it was asked for."""
+        """Check that no element precedes one whose append was acknowledged before its own was sent."""
         first_return = math.inf
         for append in reversed(appends):
             if append.invoked_at > first_return:

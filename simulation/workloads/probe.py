@@ -17,7 +17,7 @@ class Probe(Workload):
         await self.make_table(_TABLE, ("k",))
 
     async def write_and_read(self) -> None:
-        """Return when each router has served writes and strong reads."""
+        """Retry writes and strong reads until they have succeeded through every router."""
         await concurrently(self._probe_key(number) for number in range(_KEYS))
 
     async def _probe_key(self, number: int) -> None:

@@ -1,7 +1,7 @@
-"""Registers: items that are put, deleted, swapped if they are as expected, and read strongly, eventually and by Query.
+"""Registers: items that are put, deleted, compared and swapped, and read by GetItem and Query.
 
-One table with two keys; all keys of a group are one item collection. Invariant: every key's history could be that of
-one copy, and an eventual read shows only what somebody had written by then.
+The table has a sort key, and registers with the same partition key form one item collection. Invariant: the history of
+every key is linearizable, and an eventual read returns only a value that had been written by then.
 """
 
 from __future__ import annotations
@@ -14,22 +14,21 @@ from simulation.client import ClientResponse, RequestOutcome
 from simulation.workloads.base import Workload, concurrently
 from testbed.histories.records import Action, Call
 
-# Collections whose hashes lie in both partitions.
+# Chosen so that their hashes fall into both partitions.
 COLLECTIONS = ("g0", "g1", "g2")
 REGISTERS_PER_COLLECTION = 3
 KEYS = tuple(f"{group}r{number}" for group in COLLECTIONS for number in range(REGISTERS_PER_COLLECTION))
-# Neighbours differ in size.
+# Makes consecutive values differ in size.
 _PADDING_STEP = 977
 BURSTS = (1, 2, 4, 8)
 
 
 def key_of(key: str) -> dict[str, Any]:
-    """The key attributes of a register."""
     return {"g": {"S": key[:2]}, "k": {"S": key}}
 
 
 def value_in(attributes: dict[str, Any] | None) -> str | None:
-    """The value of a register; None: there is no item."""
+    """Return the value of a register, or None if the item does not exist."""
     if not attributes:
         return None
     value: str = attributes["v"]["S"]
@@ -39,7 +38,7 @@ def value_in(attributes: dict[str, Any] | None) -> str | None:
 class Registers(Workload):
     name = "registers"
     table = "registers"
-    # The letter of its values: `checks` knows what was committed by value alone, so no other may write the same.
+    # The prefix of this workload's values. It must be unique, because `checks` identifies commits by value alone.
     letter = "v"
 
     def __init__(self, *arguments: Any) -> None:
@@ -53,7 +52,6 @@ class Registers(Workload):
         await self.make_table(self.table, ("g", "k"))
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """A few requests at once."""
         await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
     async def _request(self, worker: int, rng: random.Random) -> None:
@@ -87,7 +85,7 @@ class Registers(Workload):
         return response.is_ok
 
     async def _query(self, worker: int, group: str, *, is_strong: bool) -> None:
-        """All registers of a collection in one page: a read of each of them."""
+        """Query all registers of a collection in one page, and record a read of each."""
         calls = [self._call(key, Action.READ) for key in KEYS if key[:2] == group]
         request = {
             "TableName": self.table,
@@ -114,12 +112,12 @@ class Registers(Workload):
         return Call(key=key, action=action, invoked_at=self.clients.now, **more)
 
     def next_value(self) -> str:
-        """One that nobody ever wrote."""
+        """Return a value that has never been written."""
         self._value_number += 1
         return f"{self.letter}{self._value_number}"
 
     def item(self, key: str, value: str) -> dict[str, Any]:
-        """The item of a register; how much it is padded follows from the value."""
+        """Return the item of a register. The length of its padding is derived from the value."""
         item = {**key_of(key), "v": {"S": value}}
         padding = int(value[1:]) * _PADDING_STEP % (self.context.knobs.padding_bytes + 1)
         return {**item, "padding": {"S": "x" * padding}} if padding else item
@@ -163,7 +161,7 @@ class Registers(Workload):
         self.calls.append(call)
 
     async def _write_batch(self, worker: int, keys: list[str]) -> None:
-        """Puts of several items; what was not processed may have happened all the same."""
+        """Put several items in a batch. An item that is returned as unprocessed may still have been written."""
         calls = {key: self._call(key, Action.PUT, value=self.next_value()) for key in keys}
         puts = [{"PutRequest": {"Item": self.item(key, str(call.value))}} for key, call in calls.items()]
         request = {"RequestItems": {self.table: puts}}
@@ -181,19 +179,19 @@ class Registers(Workload):
             self.calls.append(call)
 
     def check_not_rejected(self, response: ClientResponse, request: dict[str, Any]) -> None:
-        """A request was refused for good, though the table was there all the time. Raises Violation."""
+        """Raise Violation if a request failed with a permanent error, which is unexpected while the table exists."""
         if response.outcome is RequestOutcome.ERROR:
             raise self.violation(f"{request} was answered {response.code}")
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """A strong read of every key is part of the history: it must find what was acknowledged."""
+        """Add a strong read of every key to the history, so that a lost write is detected."""
         for number, key in enumerate(KEYS):
             while not await self._get(number, key, is_strong=True):
                 pass
 
     def check(self) -> None:
-        """One order for each key, and no eventual read of what nobody had written."""
+        """Check that each key is linearizable, and that eventual reads return only committed values."""
         self.check_linearizable(self.calls)
         written: dict[str, dict[str | None, float]] = {}
         for call in self.calls:
@@ -204,7 +202,7 @@ class Registers(Workload):
             if read.observed is not None and (since is None or since > read.returned_at):
                 raise self.violation(f"an eventual read shows what nobody had written: {read}")
             if read.observed is not None:
-                # Nobody else would notice: a write that was never committed is one whose outcome is unknown.
+                # The history alone would miss this, because an uncommitted write just has an unknown outcome.
                 committed_at = self.context.checks.committed_at.get(read.observed.encode(), math.inf)
                 if committed_at > read.returned_at:
                     raise self.violation(f"an eventual read shows what was not committed by then: {read}")

@@ -1,4 +1,4 @@
-"""Takes the workloads of one cluster through their phases. Every kind of run with routers can have any of them."""
+"""Runs the workloads of one cluster through their phases, in any kind of run that has routers."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from simulation.workloads.throttled import Throttled
 from simulation.workloads.triggers import Triggers, counts_of
 from simulation.world import World
 
-# Times of a cluster of pace 1, in seconds. For elections, the catalog's first entry and tables.
+# These times are in seconds, and are scaled by `Knobs.pace`. Setup covers elections, the catalog and the tables.
 SETUP_BOUND_S = 20.0
 FINAL_READS_BOUND_S = 5.0
 _POLL_S = 0.2
 
 
 class Workloads:
-    """Those of `Knobs.loads`. The methods that run the world raise Violation."""
+    """The workloads listed in `Knobs.loads`. The methods that advance the simulation raise Violation."""
 
     def __init__(self, world: World, cluster: Cluster) -> None:
         self._world = world
@@ -43,7 +43,7 @@ class Workloads:
         return iter(self._all)
 
     def job_kinds(self) -> dict[str, Kind]:
-        """What the cluster's workers must be able to run."""
+        """Return the job kinds that the cluster's workers must be able to run."""
         kinds = possible_job_kinds(self._knobs, has_backups=Load.BACKUPS in self._knobs.loads)
         for workload in self:
             if isinstance(workload, Triggers):
@@ -63,18 +63,18 @@ class Workloads:
             workload.stop()
 
     def finish(self, pending_cluster_work: Callable[[], str]) -> None:
-        """After `stop`: wait until the workloads and the cluster are quiescent, and read the results."""
+        """Wait until the workloads and the cluster are quiescent, and read the results. Call this after `stop`."""
         self.wait_until_resolved(lambda: self._pending_work(pending_cluster_work))
         bound_s = FINAL_READS_BOUND_S * self._knobs.pace + self._knobs.jobs_bound_s
         self.complete({workload: workload.finish() for workload in self}, bound_s, "read what is there")
 
     def check(self) -> None:
-        """Call this while the cluster is quiescent."""
+        """Run the checks of every workload. The cluster must be quiescent."""
         for workload in self:
             workload.check()
 
     def complete(self, work: dict[Workload, Coroutine[Any, Any, None]], bound_s: float, what: str) -> None:
-        """Let clients do something that must succeed within a bound."""
+        """Run each workload's coroutine to completion. Raises Violation if any takes longer than `bound_s`."""
         if not work:
             return
         tasks: list[asyncio.Task[None]] = []
@@ -90,7 +90,7 @@ class Workloads:
             task.result()
 
     def wait_until_resolved(self, pending_work: Callable[[], str]) -> None:
-        """Run the world until `pending_work` returns nothing."""
+        """Run the simulation until `pending_work` returns an empty string."""
         world, bound_s = self._world, self._knobs.convergence_bound_s
         end_s = world.now + bound_s
         while world.now < end_s:
@@ -106,7 +106,7 @@ class Workloads:
         return pending_cluster_work() or next(filter(None, (workload.pending_work() for workload in self)), "")
 
     def add_to(self, report: Report) -> None:
-        """Count what they have checked."""
+        """Add the workloads' counters to `report`."""
         consumers = [one for load in self if isinstance(load, Streams) for one in load.consumers]
         report.records += sum(len(one.records) for one in consumers)
         report.gaps += sum(len(one.runs) - len(one.lineages) for one in consumers)

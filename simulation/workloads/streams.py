@@ -1,8 +1,8 @@
-"""Streams: writes of every kind, and consumers that read their records while things break.
+"""Streams: writes of every kind, and consumers that read the stream records during the faults.
 
-One table has a stream of both images from its first moment. The other's is enabled and disabled amid writes, with any
-view. Invariant: a consumer gets every change once and in order (testbed.histories.streams), but for those that were
-truly trimmed.
+One table has a NEW_AND_OLD_IMAGES stream from its creation. The other table's stream is enabled and disabled during
+writes, with a random view type. Invariant: a consumer gets every change once and in order (testbed.histories.streams),
+except for records that were really trimmed.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from topology.settings.cluster import StreamSettings
 
 STEADY, SWITCHED = "streamed", "switched"
 KEYS = tuple({"k": {"S": f"s{number}"}} for number in range(6))
-# Pauses in seconds of a cluster of pace 1. The longest of a consumer is longer than a short retention.
+# Pauses in seconds, scaled by `Knobs.pace`. A consumer's longest pause exceeds a short retention period.
 _POLL_S = (0.05, 0.2, 0.2, 0.4, 1.4)
 _SWITCH_S = (0.1, 1.4)
 _LIMITS = (1, 2, 7, 1000, 1000)
@@ -38,7 +38,7 @@ _OUTCOMES = {RequestOutcome.OK: records.Outcome.OK, RequestOutcome.UNKNOWN: reco
 
 
 def reply_of(response: ClientResponse) -> Reply:
-    """A simulated client's answer in the form that the clients in `histories` expect."""
+    """Convert a simulated client's response to the form that the clients in testbed.histories expect."""
     outcome = _OUTCOMES.get(response.outcome, records.Outcome.FAILED)
     if response.code == "TransactionInProgressException":
         outcome = records.Outcome.UNKNOWN
@@ -47,7 +47,7 @@ def reply_of(response: ClientResponse) -> Reply:
 
 @dataclass(slots=True)
 class FollowedStream:
-    """A stream with its consumer, and when DescribeStream proved it to be enabled and disabled."""
+    """A stream's consumer, and the times at which DescribeStream showed the stream to be enabled or disabled."""
 
     consumer: StreamConsumer
     enabled_from: float = math.inf
@@ -55,7 +55,7 @@ class FollowedStream:
     disabled_from: float = math.inf
 
     def as_expected_in_stream(self, write: Write) -> Write:
-        """The write with the outcome that it has for this stream: must, may or must not be in it."""
+        """Return `write` with an outcome that says whether it must (OK), may (UNKNOWN) or must not (FAILED) appear."""
         if write.outcome is records.Outcome.FAILED or write.invoked_at > self.disabled_from:
             return replace(write, outcome=records.Outcome.FAILED)
         is_within = self.enabled_from <= write.invoked_at and write.returned_at <= self.enabled_until
@@ -63,7 +63,7 @@ class FollowedStream:
 
 
 class Streams(Workload):
-    """Workers write; beside them each stream has a consumer, and somebody switches."""
+    """Runs writers, a consumer for each stream, and a task that enables and disables the second table's stream."""
 
     name = "streams"
 
@@ -80,14 +80,13 @@ class Streams(Workload):
 
     @property
     def consumers(self) -> list[StreamConsumer]:
-        """Those that read while things break."""
+        """The consumers that read during the faults."""
         return [one.consumer for streams in self.followed.values() for one in streams.values()]
 
     async def _send(self, worker: int, action: str, request: Json) -> Reply:
         return reply_of(await self.send(worker, action, request))
 
     async def setup(self) -> None:
-        """Both tables."""
         wanted = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
         await concurrently(
             [self.make_table(STEADY, ("k",), StreamSpecification=wanted), self.make_table(SWITCHED, ("k",))]
@@ -102,7 +101,7 @@ class Streams(Workload):
     def _may_trim(self) -> bool:
         knobs = self.context.knobs
         is_short = knobs.streams.retention_ms < StreamSettings().retention_ms or knobs.streams.when_full == "trim"
-        # Jumps of a clock can add up to a day.
+        # Clock jumps can add up to a day, which is the default retention.
         return is_short or Fault.CLOCK_JUMP in knobs.faults
 
     def _consumer(self, arn: str) -> StreamConsumer:
@@ -110,7 +109,6 @@ class Streams(Workload):
         return StreamConsumer(arn, partial(self._send, self.rng.randrange(2)), asyncio.gather, self.rng, last_trimmed)
 
     def start(self) -> None:
-        """Writers, the first consumer, and who switches."""
         super().start()
         self._workers += [asyncio.create_task(self._consume(one)) for one in self.followed[STEADY].values()]
         self._workers.append(asyncio.create_task(self._switch()))
@@ -149,13 +147,13 @@ class Streams(Workload):
             shards = await self._describe(followed)
             is_disabled = consumer.status == "DISABLED"
             await self._open_new_children(consumer, shards or [])
-            # Slow with its description, so that it meets what was trimmed or closed meanwhile.
+            # Let the shard list go stale, so that the consumer meets shards that have been trimmed or closed since.
             await asyncio.sleep(self.rng.choice(_POLL_S) * self.context.knobs.pace)
             if shards is not None and await consumer.read(shards, self.rng.choice(_LIMITS)) and is_disabled:
                 return
 
     async def _open_new_children(self, consumer: StreamConsumer, shards: list[Json]) -> None:
-        """Every router must serve a shard that one has listed, even if it has not heard of the split."""
+        """Check that every router serves a shard that any router has listed, even before it learns of the split."""
         new = self.context.checks.ranges.children.keys() - consumer.lineages.keys()
         for shard in [one["ShardId"] for one in shards if partition_of(one["ShardId"]) in new]:
             request = {"StreamArn": consumer.arn, "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON"}
@@ -165,13 +163,13 @@ class Streams(Workload):
                     consumer.problems.append(f"{router_id} denies {shard}")
 
     def pending_work(self) -> str:
-        """Whether a stream still comes or goes."""
+        """Describe the streams that are still being enabled or disabled, or return an empty string."""
         catalog = newest_catalog(self.context.machines.values())
         unsettled = [one.stream_id for one in catalog.streams if one.state in UNSETTLED] if catalog else []
         return f"streams {unsettled} are being enabled or disabled" if unsettled else ""
 
     async def finish(self) -> None:
-        """The rest of every stream, the steady one again from its start, and its table's items."""
+        """Read every stream to its end, reread the permanent stream from its start, and read that table's items."""
         self._late = self._consumer(next(iter(self.followed[STEADY])))
         await concurrently(map(self._read_rest, [*self.consumers, self._late]))
         for key in self.writers[STEADY].keys:
@@ -184,7 +182,7 @@ class Streams(Workload):
             await self.pause()
 
     def check(self) -> None:
-        """Every stream against the writes of its table."""
+        """Check every stream against the writes to its table."""
         knobs, youngest_ms = self.context.knobs, self.context.checks.trims.youngest_ms
         # A leader's monotonic clock may be a few percent fast.
         if knobs.streams.when_full != "trim" and youngest_ms < 0.9 * knobs.streams.retention_ms:

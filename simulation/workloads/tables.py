@@ -1,7 +1,7 @@
-"""Tables that come and go: each worker makes one, writes, drops it and makes another of the same name, again and again.
+"""Tables: each worker repeatedly creates a table, writes to it, deletes it and creates another with the same name.
 
-Invariant: a strong read never shows an item of a table that is gone, whatever its name is now; while a table is ACTIVE
-every router serves it; what was acknowledged in it is there; nothing of a dropped table remains on any disk.
+Invariants: a strong read never returns an item of a deleted table. Every router serves a table while it is ACTIVE, and
+its acknowledged writes are present. No data of a deleted table remains on any disk.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from testbed.histories.records import Action, Call
 from wire import catalog_pb2
 
 KEYS = tuple(f"k{number}" for number in range(4))
-# What a worker does with a table before it drops it.
+# The number of requests that a worker sends to a table before deleting it.
 STEPS_MIN, STEPS_MAX = 4, 10
-# Between two looks at a table that comes or goes, in a cluster of pace 1.
+# The poll interval for a table that is being created or deleted, scaled by `Knobs.pace`.
 _POLL_S = 0.1
 _NOT_FOUND = "ResourceNotFound"
 _INDEX = {
@@ -31,20 +31,17 @@ _INDEX = {
 
 
 def _is_active_with_id(response: ClientResponse, table_id: str) -> bool:
-    """Whether DescribeTable shows this very table, ACTIVE."""
     return is_active(response) and response.body["Table"]["TableId"] == table_id
 
 
 @dataclass(slots=True)
 class _WorkerTable:
-    """A worker's table."""
-
     name: str
-    # How many tables of this name were there before; part of every item.
+    # The number of tables that have been created under this name. It is stored in every item.
     generation: int = 0
     is_active: bool = False
     steps_left: int = 0
-    # A router may still be about to put something under this name, whichever table has it by then.
+    # Whether a write has an unknown outcome. A router could still apply it to a later table with the same name.
     has_open_writes: bool = False
 
 
@@ -58,15 +55,17 @@ class Tables(Workload):
         self._calls: list[Call] = []
 
     async def setup(self) -> None:
-        """Nothing: making tables is the work."""
+        """Do nothing: the workers create their own tables."""
 
     def _new(self, worker: int) -> _WorkerTable:
-        """A name that nobody used: what was asked of the last one may still happen to it, at any time."""
+        """Return a table with an unused name, because a delayed request for the old name could still run at any
+        time.
+        """
         self._number += 1
         return _WorkerTable(f"table-{worker}-{self._number}")
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """The next thing in the life of the worker's table."""
+        """Create, use or delete the worker's table, depending on its state."""
         owned = self._owned.setdefault(worker, self._new(worker))
         if not owned.is_active:
             await self._create(worker, owned, rng)
@@ -76,7 +75,7 @@ class Tables(Workload):
             owned.steps_left -= 1
             await self._use(worker, owned, rng)
 
-    # ------------------------------------------------------------------ coming and going
+    # ------------------------------------------------------------------ creating and deleting tables
     async def _create(self, worker: int, owned: _WorkerTable, rng: random.Random) -> None:
         request = {"TableName": owned.name, **table_shape(("k",))}
         if rng.random() < 0.3:
@@ -91,7 +90,7 @@ class Tables(Workload):
         if not response.is_ok:
             raise self.violation(f"table {owned.name} is not there, and was not made: {response.code}")
         table_id = response.body["TableDescription"]["TableId"]
-        # A router may not have heard of the drop of the table that had this name before: DescribeTable shows that one.
+        # A router with a stale catalog may still describe the previous table with this name.
         while not _is_active_with_id(await self.send(worker, "DescribeTable", {"TableName": owned.name}), table_id):
             if not self.is_working:
                 return
@@ -120,7 +119,7 @@ class Tables(Workload):
                 return
             await asyncio.sleep(_POLL_S * self.context.knobs.pace)
 
-    # ------------------------------------------------------------------ in between
+    # ------------------------------------------------------------------ item requests
     async def _use(self, worker: int, owned: _WorkerTable, rng: random.Random) -> None:
         key, chance = rng.choice(KEYS), rng.random()
         if chance < 0.4:
@@ -192,27 +191,28 @@ class Tables(Workload):
         call.returned_at = self.clients.now
         call.observed = item["text"]["S"] if item is not None else None
         generation = int(call.observed.partition(".")[0]) if call.observed is not None else owned.generation
-        # A replica and a router that are cut off from the others may both not have heard of the drop.
+        # An eventual read may see an older table if both the router and the replica are cut off and missed its
+        # deletion.
         if generation > owned.generation or (is_strong and generation < owned.generation):
             raise self.violation(f"{owned.name}, the {owned.generation}. of its name, shows an item of another: {call}")
         if is_strong:
             self._calls.append(call)
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     def _catalog(self) -> catalog_pb2.Catalog:
         catalog = newest_catalog(self.context.machines.values())
         assert catalog is not None, "a cluster without a catalog would have made no tables"
         return catalog
 
     def pending_work(self) -> str:
-        """Whether a table still comes or goes."""
+        """Describe a table that is still being created or deleted, or return an empty string."""
         for table in self._catalog().tables:
             if table.state != catalog_pb2.TABLE_ACTIVE:
                 return f"table {table.name} is in state {table.state}"
         return ""
 
     async def finish(self) -> None:
-        """A strong read of what is there in every table, and no trace of those that are gone in what is listed."""
+        """Read every key of each remaining table strongly, and scan the table for items of other tables."""
         for worker, owned in self._owned.items():
             if not owned.is_active:
                 continue
@@ -228,7 +228,7 @@ class Tables(Workload):
             await self._scan(worker, owned, is_strong=False)
 
     def check(self) -> None:
-        """Each table's items have a history of one copy; of tables that are gone nothing is left."""
+        """Check that every item is linearizable, and that no rows of deleted tables remain."""
         self.check_linearizable(self._calls)
         catalog = self._catalog()
         existing = {table.table_id for table in catalog.tables}

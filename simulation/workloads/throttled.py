@@ -27,10 +27,10 @@ from testbed.histories.records import Action, Call
 INITIAL_S = 1.0
 # The routers' wall clocks are up to two seconds apart (simulation.clock).
 CLOCK_SLACK_S = 2.0
-# What a router has consumed beyond its reservations and not yet reported, which the other router cannot know.
+# Units that one router has consumed beyond its reservations and not yet reported to the other router.
 SLACK_UNITS = 10.0
 _THROTTLED_ACTION = "ProvisionedThroughputExceeded"
-# Before the faults, so many steps must be enough to exhaust the initial units.
+# This many rounds of requests must be enough to exhaust the initial units before the faults begin.
 _FIRST_ROUNDS_MAX = 10
 _TABLE = "the table"
 
@@ -41,15 +41,15 @@ class Admission(NamedTuple):
     sent_at: float
     returned_at: float
     units: float
-    # False if the SDK may have repeated it, because routers do not throttle repeats.
+    # False if the SDK may have retried the request, because routers do not throttle retries.
     was_checked: bool
 
 
 def worst_excess(admissions: list[Admission], rate: float, since: float) -> tuple[float, float]:
-    """How far consumption was ahead of `rate` when a request was admitted, in units, and at what time.
+    """Return the most units by which consumption was ahead of `rate` at any admission, and the time of that admission.
 
-    A request may overdraw a bucket, and so may those that are in flight with it. Each request is therefore compared
-    with the units of the requests that had finished before it was sent. `admissions` are in the order of their ends.
+    A request may overdraw a bucket, and so may the requests in flight with it. Each request is therefore compared with
+    the units of the requests that had finished before it was sent. `admissions` must be sorted by end time.
     """
     ends = [one.returned_at for one in admissions]
     totals = [0.0, *accumulate(one.units for one in admissions)]
@@ -70,13 +70,13 @@ def is_throttled(response: ClientResponse) -> bool:
 class Throttled(Indexes):
     name = "throttled"
     table = "throttled"
-    # In the summary of a run.
+    # The suffix of this workload's counters in the summary of a run.
     counted_as = "at_a_rate"
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self.counts: Counter[str] = Counter()
-        # Clients ask for about three times the table's capacity. In half of the seeds, the index runs out first.
+        # Clients request about three times the table's capacity. In half of the seeds, the index is throttled first.
         self._rate = max(1, round(WORKERS / self._pause_s))
         self._rates = {_TABLE: self._rate, BY_VALUE: self._rate * self.rng.choice((1, 10))}
         # By resource, and by "reads" or "writes".
@@ -86,7 +86,7 @@ class Throttled(Indexes):
         self._is_on = False
 
     async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
-        """The table of `Indexes`, provisioned."""
+        """Create the table of `Indexes` with provisioned capacity."""
 
         def provisioned(resource: str) -> dict[str, Any]:
             units = self._rates[resource]
@@ -102,7 +102,7 @@ class Throttled(Indexes):
 
     async def _begin_throttling(self) -> None:
         await self._switch("on")
-        # Faults can keep clients from ever reaching the limit, so they reach it once before.
+        # Faults can keep clients from ever reaching the limit, so reach it once before the faults begin.
         for _ in range(_FIRST_ROUNDS_MAX):
             await concurrently(self.step(worker, self.rng) for worker in range(2 * WORKERS))
             if self.counts["throttled"] and self.counts["admitted"]:
@@ -110,7 +110,7 @@ class Throttled(Indexes):
         raise self.violation(f"some requests must be throttled and some admitted: {dict(self.counts)}")
 
     async def _switch(self, state: str, **members: object) -> None:
-        """Set the table's switch and wait until all routers know it. There are no faults at this time."""
+        """Turn the table's throttling on or off, and wait until all routers see the change. No faults are active."""
         self._is_on = False
         routers = [self.clients.routers[router_id].process for router_id in ROUTERS]
         first, *others = [router for router in routers if router is not None]
@@ -127,7 +127,7 @@ class Throttled(Indexes):
 
     # ------------------------------------------------------------------ requests
     async def send(self, worker: int, action: str, request: dict[str, Any]) -> ClientResponse:
-        """One request, which is counted if it is throttled or consumes capacity."""
+        """Send one request, and count it if it is throttled or consumes capacity."""
         sent_at = self.clients.now
         response = await super().send(worker, action, request | {"ReturnConsumedCapacity": "INDEXES"})
         if is_throttled(response):
@@ -167,7 +167,9 @@ class Throttled(Indexes):
         self._record_write(call, await self.send(worker, "ExecuteStatement", request), request)
 
     async def _transact(self, worker: int, rng: random.Random) -> None:
-        """Puts of two or three items. A transaction that has committed is sent again with its token."""
+        """Put two or three items in a transaction. If it commits and has a token, check that a retry is not
+        cancelled.
+        """
         keys = rng.sample(KEYS, rng.randint(2, 3))
         calls: list[Call] = [self._call(key, Action.PUT, value=self.next_value()) for key in keys]
         puts = [{"Put": {"TableName": self.table, "Item": self.item(call.key, str(call.value))}} for call in calls]
@@ -185,14 +187,14 @@ class Throttled(Indexes):
             if again.outcome is RequestOutcome.FAILED:
                 raise self.violation(f"{request} had committed, and its retry was cancelled: {again.body}")
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """The last reads are not throttled."""
+        """Turn throttling off for the final reads."""
         await self._switch("off")
         await super().finish()
 
     def check(self) -> None:
-        """The histories and the indexes, then the limits."""
+        """Check the histories and the indexes, and then the capacity limits."""
         super().check()
         for value in self._throttled_values:
             if value.encode() in self.context.checks.committed_at:
@@ -218,7 +220,7 @@ class Frozen(Throttled):
     table = "frozen"
     counted_as = "while_frozen"
     letter = "v"
-    # A repeated write is never throttled, so it can exceed the budget.
+    # A retried write is never throttled, so the SDK could exceed the budget.
     uses_sdk = False
 
     @property
@@ -226,12 +228,12 @@ class Frozen(Throttled):
         return round(self._rate * self.context.knobs.faults_end_s / 2)
 
     async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
-        """Without a local index, whose cost is known only after a write."""
+        """Create the table without a local index, whose cost would be known only after a write."""
         del more["LocalSecondaryIndexes"]
         await super().make_table(name, keys, **more)
 
     def item(self, key: str, value: str) -> dict[str, Any]:
-        """Small enough that the cost of every request is known before it is admitted."""
+        """Return an item that is small enough for the cost of every request to be known before admission."""
         return {**key_of(key), "v": {"S": value}}
 
     async def _begin_throttling(self) -> None:
@@ -244,7 +246,7 @@ class Frozen(Throttled):
 
 
 def _consumed(response: ClientResponse) -> dict[str, float]:
-    """The units of a response, for the table with its local index and for the global index."""
+    """Return the units that a response consumed, for the table (including its local index) and the global index."""
     listed = response.body["ConsumedCapacity"]
     units = {_TABLE: 0.0, BY_VALUE: 0.0}
     for one in listed if isinstance(listed, list) else [listed]:

@@ -1,8 +1,8 @@
-"""Lists that transactions and single writes append to, in tables with and without indexes, beside reads of all kinds.
+"""Transactions: transactions and single writes append to lists, concurrently with reads of all kinds.
 
-One list wanders: whoever appends to it deletes its item and puts it elsewhere. Invariant: everything that clients were
-told has a serial order that agrees with the times (testbed.histories.transactions); a token has one effect, through
-whichever router and however often it is sent; and the rows of indexes are what the items say.
+The lists are in tables with and without indexes. One list moves: each append deletes its item and puts it under another
+key. Invariants: all responses have a serial order that agrees with real time (testbed.histories.transactions). A token
+takes effect once, however often and through whichever router it is sent. The indexes match the items.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ _APPEND = "SET l = list_append(if_not_exists(l, :none), :new), v = :v"
 
 
 class ItemLocation(NamedTuple):
-    """Where the item of a list may lie."""
+    """A table and key under which a list can be stored."""
 
     table: str
     key: str
 
     @property
     def table_and_key(self) -> dict[str, Any]:
-        """The members of a request that say so."""
+        """The TableName and Key parameters of a request for this item."""
         key = {"k": {"S": self.key}}
         return {"TableName": self.table, "Key": {"g": {"S": self.key[:2]}, **key} if self.table == INDEXED else key}
 
 
-# Their hashes lie in all partitions; two are in one item collection.
+# Chosen so that their hashes fall into all partitions. Two of them share an item collection.
 FIXED_LISTS = {key: ItemLocation(PLAIN, key) for key in ("h0", "h1", "h2")} | {
     key: ItemLocation(INDEXED, key) for key in ("g0r0", "g0r1", "g1r0")
 }
@@ -52,13 +52,13 @@ def _elements(item: dict[str, Any]) -> list[str]:
 
 
 class _KnownList(NamedTuple):
-    """The longest state of a list that anybody was shown."""
+    """The longest version of a list that any client has seen, and its location."""
 
     location: ItemLocation
     elements: list[str]
 
     def condition(self) -> tuple[str, dict[str, Any]]:
-        """True of this state and of no other."""
+        """Return a condition expression, and its values, that holds only for this version of the list."""
         if self.elements:
             return "v = :seen", {":seen": {"S": self.elements[-1]}}
         return "attribute_not_exists(v)", {}
@@ -66,7 +66,7 @@ class _KnownList(NamedTuple):
 
 class Transactions(Workload):
     name = "transactions"
-    # The highest applied index of each group when no index change was waiting any more.
+    # The highest applied index of each group at the time when the index backlog became empty.
     _fed_at: dict[int, int] | None = None
 
     def __init__(self, *arguments: Any) -> None:
@@ -80,7 +80,7 @@ class Transactions(Workload):
         self._final: dict[str, list[str]] = {}
 
     async def setup(self) -> None:
-        """Two tables, one with a local index and a global one, and the list that must always be somewhere."""
+        """Create two tables, one with a local and a global index, and the initial item of the moving list."""
         await self.make_table(PLAIN, ("k",))
         by_value = {"KeySchema": key_schema(("g", "v")), "Projection": {"ProjectionType": "KEYS_ONLY"}}
         moving = {"KeySchema": key_schema(("v",)), "Projection": {"ProjectionType": "ALL"}}
@@ -102,7 +102,6 @@ class Transactions(Workload):
         )
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """A few requests at once."""
         await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
     async def _request(self, worker: int, rng: random.Random) -> None:
@@ -164,14 +163,14 @@ class Transactions(Workload):
         return {"ConditionCheck": {**check, "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}}
 
     def _move(self, call: Transaction, rng: random.Random) -> list[dict[str, Any]]:
-        """Delete the item of the list that wanders, and put it elsewhere with one element more."""
+        """Return actions that delete the moving list's item, and put it elsewhere with one more element."""
         known = self._known[MOVING_LIST]
         condition, values = known.condition()
         target = rng.choice([location for location in MOVING_LOCATIONS if location != known.location])
         call.reads[MOVING_LIST] = known.elements
         element = call.appends[MOVING_LIST] = f"t{self._number}"
         elements = [{"S": one} for one in (*known.elements, element)]
-        # An item that is not there has no value either.
+        # A missing item also satisfies attribute_not_exists(v), so require that the item exists.
         delete = {
             **known.location.table_and_key,
             "ConditionExpression": f"attribute_exists(k) AND {condition}",
@@ -184,7 +183,10 @@ class Transactions(Workload):
     async def _send_with_token(
         self, worker: int, rng: random.Random, call: Transaction, request: dict[str, Any]
     ) -> None:
-        """Through one router or both at once, again while nobody knows, and now and then once more for no reason."""
+        """Send a transaction with a token, through one router or both at once, and retry while its outcome is unknown.
+
+        Sometimes resend a committed transaction, to check that the token is idempotent and rejects other parameters.
+        """
         tries: list[tuple[float, ClientResponse]] = []
 
         async def send(number: int) -> None:
@@ -208,7 +210,7 @@ class Transactions(Workload):
     def _record_attempts(
         self, call: Transaction, tries: Iterable[tuple[float, ClientResponse]], request: dict[str, Any]
     ) -> None:
-        """Note what one transaction came to, by all that its client was answered."""
+        """Record the outcome of one transaction from the responses to all its attempts."""
         outcomes = set()
         for began, response in tries:
             outcomes.add(response.outcome)
@@ -225,7 +227,7 @@ class Transactions(Workload):
             self._calls.append(call)
 
     def _record_failed_conditions(self, began: float, response: ClientResponse, request: dict[str, Any]) -> None:
-        """Items that did not meet a condition were read, each by itself."""
+        """Record each item that a failed condition returned as a separate read."""
         for reason, action in zip(response.body["CancellationReasons"], request["TransactItems"], strict=True):
             ((_, given),) = action.items()
             if reason["Code"] not in ("None", "ConditionalCheckFailed", "TransactionConflict"):
@@ -254,7 +256,7 @@ class Transactions(Workload):
             self._known[_NAMES[location]] = _KnownList(location, elements)
 
     def _record_read(self, call: Transaction, location: ItemLocation, item: dict[str, Any] | None) -> None:
-        """Note the read of one item; a station without an item says nothing about the list that wanders."""
+        """Record the read of one item. An empty location of the moving list reveals nothing, so it is ignored."""
         if item is None and location in MOVING_LOCATIONS:
             return
         elements = _elements(item or {})
@@ -270,7 +272,7 @@ class Transactions(Workload):
             self._record_read(call, location, response.body.get("Item"))
 
     async def _query(self, worker: int, *, is_strong: bool) -> None:
-        """A collection in one page: each item is read by itself."""
+        """Query an item collection in one page, and record each item as a separate read."""
         locations = [location for location in FIXED_LISTS.values() if location.key[:2] == "g0"]
         calls = [self._call("query", is_single_read=True, is_eventual=not is_strong) for _ in locations]
         request = {
@@ -303,7 +305,9 @@ class Transactions(Workload):
             self._record_read(call, ItemLocation(INDEXED, item["k"]["S"]), item)
 
     async def _transact_get(self, worker: int, locations: list[ItemLocation]) -> bool:
-        """One moment of several items; the wanderer is at one station, if all were asked for."""
+        """Read several items atomically. The moving list must be in at most one location, and in one if all were
+        read.
+        """
         call = self._call("get together")
         request = {"TransactItems": [{"Get": location.table_and_key} for location in locations]}
         response = await self.send(worker, "TransactGetItems", request)
@@ -323,15 +327,17 @@ class Transactions(Workload):
         self._calls.append(call)
         return True
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     def pending_work(self) -> str:
-        """Whether changes of indexes are still under way, or a replica has not come to them yet."""
+        """Describe index changes that are still in flight or not applied by every replica, or return an empty
+        string.
+        """
         replicas = [pair for process in self.context.processes() for pair in process.host.replicas.items()]
         for group_id, replica in replicas:
             if replica.index_backlog:
                 self._fed_at = None
                 return f"group {group_id} has {replica.index_backlog} changes to feed"
-        # Workers may go on writing, so the replicas need not ever be at the same index.
+        # Background jobs may keep writing, so the replicas may never all be at the same index.
         if self._fed_at is None:
             self._fed_at = dict(sorted((group_id, replica.state.applied_index) for group_id, replica in replicas))
         for group_id, replica in replicas:
@@ -340,7 +346,7 @@ class Transactions(Workload):
         return ""
 
     async def finish(self) -> None:
-        """Nothing is locked any more: a transaction over all lists succeeds through every router."""
+        """Check through every router that no fixed list is still locked, and then read the final lists."""
         for router_id in ROUTERS:
             closing = {"UpdateExpression": "SET closer = :by", "ExpressionAttributeValues": {":by": {"S": router_id}}}
             request = {
@@ -356,7 +362,7 @@ class Transactions(Workload):
             await self.pause()
 
     def check(self) -> None:
-        """One order of everything, and indexes that are what the items say."""
+        """Check that all operations have a serial order, and that the indexes match the items."""
         wrong = check_transactions(self._calls, self._final)
         if wrong:
             raise self.violation(wrong)
@@ -370,5 +376,5 @@ class Transactions(Workload):
 
 
 def _values_parameter(values: dict[str, Any]) -> dict[str, Any]:
-    """The member for values: an empty one is refused."""
+    """Return the ExpressionAttributeValues parameter, or nothing if `values` is empty, which DynamoDB would reject."""
     return {"ExpressionAttributeValues": values} if values else {}

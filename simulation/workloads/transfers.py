@@ -1,7 +1,7 @@
-"""Transfers: money between items of several partitions and tables, by transactions, while single writes use the items.
+"""Transfers: transactions move money between items in several partitions and tables, while single writes use them too.
 
-Invariant: every TransactGetItems shows the same total and no debt, and so does the end. A transfer that was
-acknowledged happened once, one with an unknown end at most once, one that was refused never.
+Invariant: every TransactGetItems, including the final one, shows the same total and no negative balance. An
+acknowledged transfer happened once, one with an unknown outcome at most once, and a refused one never.
 """
 
 from __future__ import annotations
@@ -14,21 +14,20 @@ from simulation.knobs import ROUTERS
 from simulation.workloads.base import Workload, concurrently
 
 TABLES = ("current", "savings")
-# In each table; their hashes lie in all partitions.
+# The keys in each table, chosen so that their hashes fall into all partitions.
 OWNERS = ("s0", "s1", "s2")
 ACCOUNTS = tuple((table, owner) for table in TABLES for owner in OWNERS)
 OPENING_BALANCE = 20
 TRANSFER_MAX = 15
 TOTAL = OPENING_BALANCE * len(ACCOUNTS)
 BURSTS = (1, 1, 2, 4)
-# Of one transaction by its token, while nobody can say what became of it.
+# The maximum number of attempts for a transaction that has a token and an unknown outcome.
 TRIES = 3
 
 Account = tuple[str, str]
 
 
 def balance_of(item: dict[str, Any]) -> int:
-    """All the money of an account."""
     return int(item["cash"]["N"]) + int(item["held"]["N"])
 
 
@@ -38,7 +37,7 @@ class Transfers(Workload):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        # By payer: acknowledged transfers, and those that may have happened.
+        # By payer: the number of acknowledged transfers, and of transfers with an unknown outcome.
         self._done = dict.fromkeys(ACCOUNTS, 0)
         self._unknown = dict.fromkeys(ACCOUNTS, 0)
         self._number = 0
@@ -52,19 +51,17 @@ class Transfers(Workload):
             await self.make_table(table, ("k",))
 
     async def setup(self) -> None:
-        """The tables, and every account opened once."""
         await self.make_tables()
         money = {"cash": {"N": str(OPENING_BALANCE)}, "held": {"N": "0"}, "paid": {"N": "0"}}
         for address in map(self.table_and_key, ACCOUNTS):
             table, item = address["TableName"], {**address["Key"], **money}
-            # Only once: a first try that seemed lost may happen when money has moved already.
+            # The condition keeps a delayed earlier attempt from resetting the balance after money has moved.
             request = {"TableName": table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
             await self.send_until(
                 "PutItem", request, lambda response: response.is_ok or response.outcome is RequestOutcome.FAILED
             )
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """A few requests at once."""
         await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
 
     async def _request(self, worker: int, rng: random.Random) -> None:
@@ -80,7 +77,7 @@ class Transfers(Workload):
 
     # ------------------------------------------------------------------ writes
     async def _hold(self, worker: int, account: Account, amount: int) -> None:
-        """Move money within one item, by a single write: the total allows it."""
+        """Move money between two attributes of one item with a single write, which leaves the total unchanged."""
         source, target = ("cash", "held") if amount % 2 else ("held", "cash")
         request = {
             **self.table_and_key(account),
@@ -96,7 +93,7 @@ class Transfers(Workload):
             raise self.violation(f"{request} was answered {response.code}")
 
     async def _transfer(self, worker: int, rng: random.Random) -> None:
-        """From one account to one or two others, perhaps only if a further one is there."""
+        """Transfer money to one or two accounts, sometimes on the condition that another account exists."""
         payer, *others = rng.sample(ACCOUNTS, 4)
         amounts = [rng.randint(1, TRANSFER_MAX) for _ in range(rng.choice((1, 1, 2)))]
         actions: list[dict[str, Any]] = [
@@ -132,14 +129,14 @@ class Transfers(Workload):
             self._check_refusal(response, request, sum(amounts))
 
     async def _send_with_retries(self, worker: int, request: dict[str, Any]) -> ClientResponse:
-        """With a token it may be sent again, whatever became of it: mostly through the other router."""
+        """Send a transaction. If it has a token and its outcome is unknown, retry, usually through the other router."""
         response = await self.send(worker, "TransactWriteItems", request)
         is_unknown = response.outcome is RequestOutcome.UNKNOWN
         for number in range(1, TRIES if "ClientRequestToken" in request else 1):
             if not is_unknown or response.is_ok:
                 break
             response = await self.send(worker + number, "TransactWriteItems", request)
-        # Refused later, it may still be that an earlier sending happens.
+        # Even if a retry was refused, the first attempt may still take effect.
         return response if response.is_ok or not is_unknown else response._replace(outcome=RequestOutcome.UNKNOWN)
 
     def _check_refusal(self, response: ClientResponse, request: dict[str, Any], amount: int) -> None:
@@ -157,7 +154,7 @@ class Transfers(Workload):
 
     # ------------------------------------------------------------------ reads
     async def _read_all(self, worker: int, accounts: list[Account]) -> bool:
-        """One moment of all accounts."""
+        """Read all accounts atomically and check them. Return whether the read succeeded."""
         paid = dict(self._done)
         request = {"TransactItems": [{"Get": self.table_and_key(account)} for account in accounts]}
         response = await self.send(worker, "TransactGetItems", request)
@@ -194,9 +191,9 @@ class Transfers(Workload):
         if int(item["paid"]["N"]) < least:
             raise self.violation(f"{account} is not linearizable: {least} transfers were answered before: {item}")
 
-    # ------------------------------------------------------------------ the end
+    # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """Nothing is locked any more: a transaction over all accounts succeeds through every router."""
+        """Check through every router that no account is still locked, and then check the final balances and counts."""
         for router_id in ROUTERS:
             closing = {"UpdateExpression": "SET closer = :by", "ExpressionAttributeValues": {":by": {"S": router_id}}}
             request = {
@@ -215,4 +212,4 @@ class Transfers(Workload):
                 raise self.violation(f"{account} has paid {paid} times, not {least} to {most}")
 
     def check(self) -> None:
-        """All was judged when it was read."""
+        """Do nothing: every read was checked when it returned."""

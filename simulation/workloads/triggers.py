@@ -1,6 +1,6 @@
 """Triggers and time to live: a table whose items expire, and a function that receives every record of its stream.
 
-The clients and the checks are those of testbed.histories.features, on a table of one region.
+The clients and checks come from testbed.histories.features, and run on a single-region table.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _PROBLEMS_SHOWN = 3
 def shared_table(
     context: WorkloadContext, name: str, regions: Mapping[str, SendRequest], function: RecordingFunction
 ) -> SharedTable:
-    """A table for testbed.histories.features. `context` is that of the first region."""
+    """Return a table for testbed.histories.features. `context` belongs to the first region."""
     return SharedTable(
         name=name,
         regions=regions,
@@ -49,14 +49,14 @@ def shared_table(
 
 
 def problems_of(findings: list[FeatureFinding]) -> str:
-    """A line for each feature whose check does not hold, or had nothing to examine."""
+    """Return one line for each feature whose check failed or had nothing to examine."""
     failed = [f"{one.name}: {'; '.join(one.problems[:_PROBLEMS_SHOWN])}" for one in findings if one.problems]
     failed += [f"{one.name}: there was no {one.unit} to check" for one in findings if not one.checked]
     return "\n".join(failed)
 
 
 def counts_of(findings: list[FeatureFinding]) -> dict[str, int]:
-    """How much each check examined, for the summary of a run."""
+    """Return how much each check examined, for the summary of a run."""
     return {f"{one.unit.replace(' ', '_')}s_checked": one.checked for one in findings}
 
 
@@ -79,7 +79,9 @@ class Triggers(Workload):
         await self._features.enable()
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """Each client of the features belongs to one worker, because a consumer must not poll twice at once."""
+        """Run this worker's feature client. Each client has one worker, because a consumer must not poll
+        concurrently.
+        """
         del rng
         for step in self._features.steps()[worker : worker + 1]:
             await step()
