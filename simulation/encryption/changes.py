@@ -141,12 +141,12 @@ class KeyChanges:
 
     async def _update(self, table: pb.Table, specification: dict[str, Any]) -> None:
         request = {"TableName": table.name, "SSESpecification": specification}
-        updated = await self._cluster.clients.send(
+        response = await self._cluster.clients.send(
             self._rng.choice(ROUTERS), "UpdateTable", request, _REQUEST_TIMEOUT_S
         )
-        if updated.outcome is RequestOutcome.ERROR and not updated.code.startswith(_REFUSALS):
-            raise self._cluster.world.violation(f"UpdateTable {request} failed with {updated.code}")
-        self.key_changes += updated.is_ok
+        if response.outcome is RequestOutcome.ERROR and not response.code.startswith(_REFUSALS):
+            raise self._cluster.world.violation(f"UpdateTable {request} failed with {response.code}")
+        self.key_changes += response.is_ok
 
     async def _call(self, handler: Callable[[RouterCluster], Awaitable[Json]]) -> Json:
         """Run a KMS or admin handler on a random router. Return its response, or an empty dict if it failed."""

@@ -192,7 +192,7 @@ class Bench:
 
     async def replicated(self) -> None:
         """Wait until eventually consistent reads see all writes."""
-        while self.database.pending_work():  # noqa: ASYNC110 - the simulated nodes have no signal for it
+        while self.database.pending_work():  # noqa: ASYNC110 - simulated nodes have no signal for it
             await asyncio.sleep(0.02)
 
     async def dax(self, operation: str, caller: Caller = UNRESTRICTED, region: str = REGION, **request: Any) -> Json:
