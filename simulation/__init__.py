@@ -1,1 +1,1 @@
-"""A seeded cluster in virtual time: see OVERVIEW.md."""
+"""Deterministic simulation of a cluster in virtual time. See OVERVIEW.md."""

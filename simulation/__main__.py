@@ -1,7 +1,7 @@
-"""Run seeds on all cores: `python -m simulation --seeds 100 --first 1`, or one again with its story: `--seed 17`.
+"""The command behind `make sim`: runs many seeds on all cores, or replays one seed and prints its trace.
 
-Called by `make sim`. Exit status: 0 every seed is good, 1 a violation, a history that could not be decided or too few
-seeds, 2 wrong arguments, 130 stopped by Ctrl-C; a failure prints the command that repeats it.
+The exit status is 0 if every seed passed, 1 after a violation, an undecided history or too few seeds, 2 for invalid
+arguments and 130 after Ctrl-C. A failure prints the command that reproduces it.
 """
 
 from __future__ import annotations
@@ -38,21 +38,20 @@ def _repeat_with(seed: int, only: str, splits: str) -> str:
 def explain(
     report: Report, *, group: int | None = None, key: str | None = None, only: str = "", splits: str = ""
 ) -> str:
-    """A run with what led to its end: its story, narrowed to a group or a key, and how to repeat it."""
+    """Format a run's trace, knobs and violation, and the command that reproduces it."""
     lines = report.trace.filter(group=group, key=key) if report.trace is not None else []
     trace = "\n".join(map(str, lines))
     return f"{trace}\n{report.knobs}\n{report.violation or 'no violation'}\n{_repeat_with(report.seed, only, splits)}"
 
 
 def write(text: str) -> None:
-    """A line on standard output, at once."""
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
 
 
 def replay(seed: int, group: int | None, key: str | None, only: str, splits: str) -> int:
-    """Run one seed here and tell its story; returns the exit status."""
-    # What the nodes log of elections is in the story.
+    """Run one seed in this process and print its trace. Returns the exit status."""
+    # The trace already contains the nodes' log events.
     logs.configure(component="simulation", level="critical")
     report = run_seed(seed, Trace(), only=only, splits=bool(int(splits)) if splits else None)
     write(explain(report, group=group, key=key, only=only, splits=splits))
@@ -62,7 +61,7 @@ def replay(seed: int, group: int | None, key: str | None, only: str, splits: str
 
 
 def run_many(options: argparse.Namespace) -> int:
-    """Run many seeds on many processes; returns the exit status."""
+    """Run the requested batches of seeds in worker processes. Returns the exit status."""
     situations = Counter[str]()
     if options.only != ALL:
         return _run_batch(options, options.only, options.seconds, situations)
@@ -78,7 +77,7 @@ def run_many(options: argparse.Namespace) -> int:
 
 
 def _run_batch(options: argparse.Namespace, only: str, seconds: float | None, situations: Counter[str]) -> int:
-    """Returns the exit status, and adds to the counts of `situations`."""
+    """Run one batch of seeds and add its rare situations to `situations`. Returns the exit status."""
     count: int = options.seeds if options.seeds is not None else (sys.maxsize if seconds else 100)
     first: int = options.first
     monotonic = SystemClock.monotonic
@@ -116,7 +115,7 @@ def _run_batch(options: argparse.Namespace, only: str, seconds: float | None, si
         f"{totals.seeds / elapsed_s:.2f} seeds/s: {totals}; "
         f"{compiled.form_of_children()}, digest {totals.digest}"
     )
-    # What proves nothing must not look like a proof.
+    # A batch that skipped a kind of run, or ran no seed at all, must not pass.
     if totals.seeds < seeds_min:
         write(f"too few seeds: at least {seeds_min} are needed to cover every kind of run")
         return EXIT_FAILURE
@@ -124,7 +123,7 @@ def _run_batch(options: argparse.Namespace, only: str, seconds: float | None, si
 
 
 def parse(arguments: list[str]) -> argparse.Namespace:
-    """The options; exits with status 2 when they are wrong."""
+    """Parse the command line. Exits with status 2 if the arguments are invalid."""
     parser = argparse.ArgumentParser(
         prog="python -m simulation", description="Run seeded simulations of a cluster in virtual time."
     )
@@ -166,7 +165,6 @@ def parse(arguments: list[str]) -> argparse.Namespace:
 
 
 def main(arguments: list[str]) -> int:
-    """Entry point; returns the exit status."""
     options = parse(arguments)
     try:
         if options.seed is not None:

@@ -1,4 +1,4 @@
-"""Aims faults at rare moments: a seed picks one event, and its node or a peer is hit within three turns."""
+"""Aims faults at rare events. When the seed's event occurs, a fault hits that node or a peer within three turns."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from simulation.cluster import Cluster
 from simulation.process import Machine, Process
 
 _TURNS_MAX = 3
-# Otherwise a move or a recovery that is hit every time might never get past its event.
+# Less than 1, because a move or a recovery that is hit every time might never get past its event.
 _PROBABILITY = 0.6
 
 
@@ -19,7 +19,7 @@ class AimedFaults:
         self._cluster = cluster
         self._draw = draw
         self._inject = inject
-        # The process whose turns are counted, how many are left, and the victim.
+        # The process whose turns are being counted, the number of turns left, and the victim.
         self._armed: tuple[Process, int, Machine] | None = None
 
     def begin(self) -> None:

@@ -1,8 +1,7 @@
-"""What must hold in every moment of a run, whatever the faults: Raft's safety properties, seen from outside.
+"""Checks Raft's safety properties throughout a run, by observing every message and every turn of every node.
 
-Told by simulation.network of every message and by simulation.process of every turn. Invariant: it looks and never
-touches; what it remembers outlives crashes, because promises do. Source of the properties: Ongaro and Ousterhout, "In
-Search of an Understandable Consensus Algorithm" (2014), figure 3.
+The checks never modify a node, and their records survive crashes, as Raft's guarantees must. The properties are those
+of Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014), figure 3.
 """
 
 from __future__ import annotations
@@ -43,12 +42,12 @@ from wire import catalog_pb2, log_pb2
 if TYPE_CHECKING:
     from simulation.process import Process
 
-# Values that workloads write once in a run only: each workload has a letter of its own.
+# Matches values that are written only once in a run. Each workload uses its own prefix letter.
 _VALUES = re.compile(rb'"([vw][0-9]+)"')
-# A node's disk is reopened once in so many turns of the cluster, and after each of these events.
+# A node's disk is reopened once per this many turns of the cluster, and after each of the events below.
 _REOPENING_TURNS = 200
 _REOPENING_EVENTS = frozenset(("writes_may_be_missing", "replica_rebuilt", "replica_closed"))
-# Sending one of these counts as an event with its name.
+# Sending one of these messages counts as an event, named after the message kind.
 _RARE_MESSAGES = frozenset(
     (
         *(Kind.SNAPSHOT_CHUNK, Kind.VOTE_GRANTED, Kind.RECOVERY_VOTE_REQUEST),
@@ -56,54 +55,56 @@ _RARE_MESSAGES = frozenset(
     )
 )
 
-# Applied, commit and last index, term, role.
+# Applied index, commit index, last index, term and role.
 _Position = tuple[int, int, int, int, int]
 
 
 class _ReplicaRecord:
-    """A replica in one life of its process and of its own: a group may leave a node and come back."""
+    """What the checks last saw of one replica object. A restart, or a group that returns to a node, gets a new
+    record.
+    """
 
     __slots__ = ("commit_checked", "position", "replica")
 
     def __init__(self, replica: RaftReplica) -> None:
         self.replica = replica
-        # As of its last turn.
+        # The position at the end of the replica's last turn.
         self.position: _Position | None = None
-        # Committed entries up to this index were compared with those of others.
+        # Committed entries up to this index have been compared with other replicas.
         self.commit_checked = 0
 
 
 class Checks:
-    """The memory of one run."""
+    """The safety checks of one cluster, and the records that they compare against."""
 
     def __init__(self, world: World) -> None:
         self._world = world
-        # (group, term) -> the only leader it may have.
+        # (group, term) -> the leader of that term.
         self._leaders: dict[tuple[int, int], str] = {}
-        # (group, term, voter) -> whom it voted for.
+        # (group, term, voter) -> the candidate that got the vote.
         self._votes: dict[tuple[int, int, str], str] = {}
-        # (group, index) -> (term, checksum) of the entry that some replica held to be committed.
+        # (group, index) -> (term, checksum) of the entry that a replica reported as committed.
         self._committed: dict[tuple[int, int], tuple[int, int]] = {}
-        # The same key -> a term by which it was committed: a leader of that term or a later one must have it.
+        # (group, index) -> a term by which the entry was committed. Leaders of that term and later ones must have it.
         self._committed_by: dict[tuple[int, int], int] = {}
         # (group, index) -> term and checksum of the payload that some replica applied.
         self._applied: dict[tuple[int, int], tuple[int, int]] = {}
-        # Text that a workload wrote, "v17" -> when an entry with it was first applied, so it was committed by then.
+        # Value written by a workload, such as "v17" -> when it was first applied, an upper bound on its commit time.
         self.committed_at: dict[bytes, float] = {}
         self._last_committed: dict[int, int] = {}
-        # Group -> the memberships that some replica held to be committed, in the order of their indexes.
+        # Group -> the memberships that a replica reported as committed, ordered by log index.
         self._memberships: dict[int, list[Membership]] = {}
-        # (group, applied index) -> hybrid time and sum of the state.
+        # (group, applied index) -> hybrid time and checksum of the state.
         self._states: dict[tuple[int, int], tuple[int, int]] = {}
-        # (node, group) -> what a replica was like at the end of its last turn.
+        # Keyed by (node, group).
         self._seen: dict[tuple[str, int], _ReplicaRecord] = {}
-        # (source, life of the target) -> epoch and number of the last frame.
+        # (source node, target process) -> epoch and number of the last frame received.
         self._frames: dict[tuple[str, Process], tuple[int, int]] = {}
         self.transactions = TransactionChecks(world)
         self.ranges = RangeChecks(world)
         self.trims = Trims()
         self.plaintext = PlaintextChecks(world)
-        # Only where a workload asks for it.
+        # Set only by workloads that need it.
         self.replay: LogReplay | None = None
         self.on_state: Callable[[Replica], None] = lambda _replica: None
         self.on_catalog: Callable[[catalog_pb2.Catalog], None] = lambda _catalog: None
@@ -114,7 +115,7 @@ class Checks:
         self.leases = Leases(world, self.hosts, self.clocks)
         self._turns = 0
         self._to_reopen: set[str] = set()
-        # Whether disks have failed so badly that committed entries may be gone, and the values that those wrote.
+        # Whether disk failures may have destroyed committed entries, and the values that those entries wrote.
         self.may_have_lost = False
         self.forgettable_values: set[bytes] = set()
         self.situations = Situations()
@@ -125,7 +126,7 @@ class Checks:
 
     # ------------------------------------------------------------------ messages
     def message_sent(self, process: Process, target: str, group_id: int, message: PeerMessage) -> None:
-        """A vote that leaves a node is a promise for its whole life."""
+        """Record the votes, lease promises and rare events in an outgoing message. A vote must hold across crashes."""
         source = process.node_id
         if message.kind is Kind.VOTE_GRANTED:
             self._vote(group_id, message.term, source, target)
@@ -140,7 +141,7 @@ class Checks:
             self.event(process, message.kind.name.lower(), {"partition": group_id, "target": target})
 
     def frame_received(self, source: str, target: Process, epoch: int, number: int) -> None:
-        """Invariant 3: first-in-first-out, fenced by epoch."""
+        """Check invariant 3: frames arrive in FIFO order, and none from an older epoch follows a newer one."""
         last = self._frames.get((source, target))
         if last is not None and (epoch, number) <= last:
             raise self._world.violation(
@@ -157,7 +158,7 @@ class Checks:
 
     # ------------------------------------------------------------------ events
     def event(self, process: Process, event: str, fields: Mapping[str, Any]) -> None:
-        """A node has logged something, or sent a rare message."""
+        """Handle a node's log event or rare message, and pass it to the listeners."""
         if event == "writes_may_be_missing":
             group = process.host.group(fields["partition"])
             if not self.majorities.recovered(process.node_id, group, may_lose=self.may_have_lost):
@@ -168,7 +169,7 @@ class Checks:
             listener(process, event, fields)
 
     def forget_since(self, moment: float) -> None:
-        """Any disk may lose what it has stored since then, so a group may use its terms and indexes again."""
+        """Allow for every disk losing what it stored since `moment`, after which groups may reuse terms and indexes."""
         self.may_have_lost = True
         self.majorities.forget_splits()
         self.forgettable_values.update(value for value, at in self.committed_at.items() if at >= moment)
@@ -176,7 +177,9 @@ class Checks:
             records.clear()
 
     def disk_failed(self, node_id: str) -> None:
-        """A candidacy ends with the life of its candidate: nobody can count the vote it gave itself any more."""
+        """Record that a node's disk lost data. Its votes for itself are void unless it won, as that candidacy is
+        over.
+        """
         self.majorities.disk_failed(node_id)
         self.ranges.disk_lost(node_id)
         for key, candidate in list(self._votes.items()):
@@ -185,7 +188,7 @@ class Checks:
 
     # ------------------------------------------------------------------ applying
     def watch(self, process: Process) -> None:
-        """Look at every entry that a new process applies: the log may be cut behind it before its turn ends."""
+        """Check each entry as a new process applies it. By the end of the turn, the entry may have been truncated."""
         node_id, host = process.node_id, process.host
         self.hosts[node_id] = host
         self.majorities.synced(node_id, log_ends(host.replicas.groups))
@@ -197,18 +200,19 @@ class Checks:
 
         for opened in host.replicas.values():
             watch_replica(opened)
-        # A group that comes later begins to apply in its first turn.
+        # A replica that is opened later starts applying in its first turn, so it must be hooked when it opens.
         host.replicas.on_opened = watch_replica
 
     def _check_applied(self, group: RaftReplica, index: int, payload: bytes) -> None:
-        """State Machine Safety: no two replicas apply different entries at one index."""
+        """Check State Machine Safety: no two replicas apply different entries at the same index."""
         node_id, group_id, checksum = group.self_id, group.group_id, (group.journal.term_at(index), zlib.crc32(payload))
-        # After a recovery, a cut follower applies its old log, committed or not, to make a last-resort copy of a child
-        # (decision 0042). It discards its own state in the same turn, and a copy that has the split is preferred.
+        # After a recovery, a follower that lost its log's tail applies its old log, committed or not, to make a
+        # last-resort copy of a child (decision 0042). It discards its own state in the same turn, and a copy that has
+        # the split is preferred.
         if group.journal.has_lost_tail and group.engine.role == FOLLOWER and group.term - checksum[0] >= TERMS_SKIPPED:
             return
         agreed = self._applied.get((group_id, index))
-        # A recovery may apply a stale entry in the place of one that its voters have forgotten.
+        # A recovery may apply a stale entry in place of one that all its voters have lost.
         if agreed is None or (self.may_have_lost and agreed[0] != checksum[0]):
             self._applied[group_id, index] = checksum
             entry = log_pb2.LogEntry.FromString(payload)
@@ -231,7 +235,7 @@ class Checks:
 
     # ------------------------------------------------------------------ turns
     def process_ended(self, node_id: str) -> None:
-        """Look at the whole log of the next process again."""
+        """Drop the records of a node's replicas, so that their whole logs are checked again after the restart."""
         del self.hosts[node_id]
         for key in [key for key in self._seen if key[0] == node_id]:
             del self._seen[key]
@@ -252,7 +256,7 @@ class Checks:
             listener(process)
 
     def _check_replicas(self, node_id: str, host: NodeHost, store: MemoryStore) -> bool:
-        """Check every replica of a node that changed since its last turn. Returns whether there was one."""
+        """Check every replica of a node that changed since its last turn. Returns whether any had changed."""
         has_changed = False
         for group_id, partition in host.replicas.items():
             replica = partition.group
@@ -295,7 +299,7 @@ class Checks:
             raise self._world.violation(f"{name} went back: {before} then {position}")
 
     def _check_committed(self, node_id: str, group_id: int, seen: _ReplicaRecord) -> None:
-        """State Machine Safety and Log Matching: all agree on every committed entry."""
+        """Check State Machine Safety and Log Matching: all replicas agree on every committed entry."""
         replica = seen.replica
         entries = replica.journal.entries
         first, commit = entries[0][1], replica.commit_index
@@ -312,7 +316,7 @@ class Checks:
         self._last_committed[group_id] = max(self._last_committed.get(group_id, 1), commit)
 
     def _check_members(self, name: str, group_id: int, replica: RaftReplica) -> None:
-        """All count by the same committed membership, each a voter away from the one before; a leader is a voter."""
+        """Check that replicas agree on committed memberships, voters change one at a time, and a leader is a voter."""
         membership, commit = replica.membership, replica.commit_index
         if replica.is_leader and replica.self_id not in membership.voters:
             raise self._world.violation(f"{name} leads and is no voter of {membership}")
@@ -320,7 +324,7 @@ class Checks:
             return
         known = self._memberships.setdefault(group_id, [])
         if not membership.voters and not membership.index:
-            # It was opened by a leader's message and has heard no more yet.
+            # The replica was opened by a leader's message and has not received a membership yet.
             return
         place = bisect.bisect_right(known, commit, key=lambda one: one.index)
         if place and known[place - 1] == membership:
@@ -333,7 +337,7 @@ class Checks:
                 raise self._world.violation(f"{name}: {other} was committed right after {one}")
 
     def _check_leader(self, name: str, group_id: int, node_id: str, replica: RaftReplica) -> None:
-        """Election Safety and, once a term, Leader Completeness."""
+        """Check Election Safety and, once per term, Leader Completeness."""
         term = replica.term
         leader = self._leaders.get((group_id, term))
         if leader == node_id:
@@ -347,14 +351,14 @@ class Checks:
         for index in range(first + 1, self._last_committed[group_id] + 1):
             agreed = self._committed.get((group_id, index))
             if agreed is None or self._committed_by[group_id, index] > term:
-                # A candidate that was asleep may win a term that is over: it cannot commit anything.
+                # A candidate that was paused may win a term that is already over. It cannot commit anything.
                 continue
             own = (entries[index - first][2], zlib.crc32(entries[index - first][0])) if index <= last else None
             if own != agreed:
                 raise self._world.violation(f"{name} leads term {term} without committed entry {index}: has {own}")
 
     def _check_state(self, name: str, replica: Replica, store: MemoryStore) -> None:
-        """Replicas that applied the same prefix show the same state, whatever crashes and snapshots lie between."""
+        """Check that replicas with the same applied index have the same state, even after crashes and snapshots."""
         group_id = replica.group.group_id
         applied = keyspace.decode_applied(store.get(Family.META, keyspace.applied_key(group_id)))
         self.trims.observe(group_id, replica.state.history, self._world.now)

@@ -1,7 +1,7 @@
-"""Clients of the simulation: DynamoDB requests to routers, without retries or by the SDK, and what became of them.
+"""Simulated clients, which send DynamoDB requests to routers either once or through the SDK's retry code.
 
-Used by simulation.workloads. Invariant: what a client concludes from an answer is what any SDK's user must: a 500, a
-broken connection and silence mean that a write may have happened; throttling and a 503 mean that it has not.
+Responses are classified as any SDK user must classify them. After a 500, a broken connection or a timeout, a write may
+have been applied. After throttling or a 503, it has not.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ from simulation.world import World
 from topology.base.ring import HASH_BYTES, PartitionRing
 
 _LATENCY_S = (0.0002, 0.002)
-# Also what may be asked again soon: a transaction holds the item, or one with the same token is under way.
+# Errors that have no effect and are worth retrying. They include an item that is locked by a transaction, and a
+# transaction with the same token that is still in flight.
 _REFUSALS = frozenset(
     (
         "ServiceUnavailable",
@@ -38,17 +39,17 @@ _REFUSALS = frozenset(
 
 
 class RequestOutcome(enum.Enum):
-    """What a client knows after its request."""
+    """What a client can conclude about the effect of its request."""
 
     OK = "ok"
-    FAILED = "failed"  # a condition did not hold, or a transaction was cancelled for another reason
-    REFUSED = "refused"  # nothing happened
-    UNKNOWN = "unknown"  # it may have happened
-    ERROR = "error"  # any other refusal, by `code`: nothing happened
+    FAILED = "failed"  # a condition failed, or a transaction was cancelled for another reason
+    REFUSED = "refused"  # no effect, and a retry may succeed
+    UNKNOWN = "unknown"  # the request may have taken effect
+    ERROR = "error"  # no effect; `code` names the error
 
 
 class ClientResponse(NamedTuple):
-    """The end of a request."""
+    """The result of a request, which may be a timeout or a connection error."""
 
     outcome: RequestOutcome
     body: dict[str, Any]
@@ -56,7 +57,6 @@ class ClientResponse(NamedTuple):
 
     @property
     def is_ok(self) -> bool:
-        """Whether it is known to have happened."""
         return self.outcome is RequestOutcome.OK
 
 
@@ -85,22 +85,21 @@ def _response_of_error(error: DynamoError) -> ClientResponse:
 
 
 class _WorldClock:
-    """The clock of clients is the world's."""
+    """The clients' clock, which shows true simulation time."""
 
     def __init__(self, world: World) -> None:
         self._world = world
 
     def monotonic(self) -> float:
-        """Seconds of the run."""
         return self._world.now
 
     def wall_ms(self) -> int:
-        """Clients stamp nothing."""
+        """Return 0, because clients create no timestamps."""
         return 0
 
 
 class Clients(Incarnation):
-    """The process that all clients run in. It never breaks."""
+    """The process in which all clients run. No fault affects it."""
 
     def __init__(self, world: World, knobs: Knobs, routers: dict[str, RouterMachine]) -> None:
         super().__init__("clients", world, world.random_stream("clients"), _WorldClock(world))
@@ -108,7 +107,7 @@ class Clients(Incarnation):
         self.refused = 0
         self.unknown = 0
         self.asked = 0
-        # The most recent request that failed, or was not completed, because the cluster was not available.
+        # The most recent request that failed or left items unprocessed because the cluster was unavailable.
         self.last_failure = ""
         self.routers = routers
         self._timeout_s = knobs.client_timeout_s
@@ -126,11 +125,10 @@ class Clients(Incarnation):
 
     @property
     def now(self) -> float:
-        """Virtual seconds since the run began."""
         return self._world.now
 
     def choose_router(self, draw: random.Random, home: str) -> str:
-        """Mostly the one in the client's own zone."""
+        """Return the client's `home` router most of the time, and otherwise a random router."""
         return home if draw.random() < 0.7 else draw.choice(list(self.routers))
 
     async def send(
@@ -142,7 +140,7 @@ class Clients(Incarnation):
         *,
         may_use_sdk: bool = True,
     ) -> ClientResponse:
-        """Send one request and wait for its answer, or until the client loses patience."""
+        """Send one request and wait for its response or its timeout."""
         self.asked += 1
         if action == "CreateTable":
             request = request | self.table_options
@@ -198,7 +196,7 @@ class Clients(Incarnation):
 
 
 def _key_and_partition(request: dict[str, Any], ring: PartitionRing | None) -> tuple[str | None, int | None]:
-    """Which key a request is about, if about one, and the partition that holds it; for the story only."""
+    """Return the key and partition of a single-item request, for filtering the trace. Either is None if unknown."""
     attributes = request.get("Key") or request.get("Item") or {}
     if "k" not in attributes:
         return None, None

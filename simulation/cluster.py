@@ -1,7 +1,7 @@
-"""The simulated cluster: three to five founding nodes and two routers in three zones, and all that runs on them.
+"""The simulated cluster: three to five founding nodes and two routers in three zones.
 
-Made by simulation.run. Invariant: what runs is the real code, wired as node.process.wiring and server.router_process
-wire it; clocks, randomness, disks and networks are those of the seed.
+Nodes and routers run the real code, wired as in node.process.wiring and server.router_process. Only clocks, randomness,
+disks and networks are simulated.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ GRPC_PORTS = {router_id: 8201 + number for number, router_id in enumerate(ROUTER
 
 
 def cluster_settings(knobs: Knobs) -> ClusterSettings:
-    """A cluster.yaml for the shape of a seed. Addresses name processes of the simulation, nothing else."""
+    """Build the cluster.yaml settings for `knobs`. The addresses only identify simulated processes."""
     return ClusterSettings.model_validate(
         {
             "nodes": tuple(
@@ -53,7 +53,7 @@ def cluster_settings(knobs: Knobs) -> ClusterSettings:
                 for number, router_id in enumerate(ROUTERS)
             ),
             "partitions": {"count": knobs.partitions},
-            # Without pauses between frames: they belong to a machine's timers.
+            # No pacing between frames, because it relies on a real machine's timers.
             "replication": {"pacing_us": 0},
             "timeouts": {
                 "operation_ms": knobs.operation_ms,
@@ -65,14 +65,14 @@ def cluster_settings(knobs: Knobs) -> ClusterSettings:
             "archive": knobs.archive,
             "regions": knobs.regions,
             "security": {"encryption": "all" if knobs.encryption is Encryption.ALL else "requested"},
-            # Workers ship by the room that nodes have.
+            # Workers decide when to ship records from the space that nodes have for streams.
             "streams": StreamSettings().model_copy(update={"node_bytes_max": knobs.streams.node_bytes_max}),
         }
     )
 
 
 class Cluster:
-    """Every machine of a run and what connects them."""
+    """The machines, routers and clients of one cluster, and the networks between them."""
 
     def __init__(self, world: World, knobs: Knobs) -> None:
         self.world = world
@@ -87,9 +87,9 @@ class Cluster:
         self.settings = cluster_settings(knobs)
         # The first entry of the catalog's log.
         self.founding = catalog = bootstrap_catalog(self.settings, CLUSTER_ID)
-        # Partition, the catalog's too -> the nodes that held it at first.
+        # Partition, including the catalog's -> the nodes that held it initially.
         self.placement = {partition.id: tuple(partition.replicas) for partition in catalog.partitions}
-        # Without those that are gone for good.
+        # Permanently removed machines move from `machines` to `retired`.
         self.machines: dict[str, Machine] = {}
         self.retired: list[Machine] = []
         for node in catalog.nodes:
@@ -103,14 +103,14 @@ class Cluster:
             for router_id in (ROUTERS if knobs.has_routers else ())
         }
         self.clients = Clients(world, knobs, self.routers)
-        # How far the wall clocks of all its machines are off.
+        # The offset from true time that the wall clocks of all machines share.
         self.clock_offset_ms = 0
-        # Whether partitions that split by themselves still look at their size.
+        # While true, partitions report a size that can trigger an automatic split.
         self.is_growing = True
         self.progress = ProgressWatcher(self)
 
     def add_machine(self, node: catalog_pb2.Node, clock_speed: float = 1.0) -> Machine:
-        """A machine with an empty disk, not yet started."""
+        """Add a machine with an empty disk, without starting it."""
         machine = Machine(node.id, self.world, self.network, self.checks, self.knobs, self.placement, clock_speed)
         machine.az, machine.address = node.az, node.address
         machine.founders = {founder.id: founder.address for founder in self.settings.nodes}
@@ -140,7 +140,7 @@ class Cluster:
         self.retired.append(self.machines.pop(node_id))
 
     def start(self) -> None:
-        """Start everything, about at the same time."""
+        """Start all nodes and routers within 100 ms of each other."""
         starts = [machine.start for machine in self.machines.values()]
         for start in [*starts, *(router.start for router in self.routers.values())]:
             self.world.at(self.world.randomness.uniform(0.0, 0.1), start)
@@ -151,15 +151,15 @@ class Cluster:
         process.begin(lambda: self._attach(process))
 
     def _attach(self, process: Process) -> None:
-        # Its daemons and its service keep it alive; the process keeps nothing of it.
+        # No reference is needed: the daemons' tasks and the registered handlers keep the object alive.
         NodeServices(process, self.settings, self.founding, self.pipes, self.held_reports, lambda: self.is_growing)
 
     def newest_catalog(self) -> catalog_pb2.Catalog | None:
-        """The newest one that a running node knows."""
+        """Return the newest catalog that any running node has."""
         return newest_catalog(self.machines.values())
 
     def pending_work(self) -> str:
-        """What keeps the nodes from being quiescent; empty: they are."""
+        """Return the reason why the cluster is not quiescent, or "" if it is."""
         hosts = []
         for machine in self.machines.values():
             if machine.process is None:
@@ -208,7 +208,7 @@ class Cluster:
         return stale_node_list(catalog, self.machines.values()) or self._pending_router_work(catalog.version)
 
     def leftover_data(self) -> str:
-        """What replicas that moved away left on some disk in the end; empty: nothing."""
+        """Describe data that a moved replica has left on a running node's disk, or return "" if there is none."""
         running = [(machine, machine.process) for machine in self.machines.values() if machine.process is not None]
         return next(filter(None, (leftover_data(machine, process.host) for machine, process in running)), "")
 
@@ -222,12 +222,12 @@ class Cluster:
             if len(core.dispatcher.state.live_nodes) != len(self.machines):
                 return f"{router.router_id} is connected only to {sorted(core.dispatcher.state.live_nodes)}"
             if not core.dispatcher.state.idle:
-                # Its client has given up, and the write may yet happen: between the last reads of a table and an index.
+                # A write whose client has timed out could still land between the final reads of a table and its index.
                 return f"{router.router_id} still repeats operations"
         return ""
 
     def end(self) -> None:
-        """Nothing happens any more: coroutines end, unseen."""
+        """Kill all processes and cancel their coroutines."""
         incarnations: list[Incarnation | None] = [self.clients]
         incarnations += [machine.process for machine in self.machines.values()]
         incarnations += [router.process for router in self.routers.values()]

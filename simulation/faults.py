@@ -1,7 +1,7 @@
-"""Breaks things on purpose, at random moments, in the ways the seed chose.
+"""Injects the kinds of fault that the seed chose, at random times.
 
-Created by simulation.run, acts on machines and the network. Invariant: every fault ends by itself or by `stop`,
-except the loss of a machine. A stream never reorders, and a node notices if its disk has forgotten a synced batch.
+Every fault except the loss of a machine ends automatically or with `stop`. A stream never reorders messages, and a node
+always notices if its disk has lost a synced batch.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from simulation.torn import TornTransactions
 from simulation.world import World
 
 AFTER_TRANSFER_S = (0.0, 0.02)
-# A time server steps, a person types the wrong hour.
+# From a step by a time server to an operator who types the wrong hour.
 CLOCK_JUMPS_MS = (2_000, 60_000, 4 * 3_600_000)
 ROLLING_INTERVAL_S = (0.3, 2.0)
-# Below the reserve of any job; below that of all jobs but the copying of a replica; too little to start a move.
+# Less than any job's reserve (twice); enough only to copy a replica; too little to start a move.
 LOW_SPACE_BYTES = (1 << 20, 1 << 20, 20 << 20, 300 << 20)
-# The faults that hit a chosen machine.
+# The faults that can be aimed at a specific machine.
 _AIMABLE = (
     *(Fault.KILL, Fault.POWER_LOSS, Fault.PAUSE, Fault.ISOLATE, Fault.SILENCE, Fault.FAILED_SYNC, Fault.FULL_DISK),
     *(Fault.LOST_DISK, Fault.FORGETFUL_DISKS, Fault.LOST_MACHINE),
@@ -39,7 +39,7 @@ _AIMABLE = (
 
 
 class Faults:
-    """The one who breaks things."""
+    """Injects and heals the faults of one cluster."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.counts: dict[str, int] = {}
@@ -109,18 +109,18 @@ class Faults:
         return self._machines[node_id].az
 
     def _seconds(self, least: float, most: float) -> float:
-        """How long a fault lasts, in a cluster of this pace."""
+        """Sample the duration of a fault, scaled by the cluster's pace."""
         return self._randomness.uniform(least, most) * self._knobs.pace
 
     def begin(self) -> None:
-        """Break something soon, and again and again until `stop`."""
+        """Start the faults, node changes, key changes and splits. They continue until `stop`."""
         self.node_changes.begin()
         self.key_changes.begin()
         self._splitter.begin()
         self.begin_faults()
 
     def begin_faults(self) -> None:
-        """The same without the operators who change nodes and keys and split partitions."""
+        """Start only the faults, without node changes, key changes or splits."""
         self._forgetful_disks.earliest_s = self._world.now
         if self._knobs.faults:
             self._aimed.begin()
@@ -157,7 +157,10 @@ class Faults:
         self.key_changes.finish(world)
 
     def heal_majority(self) -> bool:
-        """Inject no more faults, and heal all but some machines that no group needs. False if a group needs more."""
+        """Stop injecting faults, and heal all machines except a minority that no group needs for its quorum.
+
+        Returns False, without healing anything, if no such minority can be chosen.
+        """
         minority = choose_faulty_minority(self._cluster, self._randomness)
         if minority is None:
             return False
@@ -174,7 +177,7 @@ class Faults:
         self._heal([])
 
     def _heal(self, minority: list[Machine]) -> None:
-        """Streams first, then processes."""
+        """Heal links before restarting the processes that use them."""
         self._is_stopped = True
         self._cluster.is_growing = False
         self._lost_disks.stop()
@@ -203,7 +206,7 @@ class Faults:
 
     # ------------------------------------------------------------------ victims
     def _victim(self) -> Machine:
-        """A machine, more often one that leads something."""
+        """Return the target of an aimed fault, or else a random machine, preferring those that lead a group."""
         if self._target is not None:
             return self._target
         leaders = [
@@ -225,7 +228,7 @@ class Faults:
     def _router_pair(self) -> tuple[str, str]:
         return self._randomness.choice(ROUTERS), self._victim().node_id
 
-    # ------------------------------------------------------------------ faults of several steps
+    # ------------------------------------------------------------------ individual faults
     def _pause_router(self) -> None:
         process = self._router().process
         if process is not None:
@@ -264,14 +267,13 @@ class Faults:
             self._pipes.cut(node_id, router_id, seconds)
 
     def _cross_zone_pairs(self, victim: str) -> list[tuple[str, str]]:
-        """Every node in the zone of `victim` with every node elsewhere."""
+        """Pair each node in the zone of `victim` with each node outside that zone."""
         zone = self._zone(victim)
         outside = [node_id for node_id in self._nodes if self._zone(node_id) != zone]
         return [(node_id, peer) for peer in outside for node_id in self._nodes if self._zone(node_id) == zone]
 
     def _cross_zone_router_pairs(self, victim: str) -> list[tuple[str, str]]:
-        """Routers with the nodes on the other side of the border of the zone of `victim`: who is in it goes on seeing
-        its nodes, and nobody else."""
+        """Return the (router, node) pairs in which exactly one of the two is in the zone of `victim`."""
         zone = self._zone(victim)
         pairs = [(router_id, node_id) for router_id in self._routers for node_id in self._nodes]
         return [(router, node) for router, node in pairs if (ZONES[router] == zone) != (self._zone(node) == zone)]
@@ -329,7 +331,7 @@ class Faults:
             machine.crash(power_loss=False)
 
     def _restart_next(self, nodes: list[str]) -> None:
-        """A rolling restart goes on: the next node drains and stops, whether the one before is back or not."""
+        """Drain and stop the next node of a rolling restart, whether or not the previous node is back."""
         if self._is_stopped or not nodes:
             return
         machine = self._machines.get(nodes[0])
@@ -348,7 +350,7 @@ class Faults:
             self._forgetful_disks.strike(self._victim())
 
     def _empty_founders(self) -> None:
-        # A node that loses its disk meanwhile cannot tell which of the two clusters it belongs to.
+        # A node that lost its disk during this fault could not tell which of the two clusters it belongs to.
         if not self._knobs.may_lose and not self._knobs.node_changes and self._lost_disks.can_survive_loss():
             empty_founders(self._cluster, self._randomness, self._seconds(0.3, 1.5))
 
@@ -369,7 +371,7 @@ class Faults:
     def _transfer(self) -> None:
         machine = self._victim()
         process = machine.process
-        # A machine may hold nothing.
+        # A machine may hold no replicas.
         if process is None or not process.host.replicas:
             return
         group_id = self._randomness.choice(list(process.host.replicas))
@@ -377,5 +379,5 @@ class Faults:
         target = self._randomness.choice((None, *(peer for peer in self._nodes if peer in peers)))
         process.post(lambda: process.host.start_transfer(group_id, target))
         if self._randomness.random() < 0.5:
-            # A leader that gave its place away and does not hear who took it.
+            # Isolate the old leader, so that it does not learn who took over.
             self._world.at(self._randomness.uniform(*AFTER_TRANSFER_S), lambda: self._isolate_node(machine.node_id))

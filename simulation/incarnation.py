@@ -1,7 +1,7 @@
-"""One life of a process on virtual time: what it does happens when it is alive and not paused, or never.
+"""The base class of simulated processes, which can be paused and killed.
 
-Base of simulation.process (nodes) and simulation.router. Invariant: a paused process does nothing at all while its
-sockets go on collecting, a dead one has no effect any more; an exception that nobody expects ends the run.
+A paused process runs no code while its input queues up, and a dead process has no further effects. An unexpected
+exception in a process ends the run.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from runtime.clock import Clock
 from simulation.loop import VirtualLoop
 from simulation.world import Action, Violation, World
 
-# Between two things that waited for a resumed process.
+# The delay between two deferred actions after a process resumes.
 ARRIVAL_SPACING_S = (0.00001, 0.0001)
 
 
 class Incarnation:
-    """A process between its start and its death; its coroutines run on `loop`, after each thing that happens in it."""
+    """A process from its start to its death. After each action, the coroutines that became ready run on `loop`."""
 
     # The process whose code is running.
     current: ClassVar[Incarnation | None] = None
@@ -36,7 +36,9 @@ class Incarnation:
         self._deferred: deque[Action] = deque()
 
     def post(self, action: Action) -> None:
-        """Do `action` in this process: now, or when it is resumed, or never when it died."""
+        """Run `action` in this process. It is deferred while the process is paused, and dropped if the process is
+        dead.
+        """
         if not self.is_alive:
             return
         if self._deferred or self._world.now < self._paused_until:
@@ -45,11 +47,10 @@ class Incarnation:
             self.run(action)
 
     def later(self, delay_s: float, action: Action) -> None:
-        """Do `action` in this process after a while."""
         self._world.at(delay_s, lambda: self.post(action))
 
     def run(self, action: Action) -> None:
-        """Do `action` now, and then what coroutines have to do because of it."""
+        """Run `action` immediately, followed by the coroutines that it makes ready."""
         outer, Incarnation.current = Incarnation.current, self
         try:
             self.loop.run(action)
@@ -61,10 +62,10 @@ class Incarnation:
             Incarnation.current = outer
 
     def logged(self, event: str, fields: Mapping[str, Any]) -> None:
-        """This process has logged an event (simulation.log_events)."""
+        """Called for each event that this process logs (simulation.log_events)."""
 
     def begin(self, action: Action) -> None:
-        """Do `action` now, as a callback of the loop: it may begin coroutines."""
+        """Run `action` immediately as a callback of the event loop, which allows it to create tasks."""
 
         def call() -> None:
             self.loop.call_soon(action)
@@ -76,26 +77,26 @@ class Incarnation:
             raise self._world.violation(f"{self.name} broke: {error!r}") from error
 
     def die(self) -> None:
-        """No effect from now on; coroutines end a moment later, unseen."""
+        """Kill the process. Its tasks are cancelled in a separate event."""
         self.is_alive = False
         self._deferred.clear()
-        # Not at once: a coroutine of this very process may be what ends it.
+        # Deferred, because the caller may be one of this process's own coroutines.
         self._world.at(0.0, self.loop.shut_down)
 
     # ------------------------------------------------------------------ pauses
     @property
     def is_paused(self) -> bool:
-        """Whether nothing happens, or the backlog of a pause is worked off."""
+        """Whether the process is paused or is still working through the backlog of a pause."""
         return bool(self._deferred) or self._world.now < self._paused_until
 
     def pause(self, seconds: float) -> None:
-        """Stop the process as SIGSTOP does; its sockets go on collecting."""
+        """Suspend the process as SIGSTOP does. Incoming messages queue up."""
         self._paused_until = max(self._paused_until, self._world.now + seconds)
         self.last_paused_at = max(self.last_paused_at, self._paused_until)
         self._world.at(seconds, self.resume)
 
     def resume(self) -> None:
-        """Go on, unless a longer pause holds: what came meanwhile is handled first, in order, with turns in between."""
+        """Run the deferred actions in order, one per event so that turns can interleave, unless still paused."""
         if not self.is_alive or self._world.now < self._paused_until or not self._deferred:
             return
         action = self._deferred.popleft()
@@ -103,6 +104,6 @@ class Incarnation:
         self._world.at(self._randomness.uniform(*ARRIVAL_SPACING_S), self.resume)
 
     def end_pause(self) -> None:
-        """Resume whatever the pause."""
+        """End any pause immediately."""
         self._paused_until = 0.0
         self.resume()

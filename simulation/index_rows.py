@@ -1,7 +1,6 @@
-"""What the rows of an index must be, derived anew from the items of all partitions and from the definitions alone.
+"""Recomputes the expected rows of an index from the items of all partitions and the index definition.
 
-Called by the workload of indexes and by tests of nodes. Invariant: none of the code that maintains indexes is used
-here.
+The code that maintains indexes is deliberately not used here, so that its bugs cannot affect the expected rows.
 """
 
 from __future__ import annotations
@@ -23,19 +22,19 @@ Rows = dict[bytes, bytes]
 
 
 def schema_of(table: catalog_pb2.Table) -> KeySchema:
-    """The key of a table that has the usual attributes. It has its own hash if it was created encrypted."""
+    """Return the key schema of a workload's table, including its secret hash key if it was created encrypted."""
     return replace(TABLE_KEY, hash_key=table.hash_key)
 
 
 def differences_in(table: catalog_pb2.Table, states: dict[int, PartitionState]) -> list[str]:
-    """`differences_of` for all indexes of a table in the catalog."""
+    """Compare all indexes of a catalog table with its items, and describe each difference."""
     return differences_of(table.indexes, states, table.table_id, schema_of(table))
 
 
 def missing_entries(
     described: catalog_pb2.Index, states: dict[int, PartitionState], table: catalog_pb2.Table
 ) -> list[bytes]:
-    """Keys of entries that the items say and that are not there, or not so."""
+    """Return the keys of the index entries that the items require but that are missing or have another value."""
     items: dict[int, Rows] = {
         group_id: dict(state.rows_after(table.table_id, b"")) for group_id, state in states.items()
     }
@@ -48,7 +47,7 @@ def missing_entries(
 
 
 def pending_entries(states: Iterable[PartitionState], index_id: int) -> set[bytes]:
-    """Keys of entries of an index that a change in an outbox is about, from after the end of the backfill."""
+    """Return the keys of the index entries that have a change in an outbox, queued after the backfill ended."""
     changes = [
         log_pb2.IndexChange.FromString(state.waiting_change(target, record.sequence))
         for state in states
@@ -65,8 +64,10 @@ def differences_of(
     table_id: int = TABLE_ID,
     schema: KeySchema = TABLE_KEY,
 ) -> list[str]:
-    """How the rows of indexes in one replica of every partition differ from what the items there say; empty when they
-    do not."""
+    """Compare the rows of `indexes` with the items, and describe each difference.
+
+    `states` holds one replica's state for every partition.
+    """
     items: dict[int, Rows] = {group_id: dict(state.rows_after(table_id, b"")) for group_id, state in states.items()}
     differences = []
     for described in indexes:

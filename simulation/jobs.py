@@ -1,7 +1,7 @@
-"""The real worker beside each simulated router, and the faults that only runs with workers have.
+"""Runs the real worker next to each simulated router, and injects faults into workers and the archive.
 
-Begun for backups, global tables and encryption. Invariant: as in services.jobs.supervisor, a router has one worker at a
-time, which ends with it; what a real one would log as a defect ends the run.
+Used in runs with backups, triggers, global tables or encryption. As in services.jobs.supervisor, a router has one
+worker at a time, which dies with the router. An error that a real worker would log as a bug ends the run.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from simulation.router import RouterMachine, RouterProcess
 from topology.base.job_kinds import ENCRYPT_ARCHIVE, KEY_CHECKS, KMS_DELETION
 from topology.catalog.global_tables import REPLICATION
 
-# Times of a cluster of pace 1, in seconds. In a slow one a pause may outlast a lease.
+# Seconds at pace 1. At a slower pace, a pause may outlast a job's lease.
 FAULT_INTERVAL_S = 1.5
 FAULT_S = (0.05, 2.5)
 _CLOCK_JUMP_MS_MAX = 5_000
@@ -35,10 +35,10 @@ _FAULTS = ("archive_away", "archive_lossy", *WORKER_FAULTS)
 
 
 class WorkerProcess(RouterProcess):
-    """One life of a worker. It has the network and the clock of its router."""
+    """One incarnation of a worker. It shares its router's network links and clock."""
 
     is_worker = True
-    # The signs of work at which it left because there was none.
+    # The work indicators at the time when the worker exited for lack of work. None while it is running.
     idle_indicators: list[int] | None = None
 
     def __init__(self, machine: RouterMachine, number: str, jobs: Mapping[str, Kind]) -> None:
@@ -69,7 +69,7 @@ class WorkerProcess(RouterProcess):
 
 
 def possible_job_kinds(knobs: Knobs, *, has_backups: bool) -> dict[str, Kind]:
-    """Each kind of job costs a query a second, so workers know only those that their run can have."""
+    """Return only the job kinds that can occur in this run, because each kind costs a worker one query per second."""
     is_possible = {
         REPLICATION: bool(knobs.regions.own),
         ENCRYPT_ARCHIVE: knobs.encryption is not Encryption.NONE,
@@ -88,7 +88,7 @@ class Workers:
         interval_s: float = FAULT_INTERVAL_S,
         jobs: Mapping[str, Kind] | None = None,
     ) -> None:
-        """`kinds` are the kinds of fault. `jobs` are the kinds of job, if not those of backups or of global tables."""
+        """`kinds` are the faults to choose from. `jobs` replaces the default job kinds from `possible_job_kinds`."""
         has_backups = bool(cluster.knobs.jobs_bound_s) and not cluster.knobs.regions.own
         self.job_kinds = jobs or possible_job_kinds(cluster.knobs, has_backups=has_backups)
         self.faults: dict[str, int] = {}
@@ -113,7 +113,7 @@ class Workers:
         )
 
     def begin(self) -> None:
-        """Keep them running, and break things until `heal`."""
+        """Start supervising the workers, and inject faults until `heal`."""
         for router_id, router in self._cluster.routers.items():
             router.on_crash = partial(self._kill, router_id)
         self._cluster.progress.workers = self
@@ -121,14 +121,14 @@ class Workers:
         self._schedule_fault()
 
     def heal(self) -> None:
-        """No more faults."""
+        """Stop injecting faults and end those in progress."""
         self._kinds.clear()
         self._cluster.objects.unavailable_until_s = self._cluster.objects.lossy_until_s = 0.0
         for worker in self._running.values():
             worker.end_pause()
 
     def stop(self) -> None:
-        """Kill them for good: a cluster whose jobs never end is not quiescent otherwise."""
+        """Kill the workers permanently. Otherwise a cluster with endless jobs would never become quiescent."""
         self._is_stopped = True
         for router_id in ROUTERS:
             self._kill(router_id)

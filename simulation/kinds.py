@@ -1,7 +1,6 @@
-"""The kinds of run, and which kind a seed gets in a batch that mixes them. Pure.
+"""The kinds of run, and the kind that each seed gets in a mixed batch.
 
-Used by simulation.__main__ and simulation.worker. Ordinary runs have no backups and a single region, so only a mixed
-batch covers everything.
+Ordinary runs have a single region and rarely have backups, so only a mixed batch covers everything.
 """
 
 from __future__ import annotations
@@ -11,10 +10,10 @@ MIXED = "mixed"
 # Core runs cost a tenth of the others, so they get a share of the time instead of a place in the rotation.
 CORE = "core"
 ALL = "all"
-# What a batch of all kinds consists of, with each part's share of the time. Some rare situations need mixed runs.
+# The share of the time that each part of an `--all` batch gets. Some rare situations occur only in mixed runs.
 SHARES_OF_ALL = {CORE: 0.7, MIXED: 0.3}
 SHARES_OF_SOAK = {CORE: 0.5, MIXED: 0.5}
-# The other kinds by name, which is also that of their command-line option.
+# Help texts of the other kinds, keyed by the name of their command-line option.
 SPECIAL = {
     "transactions": "simulate only transactions, in shorter runs",
     "streams": "simulate only streams",
@@ -31,5 +30,5 @@ ROTATION = (*(kind for special in _ALTERNATING for kind in (ORDINARY, special)),
 
 
 def kind_of(seed: int, only: str) -> str:
-    """The kind of run for `seed` when the user asked for `only`, which may be MIXED."""
+    """Return the kind of run for `seed`, given the requested kind `only`, which may be MIXED."""
     return ROTATION[seed % len(ROTATION)] if only == MIXED else only

@@ -1,7 +1,7 @@
-"""What differs from seed to seed besides the order of events: limits, speeds and the mix of faults. Pure.
+"""The parameters that vary from seed to seed: limits, speeds, workloads and the mix of faults.
 
-Drawn by simulation.run. Invariant: everything that a seed decides about the shape of its cluster is in this one value,
-so a report can show it. Each seed takes few kinds of fault but those often: a mean of everything finds less.
+Everything that a seed decides about the shape of its cluster is in one `Knobs` value, so a report can print it. Each
+seed injects a few kinds of fault often, which finds more bugs than an even mix of all kinds.
 """
 
 from __future__ import annotations
@@ -17,47 +17,45 @@ from topology.settings.regions import RegionSettings
 
 ROUTERS = ("r1", "r2")
 AUTOMATIC_SPLITS = 2
-# Where everything stands: three zones, of which a larger cluster has two machines in the first ones.
+# The zone of each process. In a larger cluster, the first zones have two machines.
 ZONES = {"n1": "az-a", "n2": "az-b", "n3": "az-c", "n4": "az-a", "n5": "az-b", "r1": "az-a", "r2": "az-b"}
 
 
 class Fault(enum.Enum):
-    """What can be done to the cluster."""
+    """The kinds of fault that can be injected into a storage cluster."""
 
-    KILL = "kill"  # the process dies, the machine keeps what was written
-    POWER_LOSS = "power_loss"  # the machine keeps a prefix that holds at least what was synced
-    BLACKOUT = "blackout"  # power loss of several machines at once
+    KILL = "kill"  # the process dies, and the disk keeps all writes
+    POWER_LOSS = "power_loss"  # the disk keeps a prefix of its writes, including all synced ones
+    BLACKOUT = "blackout"  # several machines lose power at once
     PAUSE = "pause"
-    RESET = "reset"  # one stream breaks
-    CUT = "cut"  # one direction between two nodes is silent
-    ISOLATE = "isolate"  # an availability zone loses its network to the others
+    RESET = "reset"  # one stream between nodes breaks
+    CUT = "cut"  # traffic between two nodes is blocked in one direction
+    ISOLATE = "isolate"  # an availability zone is cut off from the others
     SLOW_LINK = "slow_link"
     SLOW_SYNC = "slow_sync"
     FAILED_SYNC = "failed_sync"
     TRANSFER = "transfer"
-    SILENCE = "silence"  # an availability zone hears the others and is not heard, or the other way round
-    LOSSY_LINK = "lossy_link"  # loss as TCP shows it: what comes behind a lost packet waits for it
-    FULL_DISK = (
-        "full_disk"  # no write succeeds: the process stops itself, and again at every start until there is space
-    )
-    CLOCK_JUMP = "clock_jump"  # a wall clock is set by seconds or hours, or right
-    CLOCK_RATE = "clock_rate"  # monotonic clocks go on at other speeds
-    RESTART_ALL = "restart_all"  # every process dies at once, machines keep what was written
-    ROLLING_RESTART = "rolling_restart"  # one node after the other hands its leaderships over, stops and starts
+    SILENCE = "silence"  # an availability zone can receive but not send, or the reverse
+    LOSSY_LINK = "lossy_link"  # packet loss under TCP: later data waits for the retransmission
+    FULL_DISK = "full_disk"  # writes fail, so the process exits at every start until there is space
+    CLOCK_JUMP = "clock_jump"  # a wall clock jumps by seconds or hours, or is corrected
+    CLOCK_RATE = "clock_rate"  # monotonic clocks change their rate
+    RESTART_ALL = "restart_all"  # all node processes die at once, and the disks keep all writes
+    ROLLING_RESTART = "rolling_restart"  # each node in turn transfers its leaderships and restarts
     MOVE = "move"  # an operator moves the replicas of a partition to other machines of their zones
-    LOST_DISK = "lost_disk"  # the machine comes back empty, to be rebuilt
-    FORGETFUL_DISKS = "forgetful_disks"  # some disks lose what they had synced, and one may be lost as well
-    LOST_MACHINE = "lost_machine"  # it never comes back; other kinds of run have NodeChange.LOSE instead
+    LOST_DISK = "lost_disk"  # the machine restarts with an empty disk and is rebuilt
+    FORGETFUL_DISKS = "forgetful_disks"  # some disks lose synced writes, and one may be lost as well
+    LOST_MACHINE = "lost_machine"  # core runs only; other kinds of run use NodeChange.LOSE
     EMPTIED_FOUNDERS = "emptied_founders"  # two founders run on empty directories for a while, without --rebuild
-    LOW_SPACE = "low_space"  # other files leave room for clients' writes, but not for background jobs
-    TORN = "torn"  # routers or a leader die between a vote on a transaction and its end, and the next leader too
+    LOW_SPACE = "low_space"  # enough free space for client writes, but not for background jobs
+    TORN = "torn"  # routers or leaders die between a transaction's vote and its commit or abort
     ROUTER_KILL = "router_kill"
     ROUTER_PAUSE = "router_pause"
-    ROUTER_RESET = "router_reset"  # one stream of a router breaks
-    ROUTER_CUT = "router_cut"  # one direction between a router and a node is silent
+    ROUTER_RESET = "router_reset"  # the streams between a router and a node break
+    ROUTER_CUT = "router_cut"  # traffic between a router and a node is blocked in one or both directions
 
 
-# Kinds that together reach what each defect needs; a seed takes one of these, or some kinds at random.
+# Combinations of faults that expose a class of bug. A seed uses one of these mixes or a random set of faults.
 _LEADERSHIP = (Fault.CUT, Fault.SLOW_LINK, Fault.TRANSFER, Fault.ISOLATE)
 _DURABILITY = (Fault.POWER_LOSS, Fault.BLACKOUT, Fault.SLOW_SYNC, Fault.ISOLATE)
 _CATCHING_UP = (Fault.KILL, Fault.PAUSE, Fault.RESET, Fault.POWER_LOSS)
@@ -68,7 +66,7 @@ _ROUTING = (Fault.ROUTER_CUT, Fault.ROUTER_KILL, Fault.TRANSFER, Fault.ISOLATE, 
 _TEARING = (Fault.TORN, Fault.TORN, Fault.ROUTER_RESET, Fault.TRANSFER, Fault.CUT)
 _DISKS = (Fault.FORGETFUL_DISKS, Fault.LOW_SPACE, Fault.LOW_SPACE, Fault.KILL)
 _MIXES = (_LEADERSHIP, _DURABILITY, _CATCHING_UP, _CLOCKS, _OPERATING, _REBUILDING, _ROUTING, _TEARING, _DISKS)
-# The events at which faults can be aimed. The last two are messages, and the others are logged.
+# The events at which faults can be aimed. The last two are messages, and the others are log events.
 AIMS = (
     *("partition_split", "membership_proposed", "replica_closed", "replica_rebuilt", "leadership_hand_over"),
     *("partition_split", "writes_may_be_missing", "snapshot_chunk", "recovery_vote_request"),
@@ -83,11 +81,11 @@ class NodeChange(enum.Enum):
     CANCELLED_DRAIN = "cancelled_drain"
     REMOVE = "remove"
     LOSE = "lose"  # the machine never comes back
-    REPLACE_FOUNDERS = "replace_founders"  # all of them, followed by a restart of every process
+    REPLACE_FOUNDERS = "replace_founders"  # every founding node is replaced, and then all processes restart
 
 
 class Encryption(enum.Enum):
-    """How a cluster comes to encrypt its tables (simulation.encryption)."""
+    """How and when a cluster starts to encrypt its tables (simulation.encryption)."""
 
     NONE = "none"
     ALL = "all"  # `security.encryption: all` from the start
@@ -97,7 +95,7 @@ class Encryption(enum.Enum):
 
 
 class Load(enum.Enum):
-    """What clients do: one module of simulation.workloads each."""
+    """The workloads, which simulation.workloads implements."""
 
     REGISTERS = "registers"
     COUNTERS = "counters"
@@ -116,7 +114,7 @@ class Load(enum.Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class IndexLimits:
-    """Limits of node.indexing, in items and records: with those of real nodes few items are one step and one batch."""
+    """Limits of node.indexing. With the production defaults, a run's few items would fit in one step and one batch."""
 
     step_items_max: int = 200
     batch_records_max: int = 512
@@ -125,7 +123,7 @@ class IndexLimits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Knobs:
-    """The shape of one run; times in seconds."""
+    """The parameters of one simulated cluster."""
 
     replication: ReplicationSettings
     proposals_in_flight_max: int
@@ -136,7 +134,7 @@ class Knobs:
     fault_interval_s: float
     faults: tuple[Fault, ...]
     faults_end_s: float
-    # How much slower than the fastest cluster this one's clocks and people are: its faults last as much longer.
+    # The factor by which timers, request intervals and fault durations are longer than in the fastest cluster.
     pace: float = 1.0
     timer_interval_s: float = 0.01
     router_tick_ms: int = 20
@@ -144,83 +142,88 @@ class Knobs:
     connect_ms: int = 1000
     table_activation_ms: int = 2000
     client_timeout_s: float = 4.0
-    # Whether writes of single items go through the SDK's own code, which sends them again.
+    # Whether single-item writes go through the SDK's retry code.
     uses_sdk: bool = False
-    # Of all clients together, in requests per second.
+    # Requests per second, from all clients together.
     request_rate: float = 10.0
     loads: tuple[Load, ...] = ()
-    # Three to five.
     machines: int = 3
-    # Of data; the catalog is one more.
+    # The number of data partitions, not counting the catalog's.
     partitions: int = 2
     index_delay_ms: int = 0
     replica_delay_ms: int = 0
     index_wait_ms: int = 0
     index_limits: IndexLimits = IndexLimits()
-    # Whether an index is added while clients write; and if so, whether it is soon dropped and one like it added.
+    # Whether an index is added while clients write, and whether it is then dropped and replaced by a similar one.
     adds_index: bool = False
     drops_index: bool = False
-    # Items of registers are padded by up to this.
+    # The maximum padding of the register workload's items.
     padding_bytes: int = 0
-    # How likely a new stream begins with the last messages of the one that broke.
+    # The probability that a new stream starts by resending the last messages of the broken one.
     resend_probability: float = 0.0
-    # What a partition remembers of applied requests: with what real nodes remember no run would ever forget.
+    # Limits of a partition's record of applied requests. With the production limits, no run would ever evict one.
     request_memory_ms: int = 60_000
     requests_max: int = 1 << 16
-    # From so many arrivals in a turn on a node lets the followers wait that no commit needs.
+    # With at least this many arrivals in a turn, a node delays appends to followers that no commit needs.
     busy_arrivals: int = 4
     streams: StreamSettings = field(default_factory=StreamSettings)
     archive: ArchiveSettings = field(default_factory=ArchiveSettings)
-    # Of the archive, with pages and runs to match, so that few items take many steps; 0: as in real workers.
+    # The size of archive objects. Pages and runs shrink to match, so a few items take many steps. 0: production sizes.
     object_bytes: int = 0
     regions: RegionSettings = field(default_factory=RegionSettings)
     ttl_sweep_interval_ms: int = 60_000
     node_changes: tuple[NodeChange, ...] = ()
     membership: MembershipSettings = field(default_factory=MembershipSettings)
     encryption: Encryption = Encryption.NONE
-    # How many splits the operator plans, and for how long at most the catalog does not hear of each.
+    # The number of splits that the operator requests, and the longest delay before the catalog learns of each.
     splits: int = 0
     split_report_delay_s: float = 0.0
-    # A partition of this size splits by itself, up to AUTOMATIC_SPLITS times in a cluster; 0: none does.
+    # The size at which a partition splits automatically, up to AUTOMATIC_SPLITS times per cluster. 0 disables this.
     automatic_split_bytes: int = 0
     has_routers: bool = True
     hurries_first_election: bool = False
     disk_bytes: int = 1 << 40
-    # Whether disks and machines fail regardless of each other, so that groups may lose writes or stop for good.
+    # Whether disks and machines fail independently, so that groups may lose writes or stop permanently.
     may_lose: bool = False
     # One of AIMS, or empty.
     aimed_at: str = ""
 
     @property
     def jobs_bound_s(self) -> float:
-        """For a backup and its restore, or a trigger, whose leases are as long at any pace; 0: there are neither."""
+        """The time allowed for a backup and its restore, or for a trigger. 0 if the run has neither.
+
+        The constant term covers job leases, which do not scale with the pace.
+        """
         return 60.0 + 15.0 * self.pace if Load.BACKUPS in self.loads or Load.TRIGGERS in self.loads else 0.0
 
     @property
     def has_workers(self) -> bool:
-        """Whether the cluster has jobs for them."""
+        """Whether the cluster has jobs that need workers."""
         return bool(self.jobs_bound_s or self.regions.own) or self.encryption is not Encryption.NONE
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """Ids of the founding nodes."""
+        """The ids of the founding nodes."""
         return tuple(f"n{number}" for number in range(1, self.machines + 1))
 
     @property
     def groups(self) -> tuple[int, ...]:
-        """Ids of the founding partitions of data."""
+        """The ids of the initial data partitions."""
         return tuple(range(1, self.partitions + 1))
 
     @property
     def children(self) -> range:
-        """Ids of the partitions that splits may create, unless the catalog recovers."""
+        """The ids of the partitions that splits may create. A recovery of the catalog can skip these ids."""
         count = self.splits + (AUTOMATIC_SPLITS if self.automatic_split_bytes else 0)
         return range(self.partitions + 1, self.partitions + count + 1)
 
     @property
     def convergence_bound_s(self) -> float:
-        """From the last fault: reconnects, a notice of a broken stream, elections, a snapshot that stalled and starts
-        again; and a backlog of hundreds of changes, two at a time through slow disks, if a seed has such limits."""
+        """The time within which the cluster must become quiescent after the last fault.
+
+        It covers noticing a broken stream, reconnecting, elections and restarting a stalled snapshot. With small index
+        limits, it also covers a backlog of hundreds of changes that pass through slow disks two at a time.
+        """
         return (15.0 if self.index_limits == IndexLimits() else 60.0) * self.pace + self.jobs_bound_s
 
 
@@ -228,20 +231,20 @@ _SMALL = IndexLimits(step_items_max=3, batch_records_max=4, backfill_outbox_reco
 _SMALLEST = IndexLimits(step_items_max=1, batch_records_max=2, backfill_outbox_records_max=3)
 
 
-# Every seed may have these; a move needs a cluster that is large enough.
+# The faults that any seed may draw. MOVE is added separately, because it needs more than three machines.
 _GENERAL_FAULTS = [fault for fault in Fault if fault not in (Fault.MOVE, Fault.LOST_MACHINE)]
 _MOVE_PROBABILITY = 0.75
 
-# Machines and partitions: two thirds of the seeds have three machines that all hold everything, which costs least; in
-# the others no machine, or not every one, has a replica of everything.
+# Two thirds of the seeds have three machines that each hold every partition, which is the cheapest to run. The others
+# use one of these (machines, partitions) shapes.
 _THREE_MACHINES_PROBABILITY = 2 / 3
 _SHAPES = ((4, 2), (4, 2), (4, 3), (5, 2), (5, 2), (5, 4), (3, 3))
 
-# Few seeds are as busy as a cluster gets; the others live longer for the same work.
+# Only a few seeds run at pace 1. The others cover more virtual time for the same amount of work.
 _DENSE_PROBABILITY = 0.08
 _SDK_PROBABILITY = 0.5
 _SLOW_PACE = 6.0
-# Streams come on top of these, and take their share of the same rate of requests.
+# The streams workload is drawn separately, and shares the request rate with these.
 _DRAWN_LOADS = [
     *(Load.REGISTERS, Load.COUNTERS, Load.LISTS, Load.BANK),
     *(Load.INDEXES, Load.TABLES, Load.TRANSFERS, Load.TRANSACTIONS),
@@ -249,16 +252,16 @@ _DRAWN_LOADS = [
 # Few seeds get extra workloads, because those that need workers cost several times as much as an ordinary seed.
 _EXTRA_LOADS = (Load.BACKUPS, Load.THROTTLED, Load.TRIGGERS, Load.STREAMS, Load.TRANSACTIONS)
 _EXTRA_LOADS_PROBABILITY = 0.06
-# The first extends the second, and uses the same values or tokens.
+# Each key extends the workload that it maps to and uses the same values or tokens, so they cannot run together.
 _REPLACES = {Load.BACKUPS: Load.TRANSFERS, Load.THROTTLED: Load.INDEXES}
 _STREAMS_PROBABILITY = 0.2
-# Workers never rest: they save jobs of some kilobytes every second. A log that does not hold the saves of one snapshot
-# in the smallest chunks leaves a follower with one snapshot after the other (replication.raft.truncation).
+# Workers save a few kilobytes of job state every second. If the log cannot hold the saves made during one snapshot with
+# the smallest chunks, a follower needs one snapshot after another (replication.raft.truncation).
 _BACKUPS_LOG_BYTES_MIN = 20_000
 _NODE_CHANGES_PROBABILITY = 0.5
 _REPLACE_FOUNDERS_PROBABILITY = 0.2
 _SPLITS_PROBABILITY = 0.5
-# Of the seeds in which an operator splits.
+# Applies to the seeds in which an operator requests splits.
 _ALSO_AUTOMATIC_PROBABILITY = 0.15
 _AUTOMATIC_SPLIT_BYTES = 1000
 # Seeds with these remainders modulo 7 use encryption. That reaches every kind of run in a mixed batch.
@@ -267,7 +270,7 @@ _SMALL_CHANGES = [change for change in NodeChange if change is not NodeChange.RE
 
 
 def draw_knobs(randomness: random.Random, *, may_be_dense: bool = True) -> Knobs:
-    """The shape of the run that `randomness` gives."""
+    """Sample the knobs of an ordinary run."""
     is_dense = randomness.random() < _DENSE_PROBABILITY and may_be_dense
     pace = 1.0 if is_dense else _SLOW_PACE
     replication = _draw_replication(randomness, pace)
@@ -323,25 +326,25 @@ def draw_knobs(randomness: random.Random, *, may_be_dense: bool = True) -> Knobs
 
 
 def _draw_streams(randomness: random.Random, pace: float) -> StreamSettings:
-    """Shards roll over several times in a run; in a third of the seeds records go soon, by age or for room."""
+    """Sample stream settings: shards roll over several times, and a third of the seeds trim early, by age or size."""
     by_age = {"retention_ms": int(randomness.choice((500, 1500)) * pace)}
     by_size = {"node_bytes_max": 6000, "when_full": "trim"}
     limits = randomness.choices(({}, by_age, by_size), (6, 2, 1))[0]
-    # Not validated: they are below what a cluster.yaml may say.
+    # model_copy skips validation, because these limits are below the minimums of cluster.yaml.
     return StreamSettings(shard_ms=int(randomness.choice((1500, 4000)) * pace)).model_copy(update=limits)
 
 
 def with_transactions(drawn: Knobs, randomness: random.Random) -> Knobs:
-    """The same cluster for a third of the time, with nothing but workloads of transactions, which are also torn.
+    """Return `drawn` with only transaction workloads, the TORN fault and a fault phase that is a third as long.
 
-    About as many transactions meet faults as in the average of ordinary runs, most of which have none.
+    About as many transactions meet faults as in the average ordinary run, because most of those have no transactions.
     """
     loads = randomness.choice(((Load.TRANSFERS,), (Load.TRANSACTIONS,), (Load.TRANSFERS, Load.TRANSACTIONS)))
     return replace(drawn, loads=loads, faults=(*drawn.faults, Fault.TORN), faults_end_s=drawn.faults_end_s / 3)
 
 
 def with_backups(drawn: Knobs, randomness: random.Random) -> Knobs:
-    """The same cluster with workers and nothing but the workload of backups; the archive's day may last seconds."""
+    """Return `drawn` with only the backups workload, and archive intervals that may be as short as seconds."""
     archive = ArchiveSettings(
         ship_interval_ms=int(randomness.choice((100, 500, 60_000)) * drawn.pace),
         check_interval_ms=int(randomness.choice((2000, 3_600_000)) * drawn.pace),
@@ -361,13 +364,13 @@ def with_backups(drawn: Knobs, randomness: random.Random) -> Knobs:
 
 
 def with_throttling(drawn: Knobs) -> Knobs:
-    """The same cluster with nothing but throttled tables. Their buckets refill by wall clocks, so those do not jump."""
+    """Return `drawn` with only throttled workloads. Wall clocks do not jump, because token buckets refill by them."""
     faults = tuple(fault for fault in drawn.faults if fault is not Fault.CLOCK_JUMP)
     return replace(drawn, loads=(Load.THROTTLED, Load.FROZEN), faults=faults, adds_index=False)
 
 
 def with_extra_loads(drawn: Knobs, seed: int, weight: float = 1.0) -> Knobs:
-    """The same cluster, in a few seeds with workloads that its kind of run lacks. `weight` multiplies their share."""
+    """Add workloads from `_EXTRA_LOADS` in a few seeds. `weight` multiplies the share of such seeds."""
     draw = random.Random(f"{seed}/extra loads")
     if draw.random() >= _EXTRA_LOADS_PROBABILITY * weight:
         return drawn
@@ -376,7 +379,7 @@ def with_extra_loads(drawn: Knobs, seed: int, weight: float = 1.0) -> Knobs:
     if Load.BACKUPS in extra:
         drawn = with_backups(drawn, draw)
     if Load.THROTTLED in extra:
-        # The index would need a capacity of its own.
+        # An index that is added to a provisioned table would need its own capacity.
         drawn = replace(drawn, adds_index=False)
     if Load.TRIGGERS in extra:
         drawn = with_expiry(drawn, draw)
@@ -385,10 +388,10 @@ def with_extra_loads(drawn: Knobs, seed: int, weight: float = 1.0) -> Knobs:
 
 
 def with_expiry(drawn: Knobs, randomness: random.Random) -> Knobs:
-    """The same cluster, fit for the checks of time to live and triggers, which need every record of a stream."""
+    """Adapt `drawn` to the checks of time to live and triggers, which need every record of a stream."""
     return replace(
         drawn,
-        # A clock that is set by hours expires items early and trims streams.
+        # A clock that jumps by hours would expire items early and trim streams.
         faults=tuple(fault for fault in drawn.faults if fault is not Fault.CLOCK_JUMP),
         streams=StreamSettings(shard_ms=drawn.streams.shard_ms),
         ttl_sweep_interval_ms=randomness.choice((1000, 4000)),
@@ -396,12 +399,12 @@ def with_expiry(drawn: Knobs, randomness: random.Random) -> Knobs:
 
 
 def with_operators(drawn: Knobs, seed: int, splits: bool | None = None) -> Knobs:
-    """The same cluster with the node changes, encryption and splits of a seed."""
+    """Add the seed's node changes, encryption and splits to `drawn`."""
     return with_splits(with_encryption(with_node_changes(drawn, seed), seed), seed, splits)
 
 
 def with_encryption(drawn: Knobs, seed: int) -> Knobs:
-    """The same cluster, with encryption in two of seven seeds. Each region of such a seed draws its own way."""
+    """Enable encryption in two of seven seeds. Each region of such a seed samples its own mode."""
     if seed % 7 not in _ENCRYPTED_REMAINDERS:
         return drawn
     modes = [mode for mode in Encryption if mode is not Encryption.NONE]
@@ -409,7 +412,7 @@ def with_encryption(drawn: Knobs, seed: int) -> Knobs:
 
 
 def with_node_changes(drawn: Knobs, seed: int) -> Knobs:
-    """The same cluster, whose nodes change in half of the seeds. If they do, they change in all regions of the seed."""
+    """Add node changes in half of the seeds. Either all regions of a seed have node changes or none does."""
     if random.Random(f"{seed}/changes nodes").random() >= _NODE_CHANGES_PROBABILITY:
         return drawn
     draw = random.Random(f"{seed}/{drawn.regions.own}/node changes")
@@ -428,7 +431,7 @@ def with_node_changes(drawn: Knobs, seed: int) -> Knobs:
 
 
 def with_splits(drawn: Knobs, seed: int, wanted: bool | None = None) -> Knobs:
-    """The same cluster, which splits if `wanted`, or by default in half of the seeds. Each region draws its own way."""
+    """Add splits if `wanted`, or by default in half of the seeds. Each region samples its own number and delay."""
     if wanted is None:
         sample = random.Random(f"{seed}/has splits").random()
         if sample < _SPLITS_PROBABILITY / 4:

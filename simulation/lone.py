@@ -1,7 +1,6 @@
-"""One replica in isolation, its peers played by the test.
+"""A single real replica over a real journal, whose peers are played by a test in tests/replication.
 
-Used by tests/replication. Invariant: the replica is the real one over a real journal; nothing happens unless the test
-says so.
+Time, turns, syncs and messages happen only when the test triggers them.
 """
 
 from __future__ import annotations
@@ -21,54 +20,49 @@ SETTINGS = ReplicationSettings(election_timeout_min_s=0.5, election_timeout_max_
 
 
 class ListMachine:
-    """A state machine that remembers what it applied; implements replication.ports.StateMachine."""
+    """A state machine that keeps the applied payloads in a list. Implements replication.ports.StateMachine."""
 
     def __init__(self) -> None:
         self.applied: list[bytes] = []
         self.applied_index = 1
 
     def apply(self, index: int, payload: bytes) -> object:
-        """Take the next entry; the number of entries so far."""
+        """Append the payload and return the number of payloads applied so far."""
         assert index == self.applied_index + 1
         self.applied_index = index
         self.applied.append(payload)
         return len(self.applied)
 
     def note_applied(self, index: int) -> None:
-        """An entry without payload."""
         self.applied_index = index
 
     def recover_from_quorum_loss(self) -> int:
-        """Nothing was given out but numbers of entries."""
         return 0
 
     def release_entries(self, last_index: int) -> None:
-        """Nothing refers to the log."""
+        """Do nothing: the state does not refer to log entries."""
 
     def flush(self) -> None:
-        """Nothing is stored."""
+        """Do nothing: the state is not persisted."""
 
     def snapshot(self) -> Iterator[tuple[bytes, bytes]]:
         return iter([(b"%d" % number, payload) for number, payload in enumerate(self.applied)])
 
     def begin_install(self) -> StateInstaller:
-        """Stage another list."""
         return ListInstaller(self)
 
 
 class ListInstaller:
-    """Stages a list."""
+    """Stages a snapshot for a ListMachine."""
 
     def __init__(self, machine: ListMachine) -> None:
         self._machine = machine
         self._staged: list[bytes] = []
 
     def put(self, _key: bytes, value: bytes) -> None:
-        """Stage a value."""
         self._staged.append(value)
 
     def commit(self, applied_index: int) -> None:
-        """Put it in place."""
         self._machine.applied, self._machine.applied_index = self._staged, applied_index
 
     def abort(self) -> None:
@@ -76,9 +70,9 @@ class ListInstaller:
 
 
 class Lone:
-    """A replica n1 whose peers are played by the test; implements replication.ports.Host.
+    """A replica n1 whose peers are played by the test. Implements replication.ports.Host.
 
-    `sent` collects every message, durable ones too: when they leave is node.hosting.durability's matter.
+    `sent` collects every message immediately. In a real node, node.hosting.durability holds durable ones until a sync.
     """
 
     def __init__(
@@ -95,7 +89,7 @@ class Lone:
             self.replica.peer_connected(peer)
 
     def make_replica(self, machine: ListMachine | None = None, group_id: int = 1, self_id: str = "n1") -> RaftReplica:
-        """A replica over what the store holds."""
+        """Open a replica from the current contents of the store."""
         machine = machine or self.machine
         return RaftReplica(
             ReplicaParts(
@@ -111,26 +105,25 @@ class Lone:
         )
 
     def send(self, _group_id: int, target: str, message: Message, *, durable: bool) -> None:
-        """Collect."""
         self.sent.append((target, message, durable))
 
     def journal_changed(self, group_id: int) -> None:
-        """The test writes and syncs when it wants to."""
+        """Do nothing: the test decides when to write and sync."""
 
     def wake(self, group_id: int) -> None:
-        """The test ticks when it wants to."""
+        """Do nothing: the test decides when to tick."""
 
     def leadership_changed(self, group_id: int) -> None:
-        """Read from the replica."""
+        """Do nothing: the test reads the role from the replica."""
 
     def take_sent(self, kind: Kind) -> list[Message]:
-        """Messages of one kind since the last call of this."""
+        """Return the sent messages of one kind, and clear all sent messages."""
         taken = [message for _, message, _ in self.sent if message.kind is kind]
         self.sent.clear()
         return taken
 
     def tick(self, seconds: float = 0.0) -> None:
-        """One turn after `seconds`; nothing is synced."""
+        """Advance the clock by `seconds` and run one turn, without syncing."""
         self.clock.advance(seconds)
         self.replica.tick()
         self.replica.ship()
@@ -145,7 +138,9 @@ class Lone:
         self.replica.synced(covered)
 
     def receive(self, kind: Kind, term: int, sender: str = "n2", **fields: object) -> None:
-        """Hand the replica one message; a vote is for its present candidacy unless `candidacy` says otherwise."""
+        """Deliver one message to the replica. A granted vote is for its current candidacy unless `candidacy` is
+        given.
+        """
         if kind is Kind.VOTE_GRANTED:
             fields.setdefault("candidacy", self.replica.election.candidacy)
         self.replica.receive(sender, Message(kind, term, **fields))  # type: ignore[arg-type]
@@ -153,13 +148,13 @@ class Lone:
     def append(
         self, term: int, index: int, log_term: int, terms: list[int], commit: int = 1, sender: str = "n2"
     ) -> None:
-        """An append of entries with `terms` after (`index`, `log_term`), and a turn."""
+        """Deliver an append with one entry for each of `terms`, following (`index`, `log_term`), and run a turn."""
         entries: list[LogEntry] = [(b"\x00e%d" % (index + 1 + i), index + 1 + i, t) for i, t in enumerate(terms)]
         self.receive(Kind.APPEND, term, sender, index=index, log_term=log_term, commit_index=commit, entries=entries)
         self.tick()
 
     def elect(self) -> int:
-        """Make n1 the ready leader; returns its term."""
+        """Make n1 a ready leader and return its term."""
         self.tick(SETTINGS.election_timeout_max_s * 1.1)
         term = self.replica.term + 1
         for peer in self.peers[: (len(self.peers) + 1) // 2]:
@@ -174,7 +169,7 @@ class Lone:
         return term
 
     def acknowledge(self, index: int | None = None, term: int | None = None) -> None:
-        """A quorum has the log up to `index` (all of it)."""
+        """Acknowledge the log up to `index`, by default all of it, from enough peers for a quorum."""
         for peer in self.peers[: (len(self.peers) + 1) // 2]:
             self.receive(
                 Kind.APPEND_OK,

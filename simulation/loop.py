@@ -1,8 +1,7 @@
-"""asyncio on virtual time: the coroutines of one simulated process, in an order that a seed decides.
+"""An asyncio event loop on virtual time, for the coroutines of one simulated process.
 
-Made by simulation.incarnation for every process. Invariant: callbacks run in the order in which they became ready,
-right after what made them ready and without time between; timers are events of the world; nothing here asks the
-operating system.
+Callbacks run in the order in which they became ready, right after the action that made them ready, and take no virtual
+time. Timers are events of the `World`. The loop uses no real clock, socket or thread.
 """
 
 from __future__ import annotations
@@ -19,16 +18,16 @@ from runtime.clock import Clock
 
 Later = Callable[[float, Callable[[], None]], None]
 _Result = TypeVar("_Result")
-# A process that ends has this many rounds to cancel what it was doing.
+# The number of rounds of cancellation within which the tasks of a dead process must end.
 _SHUTDOWN_ROUNDS_MAX = 100
-# What runs after one thing that happened; more is a loop without time in it.
+# More callbacks than this after one action indicate an endless loop in which no time passes.
 _CALLBACKS_MAX = 100_000
 
 
 class _Current:
-    """Which loop asyncio believes to run; telling it asks the operating system, which is dear for one small event."""
+    """Caches asyncio's running loop, because setting it makes a system call, which is expensive for a small event."""
 
-    # The world handles events: the last loop stays until another one runs or the world stops.
+    # True while the World handles events. The last loop then stays registered until another loop runs.
     is_cached = False
     loop: VirtualLoop | None = None
     outer: Any = None
@@ -36,7 +35,7 @@ class _Current:
 
 @contextmanager
 def caching_running_loop() -> Iterator[None]:
-    """While the world handles events: asyncio is told of a loop only when another one ran before."""
+    """Within the block, set asyncio's running loop only when a different loop runs than before."""
     if _Current.is_cached:
         yield
         return
@@ -50,13 +49,13 @@ def caching_running_loop() -> Iterator[None]:
 
 
 class ProcessDied(Exception):
-    """The process that was given some work died before it had finished, or even begun."""
+    """The process died before it had finished, or even started, the work that was given to it."""
 
 
 async def run_on(loop: VirtualLoop, work: Coroutine[Any, Any, _Result]) -> _Result:
     """Run `work` in another simulated process and wait for it. Asyncio cannot await a task of another loop.
 
-    Raises ProcessDied, and not CancelledError, which would end the caller's own task without a message.
+    Raises ProcessDied rather than CancelledError, which would silently end the caller's own task.
     """
     task, done = loop.create_task(work), asyncio.Event()
     task.add_done_callback(lambda _: done.set())
@@ -68,11 +67,11 @@ async def run_on(loop: VirtualLoop, work: Coroutine[Any, Any, _Result]) -> _Resu
 
 
 class VirtualLoop:
-    """As much of asyncio.AbstractEventLoop as coroutines without sockets and threads need."""
+    """The subset of asyncio.AbstractEventLoop that coroutines without sockets and threads need."""
 
     def __init__(self, later: Later, clock: Clock, on_error: Callable[[BaseException], None]) -> None:
-        """`later` lets something happen in the process after seconds; `on_error` is told what nobody caught."""
-        # To asyncio this is a loop like any other; to a type checker it lacks what has no meaning here.
+        """`later` schedules an action in the process after a delay. `on_error` receives uncaught exceptions."""
+        # Typed as Any: asyncio accepts this loop, but a type checker would miss the unimplemented methods.
         self._self: Any = self
         self._later = later
         self._clock = clock
@@ -81,14 +80,15 @@ class VirtualLoop:
         self._is_running = False
         self._is_wake_due = False
         self._is_shut_down = False
-        # In the order in which they began, which a set of tasks would not keep.
+        # A dict rather than a set, to keep the tasks in a deterministic order.
         self._tasks: dict[asyncio.Task[Any], None] = {}
 
     # ------------------------------------------------------------------ running
     def run(self, action: Callable[[], None]) -> None:
-        """Do `action`, and then on this loop everything that is ready because of it.
+        """Run `action`, and then every callback that has become ready.
 
-        What begins coroutines by asyncio's own means must itself be a callback (simulation.incarnation.Life.begin).
+        An action that creates tasks through asyncio's functions must itself be a callback
+        (simulation.incarnation.Incarnation.begin).
         """
         if self._is_running:
             action()
@@ -103,7 +103,7 @@ class VirtualLoop:
 
     @contextmanager
     def as_running(self) -> Iterator[None]:
-        """Let asyncio take this for the running loop, outside its callbacks."""
+        """Register this loop as asyncio's running loop, for code that runs outside its callbacks."""
         outer = events._get_running_loop()
         events._set_running_loop(self._self)
         try:
@@ -112,7 +112,9 @@ class VirtualLoop:
             events._set_running_loop(outer)
 
     def _run_ready(self) -> None:
-        """Only now asyncio is told: most of what happens in a process is no coroutine's business."""
+        """Run the ready callbacks. The loop registers with asyncio only here, because most actions wake no
+        coroutine.
+        """
         is_cached = _Current.is_cached
         outer_loop, outer = _Current.loop, None
         if not is_cached:
@@ -127,7 +129,7 @@ class VirtualLoop:
                 events._set_running_loop(outer)
                 _Current.loop = None
             elif outer_loop is not None and outer_loop is not self and outer_loop._is_running:
-                # Something that happened in one process made something happen in another one.
+                # This loop ran inside an action of another process, so restore that process's loop.
                 events._set_running_loop(outer_loop._self)
                 _Current.loop = outer_loop
 
@@ -142,7 +144,7 @@ class VirtualLoop:
         raise RuntimeError("coroutines keep each other busy without time")
 
     def shut_down(self) -> None:
-        """End every task; nothing of it has an effect outside, for the process is dead."""
+        """Cancel all tasks of the dead process and run them until they have ended."""
         self._is_shut_down = True
         for _ in range(_SHUTDOWN_ROUNDS_MAX):
             for task in list(self._tasks):
@@ -154,11 +156,10 @@ class VirtualLoop:
 
     # ------------------------------------------------------------------ asyncio.AbstractEventLoop
     def call_soon(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> asyncio.Handle:
-        """Run after what is ready now."""
         handle = asyncio.Handle(callback, args, self._self, context)
         self._ready.append(handle)
         if not self._is_running and not self._is_wake_due and not self._is_shut_down:
-            # From outside of the process: nothing that happens in it would come to run this.
+            # Called from outside the process, so schedule an event that will run the callback.
             self._is_wake_due = True
             self._later(0.0, self._woken)
         return handle
@@ -169,13 +170,11 @@ class VirtualLoop:
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> asyncio.TimerHandle:
-        """Run after `delay` seconds of this process's clock."""
         return self.call_at(self.time() + delay, callback, *args, context=context)
 
     def call_at(
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> asyncio.TimerHandle:
-        """Run when this process's clock shows `when`."""
         handle = asyncio.TimerHandle(when, callback, args, self._self, context)
         if not self._is_shut_down:
             self._later(max(0.0, when - self.time()), lambda: self._timer_due(handle))
@@ -186,16 +185,15 @@ class VirtualLoop:
             return
         left_s = handle.when() - self.time()
         if left_s > 1e-6:
-            # The clock went slower than the world, or was set back.
+            # The process's clock ran slower than true time, or was set back.
             self._later(left_s, lambda: self._timer_due(handle))
         else:
             self._ready.append(handle)
 
     def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
-        """Nothing: a cancelled timer is passed over when it is due."""
+        """Do nothing: a cancelled timer is skipped when it is due."""
 
     def time(self) -> float:
-        """Seconds of this process's clock."""
         return self._clock.monotonic()
 
     def create_future(self) -> asyncio.Future[Any]:
@@ -204,26 +202,22 @@ class VirtualLoop:
     def create_task(
         self, coro: Coroutine[Any, Any, Any], *, name: str | None = None, context: Context | None = None
     ) -> asyncio.Task[Any]:
-        """Begin a coroutine."""
         task = asyncio.Task(coro, loop=self._self, name=name or "task", context=context)
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
         return task
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        """Something raised where nobody could catch it."""
         error = context.get("exception")
         if not self._is_shut_down:
             self._on_error(error if isinstance(error, BaseException) else RuntimeError(context["message"]))
 
     def get_debug(self) -> bool:
-        """Never: debugging changes what is called when."""
+        """Return False, because debug mode changes which calls are made and when."""
         return False
 
     def is_running(self) -> bool:
-        """Whether a callback of this loop runs now."""
         return self._is_running
 
     def is_closed(self) -> bool:
-        """Whether the process is dead."""
         return self._is_shut_down

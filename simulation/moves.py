@@ -1,8 +1,7 @@
-"""The fault MOVE: an operator who wants the replicas of a partition on other machines.
+"""A simulated operator who requests moves (the MOVE fault) and splits. simulation.placement_checks checks the moves.
 
-Driven by simulation.faults; what must become of it says simulation.placement_checks. Invariant: an operator asks as
-`trizone partition move` does, goes where the leader of the catalog is said to be, and asks for nothing that the
-placement forbids: one replica in each zone.
+The operator sends the same requests as `trizone partition move`, follows redirects to the catalog's leader, and
+requests only placements whose replicas are in different zones.
 """
 
 from __future__ import annotations
@@ -20,15 +19,13 @@ from topology.placement.assignment import CATALOG_PARTITION, REPLICAS
 from topology.placement.moves import find, wanted_replicas
 from wire import data_pb2, services
 
-# Of a cluster of pace 1.
+# Seconds at pace 1.
 _CALL_TIMEOUT_S = 1.0
 _TRIES_MAX = 6
 _Reply = TypeVar("_Reply", data_pb2.MoveReply, data_pb2.NodeReply, data_pb2.SplitReply)
 
 
 class Operator:
-    """The one who moves replicas."""
-
     def __init__(self, cluster: Cluster, randomness: random.Random) -> None:
         self.accepted = 0
         self._cluster = cluster
@@ -42,7 +39,7 @@ class Operator:
         return [target for zones in choices for target in itertools.product(*zones)]
 
     def move(self, group_id: int | None = None) -> None:
-        """Ask for another place of a partition, by default of any. That may be refused if it is on its way."""
+        """Request a new placement for a partition, by default a random one. It may be refused during another move."""
         if group_id is None:
             knobs = self._cluster.knobs
             groups = (*knobs.groups, *self._cluster.checks.ranges.children)
@@ -55,14 +52,14 @@ class Operator:
         wanted = set(wanted_replicas(partition))
         others = [target for target in self._targets() if set(target) != wanted]
         if not others:
-            # Three machines are where they are.
+            # With three machines, there is no other placement.
             return
         target = self._randomness.choice(others)
         request = data_pb2.MoveRequest(partition=group_id, target_replicas=target)
         self._request(f"move of {group_id} to {list(target)}", services.ADMIN_MOVE, request, data_pb2.MoveReply)
 
     def split(self, group_id: int, first_hash: bytes) -> None:
-        """Ask for a split, and do not wait for it."""
+        """Request a split without waiting for it."""
         request = data_pb2.SplitRequest(partition=group_id, first_hash=first_hash)
         self._request(f"split of {group_id} at {first_hash.hex()}", services.ADMIN_SPLIT, request, data_pb2.SplitReply)
 
@@ -72,7 +69,7 @@ class Operator:
         )
 
     async def _send_with_retries(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
-        """Until somebody who leads the catalog has said something, a few times."""
+        """Send the request until the catalog's leader accepts or refuses it, at most `_TRIES_MAX` times."""
         pace, node_id = self._cluster.knobs.pace, self._randomness.choice([*self._cluster.machines])
         for _ in range(_TRIES_MAX):
             reply = await self.call(node_id, path, request, reply_type)
@@ -84,7 +81,7 @@ class Operator:
             await asyncio.sleep(self._randomness.uniform(0.05, 0.3) * pace)
 
     async def call(self, node_id: str, path: str, request: Any, reply_type: type[_Reply]) -> _Reply | None:
-        """The reply of one node, or None if there is none."""
+        """Call one node and return its reply, or None if the call fails."""
         cluster = self._cluster
         if node_id not in cluster.machines:
             return None

@@ -1,8 +1,8 @@
-"""Streams between simulated nodes, with the promises of invariant 3 (docs/internals/architecture.md) and no others.
+"""Streams between simulated nodes, which guarantee only invariant 3 of docs/internals/architecture.md.
 
-Used by simulation.process; behaves like replication.transport.grpc over TCP: first-in-first-out within a connection,
-fenced by epochs between them, both ends learn of a break but not at the same time, and what was under way then arrives
-up to some message and not beyond. Invariant: a message is carried as the bytes that the real transport would send.
+They behave like replication.transport.grpc over TCP. Each connection is FIFO, and epochs fence old connections. The two
+ends notice a break at different times, and only a prefix of the messages in flight arrives. Messages are serialized to
+the same bytes as in the real transport.
 """
 
 from __future__ import annotations
@@ -21,23 +21,21 @@ if TYPE_CHECKING:
 
 RECONNECT_DELAY_S = 0.1
 HELLO_TIMEOUT_S = 2.0
-# A break is noticed at once by a reset, or by nothing but a missing keepalive.
+# Delays until a break is noticed: quickly after a reset, or late if only a keepalive reveals it.
 NOTICED_AT_ONCE_S = (0.001, 0.02)
 NOTICED_LATE_S = (0.2, 2.5)
 _LONG_LATENCY_PROBABILITY = 0.02
 _LONG_LATENCY_S = 0.05
-# A feed may come again much later: a leader that is none any more, cut off meanwhile, sent it too.
+# An index feed may arrive again much later, as if a deposed and partitioned leader had sent it too.
 _LATE_FEED_PROBABILITY = 0.05
 _LATE_FEED_S = (0.01, 2.0)
-# A lost packet is sent again after this, and what is behind it waits.
+# The delay until a lost packet is retransmitted. Later data waits behind it.
 _RETRANSMISSION_S = (0.2, 0.5)
-# Messages of a broken stream that may be sent again on the next one.
+# The number of messages of a broken stream that may be resent on the next one.
 RESENT_MESSAGES_MAX = 12
 
 
 class Stream:
-    """One connection from one process to another."""
-
     __slots__ = (
         "delivered",
         "directories",
@@ -58,14 +56,14 @@ class Stream:
         self.source = source
         self.target = target
         self.epoch = epoch
-        # The ids of first directories in its greeting.
+        # The ids of the founders' first data directories, as sent in the stream's hello.
         self.directories = dict(source.directories.ids)
         self.is_up = False
         self.is_broken = False
         self.is_ended_at_target = False
         self.sent = 0
         self.delivered = 0
-        # Set by a break: messages from this one on are lost.
+        # Set when the stream breaks: messages with this number or a higher one are lost.
         self.lost_from = -1
         self.last_arrival = 0.0
         self.stalled: list[tuple[int, bytes]] = []
@@ -73,33 +71,33 @@ class Stream:
 
 
 class Network:
-    """Every stream of the run."""
+    """All streams between the nodes of one cluster."""
 
     def __init__(self, world: World, checks: Checks, latency_s: float, resend_probability: float = 0.0) -> None:
         self._world = world
         self._checks = checks
         self._latency_s = latency_s
         self._resend_probability = resend_probability
-        # By pair, the process and the last messages of its stream that broke.
+        # (source, target) -> the sending process and the last messages of its broken stream.
         self._unconfirmed: dict[tuple[str, str], tuple[Process, list[bytes]]] = {}
         self._randomness = world.random_stream("network")
         self._processes: dict[str, Process] = {}
         self._streams: dict[tuple[str, str], Stream] = {}
         self._epochs: dict[tuple[str, str], int] = {}
         self._cuts: dict[tuple[str, str], int] = {}
-        # How often everything was healed. The timer of a cut from before must not end a later one.
+        # The number of calls to `heal_all`. It keeps the timer of an earlier cut from ending a later cut.
         self._healings = 0
         self._slow: dict[tuple[str, str], tuple[float, float]] = {}
         self._lossy: dict[tuple[str, str], tuple[float, float]] = {}
 
     # ------------------------------------------------------------------ processes
     def process_started(self, process: Process) -> None:
-        """Let a new process dial its peers; they will find it by themselves."""
+        """Register a new process and dial its peers. The peers reach it through their own reconnect attempts."""
         self._processes[process.node_id] = process
         self.follow_directory(process)
 
     def follow_directory(self, process: Process) -> None:
-        """Keep one link to each node that the process knows, and none to any other."""
+        """Keep one link to each peer in the process's directory, and close all others."""
         peers = process.host.directory.peers
         for stream in [s for s in self._streams.values() if s.source is process and s.target.node_id not in peers]:
             self._break(stream, 0.0, self._notice_delay())
@@ -109,7 +107,7 @@ class Network:
                 self._dial(process, peer)
 
     def process_died(self, process: Process) -> None:
-        """Break every stream from and to it."""
+        """Break every stream to or from the process."""
         del self._processes[process.node_id]
         for stream in [s for s in self._streams.values() if s.source is process or s.target is process]:
             self._break(stream, self._notice_delay(), self._notice_delay())
@@ -120,7 +118,7 @@ class Network:
 
     # ------------------------------------------------------------------ connections
     def is_cut(self, source: str, target: str) -> bool:
-        """Whether nothing gets from `source` to `target`."""
+        """Whether traffic from `source` to `target` is blocked."""
         return self._cuts.get((source, target), 0) > 0
 
     def is_disturbed(self, source: str, target: str) -> bool:
@@ -129,12 +127,11 @@ class Network:
         return self.is_cut(source, target) or self._world.now < max(ends)
 
     def is_connected(self, source: str, target: str) -> bool:
-        """Whether the stream from `source` to `target` is up."""
         stream = self._streams.get((source, target))
         return stream is not None and stream.is_up
 
     def backlog_s(self, source: str, target: str) -> float:
-        """How long it is until all that `source` has sent to `target` is there."""
+        """Return the time until everything that `source` has sent to `target` has arrived."""
         stream = self._streams.get((source, target))
         return 0.0 if stream is None else max(0.0, stream.last_arrival - self._world.now)
 
@@ -186,7 +183,7 @@ class Network:
             self._world.trace_event(f"link {pair[0]}>{pair[1]} up epoch {stream.epoch}")
             process, messages = self._unconfirmed.pop(pair, (stream.source, []))
             if process is stream.source and self._randomness.random() < self._resend_probability:
-                # In order and before anything new: all that invariant 3 leaves to whoever sends again after a break.
+                # Resend in order and before any new message, the only kind of duplication that invariant 3 allows.
                 for data in messages[self._randomness.randint(0, len(messages)) :]:
                     self._transmit(stream, data)
             stream.source.host.peer_connected(pair[1])
@@ -196,7 +193,9 @@ class Network:
             self._break(stream, 0.0, 0.0)
 
     def _break(self, stream: Stream, dialler_delay: float, acceptor_delay: float) -> None:
-        """End a connection: some prefix of what is under way still arrives, and each end learns of it in its time."""
+        """Break a stream. A random prefix of the messages in flight still arrives, and each end notices after its
+        delay.
+        """
         if stream.is_broken:
             return
         stream.is_broken = True
@@ -230,7 +229,7 @@ class Network:
 
     # ------------------------------------------------------------------ messages
     def send(self, source: Process, target: str, group_id: int, message: PeerMessage) -> None:
-        """Take one message; dropped when the stream is not up."""
+        """Send a message, or drop it if the stream is not up."""
         source.machine.checks.message_sent(source, target, group_id, message)
         stream = self._streams.get((source.node_id, target))
         if stream is None or stream.source is not source or not stream.is_up:
@@ -280,24 +279,24 @@ class Network:
 
     # ------------------------------------------------------------------ faults
     def reset(self, source: str, target: str) -> None:
-        """Break one connection as a reset does."""
+        """Break the stream from `source` to `target`, as a TCP reset does."""
         stream = self._streams.get((source, target))
         if stream is not None:
             self._break(stream, self._notice_delay(), self._notice_delay())
 
     def cut(self, source: str, target: str, seconds: float) -> None:
-        """Silence one direction; the streams notice if it lasts."""
+        """Block traffic in one direction for `seconds`. Streams break if the cut outlasts their keepalive."""
         pair = (source, target)
         self._cuts[pair] = self._cuts.get(pair, 0) + 1
         healings = self._healings
         self._world.at(seconds, lambda: self._heal(pair) if healings == self._healings else None)
         self._watch(pair, pair)
         if self._randomness.random() < 0.5:
-            # Keepalives need both directions: the other stream may die of this cut as well.
+            # Keepalives need both directions, so the cut may break the reverse stream too.
             self._watch((target, source), pair)
 
     def silence(self, source: str, target: str) -> None:
-        """Silence one direction until it is healed, shorter than any keepalive: nobody notices by his stream."""
+        """Block traffic in one direction until it is healed, without breaking any stream."""
         pair = (source, target)
         self._cuts[pair] = self._cuts.get(pair, 0) + 1
 
@@ -323,22 +322,22 @@ class Network:
                 self._deliver(stream, number, data)
 
     def slow(self, source: str, target: str, seconds: float, extra_s: float) -> None:
-        """Add `extra_s` to every message of one direction for a while."""
+        """Delay every message in one direction by `extra_s`, for `seconds`."""
         self._slow[source, target] = (self._world.now + seconds, extra_s)
 
     def lossy(self, source: str, target: str, seconds: float, probability: float) -> None:
-        """Let each message of one direction be lost at first with this probability, for a while."""
+        """For `seconds`, make each message in one direction wait for a retransmission with the given probability."""
         self._lossy[source, target] = (self._world.now + seconds, probability)
 
     def heal(self, source: str, target: str) -> None:
-        """End every cut of one direction."""
+        """End all cuts from `source` to `target`."""
         pair = (source, target)
         if self._cuts.get(pair, 0):
             self._cuts[pair] = 1
             self._heal(pair)
 
     def heal_all(self) -> None:
-        """End every cut, slowness and loss."""
+        """End all cuts, delays and packet loss."""
         self._healings += 1
         self._slow.clear()
         self._lossy.clear()

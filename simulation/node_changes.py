@@ -1,8 +1,8 @@
-"""Adds, drains and removes nodes, and loses machines for good, while the other faults go on.
+"""Adds, drains and removes nodes, and permanently loses machines, while other faults are injected.
 
-Created by simulation.faults; simulation.placement_checks checks the result. Invariants: nodes join and leave through
-the same calls as in a real cluster. A machine is lost only if every group can survive that, and a founding zone that
-has no node left gets a new one, so the cluster can always return to three replicas of everything.
+Nodes join and leave through the same calls as in a real cluster, and simulation.placement_checks checks the result. A
+machine is lost only if every group can survive the loss, and a founding zone that has no node left gets a new one, so
+the cluster can always return to three replicas of every partition.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from topology.placement import nodes
 from wire import catalog_pb2 as pb
 from wire import data_pb2, services
 
-# Times of a cluster of pace 1, in seconds.
+# Seconds at pace 1.
 _POLL_S = 0.05
 _FINISH_BOUND_S = 30.0
-# Added to that bound, for the timers of membership, which are the same at any pace.
+# Added to `_FINISH_BOUND_S` for the membership timers, which do not scale with the pace.
 _TIMERS_S = 30.0
 _FOUNDING_ZONES = sorted(set(ZONES.values()))
 _NEW_ZONE = "az-d"
-# Of the clocks of other hosts: far beyond what a lease allows for, but close enough for heartbeats and reports.
+# Clock speeds on other hosts: far beyond the drift that leases allow, but close enough for heartbeats and reports.
 _OTHER_SPEEDS = (0.7, 1.5)
 
 
@@ -57,7 +57,7 @@ class NodeChanges:
         self._task = asyncio.get_running_loop().create_task(self._run(), name="node changes")
 
     def stop(self) -> None:
-        """Begin no further change, unless there has been none yet."""
+        """Start no further change. The first change still runs if it has not started yet."""
         self._is_stopped = True
 
     def finish(self, world: World) -> None:
@@ -137,7 +137,7 @@ class NodeChanges:
         cluster.world.at(draw.uniform(0.0, draw.choice((0.1, 3.0))), machine.start)
 
     async def _drain(self, node_id: str, change: pb.NodeChange) -> bool:
-        """Drain or remove a node. If that is refused, add a node to its zone and ask again."""
+        """Drain or remove a node. If the request is refused, add a node to the same zone and retry once."""
         is_accepted = await self._set(node_id, change)
         if not is_accepted and (node := nodes.find(self._catalog, node_id)) is not None:
             await self._join(node.az)
@@ -172,7 +172,7 @@ class NodeChanges:
         self._reseed_routers()
 
     def _reseed_routers(self) -> None:
-        """Restart with --join each router that was away while all the nodes that it knew were replaced."""
+        """Restart with --join each router whose saved nodes have all been replaced."""
         machines = self._cluster.machines
         for router in self._cluster.routers.values():
             known = {node.id for node in router.saved_nodes.nodes} or set(self._knobs.nodes)
@@ -189,14 +189,14 @@ class NodeChanges:
                 await self._join(az)
 
     async def _end_outage(self) -> None:
-        """Remove a lost machine if so many are gone that the cluster does not replace them by itself."""
+        """Remove a lost machine if so many are gone that the cluster does not replace them automatically."""
         present = [node for node in self._catalog.nodes if not node.lost]
         gone = [node for node in present if node.id not in self._cluster.machines]
         if nodes.is_outage(gone, len(present)) and all(node.state != pb.NODE_LEAVING for node in gone):
             await self._drain(gone[0].id, pb.REMOVE_NODE)
 
     async def _set(self, node_id: str, change: pb.NodeChange) -> bool:
-        """Ask until the catalog's leader responds. Returns whether it accepted the change."""
+        """Request a node change until the catalog's leader responds. Returns whether the change was accepted."""
         request, name = pb.ChangeNode(node_id=node_id, change=change), pb.NodeChange.Name(change)
         while True:
             for target in list(self._cluster.machines):
@@ -219,7 +219,7 @@ class NodeChanges:
         return f"{down[0]} is down" if down else pending_node_changes(self._catalog, self._cluster.machines)
 
     def _poll(self) -> None:
-        """Note the newest catalog, and switch off removed nodes that know no member that could tell them so."""
+        """Refresh the catalog, and switch off removed nodes that have no peer left to notify them of their removal."""
         machines = self._cluster.machines
         self._catalog = max(self._catalog, self._cluster.newest_catalog() or self._catalog, key=lambda one: one.version)
         members = {node.id for node in self._catalog.nodes if node.id in machines}

@@ -1,6 +1,6 @@
-"""The object store of a simulated cluster: in memory, sometimes away, sometimes without an answer.
+"""The in-memory object store of a simulated cluster.
 
-Made by simulation.cluster, broken by simulation.jobs. Invariant: what it has stored stays whole until it is deleted.
+simulation.jobs can make it unavailable or make it lose responses. A stored object stays intact until it is deleted.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _LOSS_PROBABILITY = 0.3
 
 
 class MemoryObjectStore:
-    """Implements services.archive.stores.ObjectStore, and Stores for a cluster without buckets."""
+    """Implements services.archive.stores.ObjectStore, and also Stores for a cluster that has no buckets."""
 
     def __init__(self, world: World) -> None:
         self.unavailable_until_s = 0.0
@@ -41,7 +41,6 @@ class MemoryObjectStore:
         return self
 
     def bucket(self, name: str, options: BucketOptions = NO_OPTIONS, *, create: bool = False) -> ObjectStore:  # noqa: ARG002
-        """There is none."""
         raise BucketMissing(name)
 
     def put(self, name: str, data: bytes) -> None:

@@ -1,7 +1,4 @@
-"""Constants of real processes that a seed has otherwise.
-
-Used by simulation.run around every run. Invariant: what is changed here is put back, whatever becomes of the run.
-"""
+"""Temporarily overrides constants of the production code with the values of a seed."""
 
 from __future__ import annotations
 
@@ -26,8 +23,11 @@ from topology.placement import splits
 
 @contextmanager
 def seed_limits(knobs: Knobs) -> Iterator[None]:
-    """Run with small steps of indexes, archive and global tables, a short memory of requests and transactions, and a
-    router's timer as slow as the seed's cluster."""
+    """Apply the seed's limits, and restore the original constants however the run ends.
+
+    The limits shrink the steps of indexes, the archive and global tables, and the records of applied requests and
+    transactions. They also slow the routers' timer to the seed's pace.
+    """
     wanted: dict[tuple[ModuleType, str], object] = {
         # Marking a thousand groups that no seed has would take a fifth of a core run's time.
         (identity, "_ALL_GROUPS"): (*range(48), PARTITIONS_MAX),
