@@ -1,7 +1,6 @@
-"""What one seed came to, as it travels from a worker process to the one that prints: one line of JSON. Pure.
+"""The outcome of one seed, which a worker process sends to the parent process as one line of JSON.
 
-Made by simulation.worker, summed up by simulation.__main__. Invariant: plain JSON and no pickle (invariant 4); every
-number of a report is carried, also those that later work adds.
+Pickle is not used (invariant 4). Every integer field of a `Report` is included automatically.
 """
 
 from __future__ import annotations
@@ -18,30 +17,27 @@ from simulation.report import Report
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SeedOutcome:
-    """One run of one seed."""
-
     seed: int
-    # Empty: all was well.
+    # Empty if no check failed.
     violation: str = ""
     digest: str = ""
     virtual_s: float = 0.0
-    # Name of a counter of the report -> its value.
+    # The report's counters, by name.
     counts: dict[str, int] = field(default_factory=dict)
     faults: dict[str, int] = field(default_factory=dict)
     situations: list[str] = field(default_factory=list)
 
     @property
     def is_good(self) -> bool:
-        """Whether the run was judged, all of it, and nothing was found."""
+        """Whether no check failed and no history was left undecided."""
         return not self.violation and not self.counts.get("undecided")
 
     def line(self) -> bytes:
-        """The line that carries it, with its end."""
+        """Encode the outcome as one line of JSON, including the newline."""
         return orjson.dumps({name: getattr(self, name) for name in self.__slots__}) + b"\n"
 
 
 def outcome_of(report: Report) -> SeedOutcome:
-    """The outcome that a report tells of."""
     numbers = {item.name: getattr(report, item.name) for item in fields(report) if item.name != "seed"}
     return SeedOutcome(
         seed=report.seed,
@@ -55,13 +51,13 @@ def outcome_of(report: Report) -> SeedOutcome:
 
 
 def parse_outcome(line: bytes) -> SeedOutcome:
-    """The outcome that `line` carries. Raises ValueError when it carries none."""
+    """Decode a line written by `SeedOutcome.line`. Raises ValueError if it is not valid JSON."""
     members: dict[str, Any] = orjson.loads(line)
     return SeedOutcome(**members)
 
 
 def describe(outcome: SeedOutcome) -> str:
-    """One line for a person."""
+    """Format the outcome as one human-readable line."""
     status = "VIOLATION" if outcome.violation else "ok" if outcome.is_good else "UNDECIDED"
     counts = ", ".join(f"{count} {name}" for name, count in outcome.counts.items())
     faults = " ".join(f"{name}={count}" for name, count in outcome.faults.items())
@@ -70,18 +66,16 @@ def describe(outcome: SeedOutcome) -> str:
 
 
 class Totals:
-    """The sum of many outcomes."""
-
     def __init__(self) -> None:
         self.seeds = 0
         self.violations = 0
         self.good = 0
-        # Of the digests of all runs, in their order.
+        # A digest of the digests of all runs, in order.
         self.digest = ""
         self.virtual_s = 0.0
         self.counts: dict[str, int] = {}
         self.faults: dict[str, int] = {}
-        # In how many seeds each occurred.
+        # The number of seeds in which each rare situation occurred.
         self.situations = Counter[str]()
 
     def add(self, outcome: SeedOutcome) -> None:

@@ -1,9 +1,8 @@
-"""Streams of routers to nodes, and single calls between nodes: channels of grpc.aio on virtual time.
+"""Simulated grpc.aio channels, which carry the streams from routers to nodes and the calls between nodes.
 
-Used by simulation.router and simulation.services, which give these channels to the real links and handlers. They
-promise what invariant 3 does and nothing more: first-in-first-out within a stream; a break is seen by both ends, not at
-the same time, and of what was under way some prefix arrives; a cut silences one direction, and is noticed only if it
-lasts. Every message is carried as its bytes.
+The real links and handlers run on these channels, which guarantee only invariant 3. Each stream is FIFO. The two ends
+notice a break at different times, and only a prefix of the messages in flight arrives. A cut blocks one direction, and
+is noticed only if it outlasts the keepalive. Every message is serialized.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _ORDERING_GAP_S = 1e-7
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """What a process answers at its address: handlers by method path."""
+    """The handlers that a process serves at its address, keyed by method path."""
 
     incarnation: Incarnation
     streams: dict[str, tuple[Decode, StreamHandler]]
@@ -41,7 +40,7 @@ class Server:
 
 
 class _Inbox:
-    """What arrived at one end of a stream and was not read yet. Belongs to a process and dies with it."""
+    """The unread messages at one end of a stream."""
 
     def __init__(self, incarnation: Incarnation) -> None:
         self.incarnation = incarnation
@@ -50,18 +49,17 @@ class _Inbox:
         self._reader: asyncio.Future[None] | None = None
 
     def arrive(self, data: bytes) -> None:
-        """Take one message, unless the end was noticed before."""
+        """Queue a message, unless this end has already noticed that the stream ended."""
         if not self.is_ended:
             self._arrived.append(data)
             self._wake()
 
     def end(self) -> None:
-        """No message comes any more."""
         self.is_ended = True
         self._wake()
 
     def cancel(self) -> None:
-        """The owner gives the stream up: whoever reads is cancelled, as by grpc.aio."""
+        """Discard the unread messages and cancel a waiting reader, as grpc.aio does when a call is cancelled."""
         self.is_ended = True
         self._arrived.clear()
         if self._reader is not None:
@@ -72,7 +70,7 @@ class _Inbox:
             self._reader.set_result(None)
 
     async def next(self) -> bytes | None:
-        """The next message; None after the last one."""
+        """Return the next message, or None once the stream has ended."""
         while not self._arrived:
             if self.is_ended:
                 return None
@@ -94,19 +92,19 @@ class _Flow:
         self.inbox = inbox
         self.sent = 0
         self.delivered = 0
-        # Set by a break: messages from this one on are lost.
+        # Set when the stream breaks: messages with this number or a higher one are lost.
         self.lost_from = -1
         self.last_arrival = 0.0
         self.stalled: list[bytes] = []
 
     @property
     def pair(self) -> tuple[str, str]:
-        """Who sends to whom."""
+        """The names of the sender and the receiver."""
         return self.source.name, self.inbox.incarnation.name
 
 
 class _Connection:
-    """A stream from its first message to its break."""
+    """A bidirectional stream between a client and a server."""
 
     def __init__(self, pipes: Pipes, client: Incarnation, server: Server) -> None:
         self.client = client
@@ -118,32 +116,29 @@ class _Connection:
         self.pipes = pipes
 
     async def serve(self, decode: Decode, handler: StreamHandler) -> None:
-        """Run the server's handler to its end, on the server's loop."""
+        """Run the server's handler and then close the stream. Must run on the server's loop."""
         async for message in handler(_Requests(self.outbound.inbox, decode), None):
             self.pipes.send(self, self.inbound, message.SerializeToString())
         self.pipes.break_stream(self, 0.0, 0.0, in_order=True)
 
     def ended_at_client(self) -> None:
-        """The client notices the end."""
         self.inbound.inbox.end()
 
     def ended_at_server(self) -> None:
-        """The server notices the end: its handler is cancelled."""
         self.outbound.inbox.end()
         if self.handler is not None and not self.handler.done():
             self.handler.cancel()
 
 
 class _Context:
-    """What a handler of single calls does with grpc.aio.ServicerContext."""
+    """The subset of grpc.aio.ServicerContext that unary handlers use."""
 
     async def abort(self, code: grpc.StatusCode, details: str) -> None:
-        """End the call with an error. Always raises."""
         raise rpc_error(code, details)
 
 
 class _Requests:
-    """The messages of a client, as a handler reads them."""
+    """The request iterator that is passed to a stream handler."""
 
     def __init__(self, inbox: _Inbox, decode: Decode) -> None:
         self._inbox = inbox
@@ -160,7 +155,7 @@ class _Requests:
 
 
 class _Call:
-    """The client's end of a stream, with as much of grpc.aio.StreamStreamCall as links use."""
+    """The client's end of a stream: the subset of grpc.aio.StreamStreamCall that links use."""
 
     def __init__(self, connection: _Connection | None, encode: Callable[[Any], bytes], decode: Decode) -> None:
         self._connection = connection
@@ -168,14 +163,14 @@ class _Call:
         self._decode = decode
 
     async def write(self, message: Any) -> None:
-        """Send one message. Raises AioRpcError once the end is known."""
+        """Send one message. Raises AioRpcError if the client has noticed that the stream ended."""
         connection = self._connection
         if connection is None or connection.inbound.inbox.is_ended:
             raise rpc_error(grpc.StatusCode.UNAVAILABLE, "connection reset")
         connection.pipes.send(connection, connection.outbound, self._encode(message))
 
     async def read(self) -> Any:
-        """The next message, or EOF where the server ended the stream. Raises AioRpcError after a break."""
+        """Return the next message, or EOF if the server ended the stream. Raises AioRpcError if the stream broke."""
         connection = self._connection
         data = await connection.inbound.inbox.next() if connection is not None else None
         if data is not None:
@@ -185,18 +180,16 @@ class _Call:
         raise rpc_error(grpc.StatusCode.UNAVAILABLE, "connection reset")
 
     async def code(self) -> grpc.StatusCode:
-        """The status of a stream that the server ended."""
         return grpc.StatusCode.OK
 
     def cancel(self) -> None:
-        """Give the stream up."""
         if self._connection is not None:
             self._connection.inbound.inbox.cancel()
             self._connection.pipes.cancelled(self._connection)
 
 
 class _Channel:
-    """A channel to one address, with as much of grpc.aio.Channel as links and daemons use."""
+    """A channel to one address: the subset of grpc.aio.Channel that links and daemons use."""
 
     def __init__(self, pipes: Pipes, client: Incarnation, address: str) -> None:
         self._pipes = pipes
@@ -210,12 +203,11 @@ class _Channel:
         return
 
     async def close(self) -> None:
-        """Nothing is held."""
+        """Do nothing: the channel holds no resources."""
 
     def stream_stream(
         self, path: str, request_serializer: Callable[[Any], bytes], response_deserializer: Decode
     ) -> Callable[[], _Call]:
-        """How to open a stream."""
         return lambda: _Call(
             self._pipes.connect(self._client, self._address, path), request_serializer, response_deserializer
         )
@@ -223,8 +215,6 @@ class _Channel:
     def unary_unary(
         self, path: str, request_serializer: Callable[[Any], bytes], response_deserializer: Decode
     ) -> Callable[..., Awaitable[Any]]:
-        """How to call once."""
-
         async def call(request: Any, timeout: float) -> Any:  # noqa: ASYNC109 - the name that grpc.aio gives it
             response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
             self._pipes.call(self._client, self._address, path, request_serializer(request), response)
@@ -238,7 +228,7 @@ class _Channel:
 
 
 class Pipes:
-    """Every channel of the run."""
+    """All simulated gRPC servers and connections of one cluster."""
 
     def __init__(self, world: World, network: Network, latency_s: float) -> None:
         self._world = world
@@ -252,11 +242,10 @@ class Pipes:
 
     # ------------------------------------------------------------------ processes
     def serve(self, address: str, server: Server) -> None:
-        """A process listens."""
         self._servers[address] = server
 
     def died(self, incarnation: Incarnation) -> None:
-        """Break every stream of a process that died; it listens no more."""
+        """Unregister the servers of a dead process and break all its streams."""
         self._servers = {
             address: server for address, server in self._servers.items() if server.incarnation is not incarnation
         }
@@ -265,7 +254,7 @@ class Pipes:
                 self.break_stream(connection, self._notice_delay(), self._notice_delay())
 
     def open_channel(self, client: Incarnation) -> services.OpenChannel:
-        """How a process reaches servers."""
+        """Return the function with which `client` opens a channel to an address."""
         return lambda address: cast(grpc.aio.Channel, _Channel(self, client, address))
 
     def _notice_delay(self) -> float:
@@ -274,7 +263,7 @@ class Pipes:
 
     # ------------------------------------------------------------------ streams
     def is_cut(self, source: str, target: str) -> bool:
-        """Whether nothing gets from `source` to `target`."""
+        """Whether traffic from `source` to `target` is blocked."""
         return self._cuts.get((source, target), 0) > 0 or self._network.is_cut(source, target)
 
     def _latency(self, source: str, target: str) -> float:
@@ -285,7 +274,7 @@ class Pipes:
         return latency + extra if self._world.now < slow_until else latency
 
     def connect(self, client: Incarnation, address: str, path: str) -> _Connection | None:
-        """Begin a stream; None when nobody listens."""
+        """Open a stream, or return None if no server is listening at the address."""
         server = self._servers.get(address)
         if server is None:
             return None
@@ -294,7 +283,7 @@ class Pipes:
         decode, handler = server.streams[path]
 
         def accept() -> None:
-            # Here and not at the first message: a server may be restarted between the two.
+            # Start the handler now rather than at the first message, because the server may restart in between.
             connection.handler = server.incarnation.loop.create_task(connection.serve(decode, handler))
 
         delay_s = self._latency(client.name, server.incarnation.name)
@@ -303,7 +292,7 @@ class Pipes:
         return connection
 
     def send(self, connection: _Connection, flow: _Flow, data: bytes) -> None:
-        """Take one message; it is lost when the stream is broken, whoever knows of that."""
+        """Send a message. It is lost if the stream is broken, even if the sender has not noticed yet."""
         if connection.is_broken:
             return
         number = flow.sent
@@ -315,7 +304,7 @@ class Pipes:
     def _arrive(self, connection: _Connection, flow: _Flow, number: int, data: bytes) -> None:
         if connection.is_broken and number >= flow.lost_from:
             return
-        # What comes behind something that stalled must not overtake it.
+        # A message must not overtake one that is stalled.
         if flow.stalled or self.is_cut(*flow.pair):
             flow.stalled.append(data)
         else:
@@ -326,14 +315,17 @@ class Pipes:
         flow.inbox.incarnation.post(lambda: flow.inbox.arrive(data))
 
     def cancelled(self, connection: _Connection) -> None:
-        """The client gave a stream up; the server hears of it unless nothing gets there."""
+        """Break a stream that the client cancelled. If the link is cut, the server notices only later."""
         is_cut = self.is_cut(*connection.outbound.pair)
         self.break_stream(connection, 0.0, self._notice_delay() if is_cut else self._latency(*connection.outbound.pair))
 
     def break_stream(
         self, connection: _Connection, client_delay_s: float, server_delay_s: float, *, in_order: bool = False
     ) -> None:
-        """End a stream: some prefix of what is under way still arrives (all `in_order`), and each end learns of it."""
+        """Break a stream. Each end notices after its own delay.
+
+        A random prefix of the messages in flight still arrives, or all of them if `in_order` is set.
+        """
         if connection.is_broken:
             return
         connection.is_broken = True
@@ -344,14 +336,14 @@ class Pipes:
             flow.lost_from = flow.delivered + (in_flight if in_order else self._randomness.randint(0, in_flight))
         if in_order:
             client_delay_s = max(client_delay_s, connection.inbound.last_arrival - self._world.now + _ORDERING_GAP_S)
-        # Not before it was accepted, or the handler would outlive the stream.
+        # The server must not see the end before it has accepted the stream, or the handler would outlive the stream.
         server_delay_s = max(server_delay_s, connection.outbound.last_arrival - self._world.now + _ORDERING_GAP_S)
         self._world.at(client_delay_s, lambda: connection.client.post(connection.ended_at_client))
         self._world.at(server_delay_s, lambda: connection.server.post(connection.ended_at_server))
 
-    # ------------------------------------------------------------------ single calls
+    # ------------------------------------------------------------------ unary calls
     def call(self, client: Incarnation, address: str, path: str, data: bytes, response: asyncio.Future[bytes]) -> None:
-        """Carry a request there and its answer back; nothing comes back where something is cut."""
+        """Make a unary call and resolve `response` with the reply. If either direction is cut, it is never resolved."""
         server = self._servers.get(address)
 
         def refuse() -> None:
@@ -372,7 +364,7 @@ class Pipes:
             try:
                 reply = (await handler(decode(data), _Context())).SerializeToString()
             except grpc.aio.AioRpcError:
-                # It was given up there: to the caller that is an answer as good as none.
+                # The handler aborted the call. The caller treats that like a timeout, so no reply is sent.
                 return
             if not self.is_cut(*reversed(names)):
                 delay_s = self._latency(*reversed(names))
@@ -389,12 +381,12 @@ class Pipes:
 
     # ------------------------------------------------------------------ faults
     def reset(self, one: str, other: str) -> None:
-        """Break the streams between two processes as a reset does."""
+        """Break the streams between two processes, as a TCP reset does."""
         for connection in self._between(one, other):
             self.break_stream(connection, self._notice_delay(), self._notice_delay())
 
     def cut(self, source: str, target: str, seconds: float) -> None:
-        """Silence one direction; streams notice if it lasts."""
+        """Block traffic in one direction for `seconds`. Streams break if the cut outlasts their keepalive."""
         pair = (source, target)
         self._cuts[pair] = self._cuts.get(pair, 0) + 1
         self._world.at(seconds, lambda: self._heal(pair))
@@ -421,11 +413,11 @@ class Pipes:
         return [found for found in self._connections if {found.client.name, found.server.name} == names]
 
     def slow(self, source: str, target: str, seconds: float, extra_s: float) -> None:
-        """Add `extra_s` to every message of one direction for a while."""
+        """Delay every message in one direction by `extra_s`, for `seconds`."""
         self._slow[source, target] = (self._world.now + seconds, extra_s)
 
     def heal_all(self) -> None:
-        """End every cut and slowness."""
+        """End all cuts and delays."""
         self._slow.clear()
         for pair in [pair for pair, count in self._cuts.items() if count]:
             self._cuts[pair] = 1

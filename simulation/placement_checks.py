@@ -1,7 +1,7 @@
-"""Whether every replica is where the catalog says, and nothing of one that went is left. Pure looking.
+"""Checks that replicas are where the catalog places them, for each new catalog and at the end of a run.
 
-Used by simulation.cluster for each new catalog and at the end of a run. Invariant: the catalog has the last word: a
-partition has three voters, those that it names, and no disk holds data of a partition of which its node has no replica.
+In the end, each partition must have exactly the three voters that the catalog names, and no disk may hold data of a
+partition that has no replica on its node.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from wire import catalog_pb2
 
 
 class CatalogChecks:
-    """What must hold in every version of the catalog."""
+    """Checks the invariants that every version of the catalog must satisfy."""
 
     def __init__(self, world: World, machines: Mapping[str, Machine]) -> None:
         self._world = world
         self._machines = machines
         self._version = 0
-        # The process that each leaving node had when it began to leave, or None if it was down or lost since then.
+        # Leaving node -> its process when it started to leave, or None if it was down then or has been marked lost.
         self._leaving: dict[str, Process | None] = {}
 
     def check(self, catalog: catalog_pb2.Catalog) -> None:
-        """Raises Violation."""
+        """Check a catalog unless its version has already been checked. Raises Violation."""
         if catalog.version <= self._version:
             return
         self._version = catalog.version
@@ -45,7 +45,10 @@ class CatalogChecks:
         self._check_forgotten(catalog)
 
     def _check_forgotten(self, catalog: catalog_pb2.Catalog) -> None:
-        """A node that could be reached is forgotten only when its disk is empty. A crash may undo a deletion."""
+        """Check that a reachable node leaves the catalog only once its disk is empty.
+
+        Nodes that crashed while leaving are exempt, because a crash may undo a deletion.
+        """
         before, self._leaving = self._leaving, {}
         for node in catalog.nodes:
             if node.state == catalog_pb2.NODE_LEAVING and node.id in self._machines:
@@ -59,7 +62,7 @@ class CatalogChecks:
 
 
 def pending_node_changes(catalog: catalog_pb2.Catalog, existing: Container[str]) -> str:
-    """Which node has not reached its final state; empty if all have. `existing` are the nodes that have a machine."""
+    """Describe a node that has not reached its final state, or return "". `existing` holds the nodes with a machine."""
     for node in catalog.nodes:
         state, held = nodes.state_name(catalog, node), nodes.held_by(catalog, node.id)
         if node.state == catalog_pb2.NODE_LEAVING:
@@ -70,7 +73,7 @@ def pending_node_changes(catalog: catalog_pb2.Catalog, existing: Container[str])
 
 
 def stale_node_list(catalog: catalog_pb2.Catalog, machines: Iterable[Machine]) -> str:
-    """Which machine would restart with other nodes than those in the catalog; empty if none would."""
+    """Describe a machine whose stored list of nodes differs from the catalog's, or return "" if there is none."""
     listed = [node.id for node in catalog.nodes]
     for machine in machines:
         stored = [node.id for node in stored_nodes(machine.store).nodes] or list(machine.founders)
@@ -80,7 +83,7 @@ def stale_node_list(catalog: catalog_pb2.Catalog, machines: Iterable[Machine]) -
 
 
 def pending_replica_changes(catalog: catalog_pb2.Catalog, hosts: dict[str, NodeHost]) -> str:
-    """What is not yet where the catalog wants it; empty: every partition has three voters, there and nowhere else."""
+    """Describe a partition whose replicas, voters or key range do not match the catalog yet, or return ""."""
     for partition in catalog.partitions:
         if partition.target_replicas:
             return f"partition {partition.id} is on its way to {list(partition.target_replicas)}"
@@ -97,7 +100,7 @@ def pending_replica_changes(catalog: catalog_pb2.Catalog, hosts: dict[str, NodeH
 
 
 def leftover_data(machine: Machine, host: NodeHost) -> str:
-    """What a replica that has gone left on a disk; empty: nothing but its term, its vote and the word that it went."""
+    """Describe what a deleted replica has left on a disk besides its term, vote and deletion marker, or return ""."""
     if stray := stray_record(machine.store, host):
         return f"{machine.node_id} holds {stray}"
     for group_id in sorted(stored_groups(machine.store) - set(host.replicas)):

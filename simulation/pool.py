@@ -1,7 +1,6 @@
-"""Many seeds on all cores: hands seeds to worker processes and gives their outcomes back in the order of the seeds.
+"""Runs seeds in a pool of worker processes and yields their outcomes in seed order.
 
-Used by simulation.__main__. Invariant: nothing outlives `close`, which Ctrl-C reaches as well; a worker that dies takes
-only the seed down that it ran.
+Leaving the pool's context, including by Ctrl-C, kills all workers. A worker that dies fails only its current seed.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from local.base.processes import module_command
 from simulation.outcome import SeedOutcome, parse_outcome
 
 END_BOUND_S = 5.0
-# What a worker process runs.
+# The interpreter arguments that start a worker process.
 PROGRAM = tuple(module_command("simulation.worker")[1:])
 
 
@@ -30,17 +29,16 @@ class Worker:
         self._input, self.output = self._process.stdin, self._process.stdout
 
     def assign(self, seed: int) -> None:
-        """Let it run a seed."""
         self.seed = seed
         try:
             self._input.write(b"%d\n" % seed)
             self._input.flush()
         except BrokenPipeError:
-            # It died meanwhile: its output ends, which tells.
+            # The worker has died. `read_outcome` reports that when its output ends.
             return
 
     def read_outcome(self) -> SeedOutcome:
-        """The outcome of its seed, which is there or about to be."""
+        """Wait for the outcome of the assigned seed. If the worker has died, the outcome is a violation."""
         assert self.seed is not None
         line = self.output.readline()
         if not line.endswith(b"\n"):
@@ -50,11 +48,10 @@ class Worker:
 
     @property
     def has_ended(self) -> bool:
-        """Whether the process is gone."""
         return self._process.poll() is not None
 
     def end(self) -> None:
-        """Kill it and wait for it."""
+        """Kill the worker and wait for it to exit."""
         self._process.kill()
         self._process.wait(END_BOUND_S)
         self._input.close()
@@ -62,10 +59,10 @@ class Worker:
 
 
 class Pool:
-    """Worker processes; a context manager."""
+    """A context manager that owns the worker processes."""
 
     def __init__(self, processes: int, arguments: Sequence[str] = ()) -> None:
-        """`arguments` are those of each worker."""
+        """`arguments` are passed to each worker on its command line."""
         self._arguments = arguments
         self._workers = [Worker(arguments) for _ in range(processes)]
 
@@ -77,7 +74,7 @@ class Pool:
             worker.end()
 
     def run(self, seeds: Iterator[int], may_begin: Callable[[], bool]) -> Iterator[SeedOutcome]:
-        """Outcomes in the order of `seeds`; no seed is begun any more once `may_begin` is false."""
+        """Yield outcomes in the order of `seeds`. No further seed starts once `may_begin` returns False."""
         order: list[int] = []
         done: dict[int, SeedOutcome] = {}
         with selectors.DefaultSelector() as selector:

@@ -1,9 +1,7 @@
-"""One storage node of the simulation: a machine with its disk, and the process that runs on it between two crashes.
+"""A simulated storage node: a machine with its disk, and the process that runs on it between two crashes.
 
-Created by simulation.run, broken by simulation.faults. The process runs the real node.hosting.host.NodeHost on virtual
-time; what it is given of its own is a clock that may drift, links, a loop and a store whose syncs take time. Invariant:
-a paused process does nothing at all, a dead one has no effect any more, and a power loss takes what no finished sync
-covers.
+The process runs the real node.hosting.host.NodeHost with a simulated clock, links, event loop and store, whose syncs
+take time. A power loss can discard any write that no completed sync covers.
 """
 
 from __future__ import annotations
@@ -49,7 +47,7 @@ from topology.settings.partitions import SplitSettings
 from wire import catalog_pb2
 
 CLUSTER_ID = "simulated"
-# How long a turn waits for its place on the event loop.
+# The time for which a turn waits on the event loop.
 TURN_DELAY_S = (0.00002, 0.0003)
 SPACED_TURN_DELAY_S = (0.0003, 0.0008)
 SLOW_SYNC_S = (0.01, 0.3)
@@ -57,16 +55,16 @@ SLOW_SYNC_S = (0.01, 0.3)
 DRAIN_S = 2.0
 DRAIN_GRACE_S = 0.01
 RESTART_S = ((0.01, 0.1), (0.1, 2.0))
-# While its disk is full a process stops itself at its first write; a supervisor does not give up.
+# While its disk is full, a process exits at its first write, and its supervisor keeps restarting it.
 _FULL_RESTART_S = (0.1, 0.5)
 
 
 class SyncFailed(Exception):
-    """The fault FAILED_SYNC: the disk refused a sync."""
+    """The error of a sync that was hit by the FAILED_SYNC fault."""
 
 
 class Process(Incarnation):
-    """One life of a node process; implements node.base.interfaces.Links and node.base.interfaces.Loop."""
+    """One incarnation of a node. Implements node.base.interfaces.Links and node.base.interfaces.Loop."""
 
     def __init__(self, machine: Machine, number: int) -> None:
         randomness = machine.world.random_stream(f"{machine.node_id}/{number}")
@@ -74,9 +72,9 @@ class Process(Incarnation):
         self.node_id: str = machine.node_id
         self.machine = machine
         self.accepted_epochs: dict[str, int] = {}
-        # The peers to which it has a link, connected or not.
+        # The peers to which this process has a link, connected or not.
         self.dialled: set[str] = set()
-        # Counted by simulation.services.
+        # Steps of store rewrites with a new key, counted by simulation.services.
         self.rewrite_steps = 0
         keys = StoreKeys(machine.keys_file, RootKey(machine.root_key_file, machine.key_randomness.randbytes))
         raw: Any = machine.store
@@ -139,19 +137,19 @@ class Process(Incarnation):
             self.machine.checks.event(self, event, fields)
 
     def follow_directory(self) -> None:
-        """Keep the links up to date, and stop if this node was removed."""
+        """Update the links to match the directory of nodes, and shut down if this node was removed."""
         self.machine.network.follow_directory(self)
         if self.host.directory.is_removed:
             self.later(0.0, self.drain_and_stop)
 
     def drain_and_stop(self) -> None:
-        """What SIGTERM does: hand the leaderships over, then end. Unless the node was removed, it starts again."""
+        """Transfer all leaderships and exit, as on SIGTERM. The process restarts unless the node was removed."""
 
         async def drain() -> None:
             self.host.refuse_leadership()
             await transfer_all(self.host, self.host.led_groups(), None, DRAIN_S)
             self.host.refuse_held()
-            # The answers that told of it leave first.
+            # Let the refusals reach the routers before the process exits.
             await asyncio.sleep(DRAIN_GRACE_S)
             if self.host.directory.is_removed:
                 self.machine.retire()
@@ -161,26 +159,22 @@ class Process(Incarnation):
         self.loop.create_task(drain(), name="drain")
 
     def data_states(self) -> dict[int, PartitionState]:
-        """What this node has applied, of every partition of data that it holds."""
+        """Return the applied state of each data partition that has a replica on this node."""
         partitions = self.host.replicas
         return {group_id: one.state for group_id, one in partitions.items() if group_id != CATALOG_PARTITION}
 
-    # ------------------------------------------------------------------ node.base.interfaces.Links,
-    # node.base.interfaces.Loop
+    # ------------------------------------------------------------------ Links and Loop
     def send(self, target: str, group_id: int, message: PeerMessage) -> None:
-        """Queue for the stream to `target`."""
         if self.is_alive:
             self.machine.network.send(self, target, group_id, message)
 
     def flush(self) -> None:
-        """Nothing: a turn takes no time here."""
+        """Do nothing: a simulated turn takes no time, so sending early gains nothing."""
 
     def call_soon(self, callback: Callable[[], None]) -> None:
-        """Give the host its turn."""
         self._later_turn(TURN_DELAY_S, callback)
 
     def call_spaced(self, callback: Callable[[], None]) -> None:
-        """The same after a short pause."""
         self._later_turn(SPACED_TURN_DELAY_S, callback)
 
     def _later_turn(self, bounds: tuple[float, float], callback: Callable[[], None]) -> None:
@@ -192,7 +186,7 @@ class Process(Incarnation):
         if self._world.now < self._paused_until:
             self._deferred.append(lambda: self._turn(callback))
         else:
-            # Even while a resumed process has a backlog: turns come between arrivals, not behind all of them.
+            # Bypass the backlog of a resumed process, so that turns interleave with the deferred arrivals.
             self.run(lambda: self._turn(callback))
 
     def _turn(self, callback: Callable[[], None]) -> None:
@@ -203,7 +197,7 @@ class Process(Incarnation):
             self.machine.checks.turn_ended(self)
 
     def sync_in_thread(self, _sync: Callable[[], None], ended: Callable[[BaseException | None], None]) -> None:
-        """A sync that covers what is written now and ends later."""
+        """Simulate a sync that covers the batches written so far and completes after a random delay."""
         machine = self.machine
         covered, ends = machine.store.unsynced_batches, log_ends(self.host.replicas.groups)
         seconds = machine.sync_seconds(self._randomness)
@@ -220,7 +214,7 @@ class Process(Incarnation):
         self.later(seconds, finished)
 
     def compute_in_thread(self, _thread: str, work: Callable[[], object], ended: Callable[[object], None]) -> None:
-        """Work that ends some turns later."""
+        """Simulate a thread by running `work` after a delay of `compute_s`."""
         self.later(self.machine.compute_s, lambda: ended(outcome_of(work)))
 
 
@@ -232,7 +226,7 @@ def _automatic_splits(knobs: Knobs) -> dict[str, Any]:
 
 
 class Machine:
-    """A node's disk and clock, and whether its process runs."""
+    """A node's disk and clock, and its process while one is running."""
 
     def __init__(
         self,
@@ -246,8 +240,8 @@ class Machine:
         *,
         is_stand_in: bool = False,
     ) -> None:
-        """`placement`: where every partition of the cluster was at first."""
-        # Whether this is another machine's process on an empty directory, and the other way round.
+        """`placement` maps each partition of the cluster to its initial nodes."""
+        # A stand-in runs in place of another machine, on an empty directory. That machine's `stand_in` refers to it.
         self.is_stand_in = is_stand_in
         self.stand_in: Machine | None = None
         self.node_id = node_id
@@ -265,7 +259,7 @@ class Machine:
         self.disk_bytes = self.free_bytes = knobs.disk_bytes
         self.space_taken_at = 0.0
         self.keys_file = MemorySecretFile(name=f"{node_id}/keys")
-        # A cluster that encrypts replaces it with the one that its routers have.
+        # `Cluster` replaces this file with the one that all its nodes and routers share.
         self.root_key_file = MemorySecretFile(name="root.key")
         self.key_randomness = world.random_stream(f"{node_id}/keys")
         self.metrics = NodeMetrics(CollectorRegistry())
@@ -273,11 +267,10 @@ class Machine:
         self.has_power = True
         self.is_kept_down = False
         self.next_sync_fails = False
-        # How long work in a thread takes.
+        # The duration of work that a real node does in a thread.
         self.compute_s = 0.02
         self.slow_syncs_until = 0.0
         self.crashes = 0
-        # Called with the new process: clients connect.
         self.on_start: list[Callable[[Process], None]] = []
         self.on_crash: list[Callable[[Process], None]] = []
         self.on_retired: Callable[[], object] = lambda: None
@@ -285,7 +278,7 @@ class Machine:
         self.clock = checks.clocks[node_id] = DriftingClock(world, self._randomness, knobs.clock_drift, clock_speed)
 
     def start(self) -> None:
-        """Start the process unless it runs."""
+        """Start the process, unless it is already running or the machine must stay down."""
         if self.process is not None or not self.has_power or self.is_kept_down or self.stand_in is not None:
             return
         self.world.trace_event(f"{self.node_id} starts")
@@ -304,7 +297,9 @@ class Machine:
             started(process)
 
     def _claim(self, store: SimulatedStore, **nonce: int) -> SimulatedStore:
-        """What node.process.wiring does with a store before it opens any replica. A disk is never too full for that."""
+        """Claim the store as node.process.wiring does before it opens any replica. This succeeds even on a full
+        disk.
+        """
         is_new, is_full, store.is_full = identity_in(store) is None, store.is_full, False
         claim(store, node_id=self.node_id, cluster_id=CLUSTER_ID, partitions=dict(self.placement), **nonce)
         if self.node_id in self.founders:
@@ -315,13 +310,13 @@ class Machine:
         return store
 
     def crash(self, *, power_loss: bool, restart_after_s: float | None = None) -> None:
-        """End the process at once and start it again after a while; power loss takes unsynced batches away."""
+        """Kill the process and restart it after a delay. A power loss may also discard unsynced batches."""
         process = self.process
         if process is None:
             return
         written = kept = self.store.unsynced_batches
         if power_loss:
-            # The journal is torn at some byte, often where the last sync ended.
+            # The write-ahead log is torn at a random byte, or in half of the cases where the last sync ended.
             torn_at = self._randomness.choice((0, self._randomness.randint(0, self.store.unsynced_bytes)))
             kept = self.store.batches_within(torn_at)
         self.world.trace_event(f"{self.node_id} crashes, keeps {kept} of {written} unsynced batches")
@@ -342,27 +337,27 @@ class Machine:
         self.world.at(seconds, self.start)
 
     def retire(self) -> None:
-        """Switch the machine off for good."""
+        """Switch the machine off permanently."""
         self.crash(power_loss=True)
         self.world.trace_event(f"{self.node_id} is gone for good")
         self.has_power = False
         self.on_retired()
 
     def lose_disk(self, restart_after_s: float | None = None) -> None:
-        """End the process, and start it again on an empty disk with --rebuild."""
+        """Kill the process, and restart it on an empty disk with --rebuild."""
         self.world.trace_event(f"{self.node_id} loses its disk")
         self.continue_with(self.replaced_store(), restart_after_s, is_replaced=True)
 
     def replaced_store(self) -> SimulatedStore:
-        """What the node would make of an empty disk."""
+        """Return an empty store, marked as a node marks it when it starts with --rebuild."""
         return self._claim(SimulatedStore(self.world), rebuild_nonce=self._randomness.getrandbits(64))
 
     def cut_store(self, moment: float) -> SimulatedStore:
-        """What the node would make of its disk as it was at an earlier moment."""
+        """Return the store as it was at an earlier `moment`, marked as a node marks it when it finds writes missing."""
         return self._claim(self.store.as_of(moment), cut_nonce=self._randomness.getrandbits(64))
 
     def continue_with(self, store: SimulatedStore, restart_after_s: float | None, *, is_replaced: bool) -> None:
-        """End the process, and start it again with a store that has lost data."""
+        """Kill the process, and restart it with a store that has lost data."""
         self.crash(power_loss=True, restart_after_s=restart_after_s)
         self.checks.disk_failed(self.node_id)
         self.store = store
@@ -370,7 +365,7 @@ class Machine:
             self.keys_file = MemorySecretFile(name=self.keys_file.name)
 
     def restore_directory(self) -> None:
-        """End the stand-in, if there is one, and start on the real directory."""
+        """Retire the stand-in, if there is one, and restart on the real directory."""
         if self.stand_in is not None:
             self.stand_in.retire()
             self.stand_in = None
@@ -378,30 +373,30 @@ class Machine:
 
     @property
     def possible_groups(self) -> list[int]:
-        """A recovery of the catalog skips ids, so there may be children with other ids than the expected ones."""
+        """The ids of all groups that may exist, including children with unexpected ids after a catalog recovery."""
         return sorted({*self.placement, *self.knobs.children, *self.checks.ranges.children})
 
     @property
     def rebuilding(self) -> list[int]:
-        """Groups whose replica here is being rebuilt, or would be after a power loss now; if it ever comes here."""
+        """The groups that have a durable rebuild mark on this disk, including those that have no replica here yet."""
         durable = self.store.crash()
         return [group_id for group_id in self.possible_groups if rebuild.read_mark(durable, group_id) is not None]
 
     def sync_seconds(self, randomness: random.Random) -> float:
-        """How long the sync that starts now takes."""
+        """Sample the duration of a sync that starts now."""
         if self.world.now < self.slow_syncs_until or randomness.random() < self.knobs.slow_sync_probability:
             return randomness.uniform(*SLOW_SYNC_S)
         return self.knobs.sync_s * randomness.uniform(0.3, 1.7)
 
 
 def newest_catalog(machines: Iterable[Machine]) -> catalog_pb2.Catalog | None:
-    """The newest one that a running node knows."""
+    """Return the newest catalog that any running node has."""
     catalogs = [machine.process.host.catalog for machine in machines if machine.process is not None]
     return max(filter(None, catalogs), key=lambda catalog: catalog.version, default=None)
 
 
 class SimulatedSession(RouterSession):
-    """A router's stream seen from the node: `wake` lets its writer take the frame a moment later."""
+    """The node's end of a router's stream. `wake` makes it deliver the pending frame after a short delay."""
 
     def __init__(self, process: Process, number: int, deliver: Callable[[bytes], None]) -> None:
         super().__init__(process.host.session_dirty, process.host.memory)
@@ -411,14 +406,14 @@ class SimulatedSession(RouterSession):
         self._writer_runs = False
 
     def __hash__(self) -> int:
-        # Sessions are keys of a dictionary: no hash may depend on an address.
+        # Sessions are dictionary keys, and a hash based on a memory address would not be deterministic.
         return self._number
 
     def __eq__(self, other: object) -> bool:
         return self is other
 
     def wake(self) -> None:
-        """The turn is over: start the writer unless it is about to write."""
+        """Schedule the writer at the end of a turn, unless it is already scheduled."""
         super().wake()
         if not self._writer_runs:
             self._writer_runs = True

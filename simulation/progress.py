@@ -1,7 +1,4 @@
-"""Shows how far many seeds are: a bar on a terminal, a plain line now and then elsewhere.
-
-Used by simulation.__main__. Invariant: what a run found is printed for good and above the bar.
-"""
+"""Shows the progress of a batch of seeds: a bar on a terminal, and otherwise a line every 30 seconds."""
 
 from __future__ import annotations
 
@@ -15,21 +12,19 @@ PLAIN_INTERVAL_S = 30.0
 
 
 class ProgressDisplay(Protocol):
-    """Either way to show it; a context manager."""
-
     def __enter__(self) -> ProgressDisplay: ...
     def __exit__(self, *_: object) -> None: ...
     def print(self, text: str) -> None:
-        """Print something for good."""
+        """Print text that stays visible, above the bar if there is one."""
         ...
 
     def advance(self, seeds: int, violations: int, elapsed_s: float) -> None:
-        """`seeds` are done by now."""
+        """Report the totals so far."""
         ...
 
 
 class Bar:
-    """For a person at a terminal."""
+    """A progress bar for a terminal."""
 
     def __init__(self, console: Console, seeds: int, seconds: float | None) -> None:
         self._progress = Progress(
@@ -52,11 +47,9 @@ class Bar:
         self._progress.stop()
 
     def print(self, text: str) -> None:
-        """Print above the bar."""
         self._progress.console.print(text, markup=False, highlight=False, soft_wrap=True)
 
     def advance(self, seeds: int, violations: int, elapsed_s: float) -> None:
-        """Move the bar."""
         colour = "red" if violations else "green"
         found = f"{seeds} seeds, {seeds / elapsed_s:.2f}/s, [{colour}]{violations} violations[/]"
         completed = seeds if self._seconds is None else min(elapsed_s, self._seconds)
@@ -64,7 +57,7 @@ class Bar:
 
 
 class Lines:
-    """For a file or another program."""
+    """Periodic progress lines for a file or a pipe."""
 
     def __init__(self, write: Callable[[str], None]) -> None:
         self._write = write
@@ -74,14 +67,12 @@ class Lines:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Nothing to end."""
+        """Do nothing."""
 
     def print(self, text: str) -> None:
-        """Print a line."""
         self._write(text)
 
     def advance(self, seeds: int, violations: int, elapsed_s: float) -> None:
-        """Print a line if the last one is long ago."""
         if elapsed_s >= self._next_s:
             self._next_s = elapsed_s + PLAIN_INTERVAL_S
             self._write(f"{seeds} seeds, {violations} violations, {elapsed_s:.0f} s, {seeds / elapsed_s:.2f} seeds/s")

@@ -1,9 +1,9 @@
-"""Transactions alone: the product's leaders and routers in any order of events, without machines between them.
+"""Simulates only the transaction protocol: real leaders and routers, with events in random order and no machines.
 
-What a seed of the whole cluster shows once in a while is here a matter of milliseconds: requests late and twice,
-answers lost, routers that die, leaders that change, finish what is left and forget. Partitions split in every run with
-an even seed. Used by tests/simulation. Invariant: a run ends with every router gone; then the leaders must bring
-everything to its end, and all that clients were told has a serial order.
+Cases that are rare in a full cluster occur here within milliseconds: late and duplicate requests, lost responses,
+router crashes, leader changes, recovery of open transactions and eviction of old records. Partitions split in runs with
+an even seed. At the end, all routers die. The leaders must then finish every open transaction, and the results that
+clients saw must be serializable.
 """
 
 from __future__ import annotations
@@ -30,14 +30,17 @@ TABLE_ID = 7
 KEYS = tuple(f"{letter}{partition}" for letter in "xy" for partition in PARTITIONS)
 STEPS_MAX = 1500
 SETTLE_ROUNDS_MAX = 200
-# By how much the clock goes on at a time, in seconds: in the longer pauses whoever waits acts.
+# Steps by which the clock advances, in seconds. The longer ones make timeouts fire.
 _PAUSES_S = (0.001, 0.01, 0.1, 0.6, 0.6, 3.0)
-# So long that partitions forget.
+# Long enough for partitions to evict their records of finished transactions.
 _LONG_PAUSE_S = 70.0
 
 
 def _hash(founder: int, letter: str = "") -> bytes:
-    """Each founding partition has an x and a y, and splits between them. Transaction ids sort after all hashes."""
+    """Return the hash of key x or y of an initial partition, or of the start of its range if `letter` is empty.
+
+    The partition splits between x and y. Transaction ids sort after all these hashes.
+    """
     return f"\0{founder}{letter}".encode().ljust(16, b"-")
 
 
@@ -46,7 +49,7 @@ def _item_key(key: str) -> bytes:
 
 
 def _addressed(actions: list[data_pb2.Operation], router: Router) -> list[data_pb2.Operation]:
-    """Copies of the actions, addressed by that router's map."""
+    """Return copies of `actions`, addressed according to the router's partition map."""
     copies = [data_pb2.Operation.FromString(action.SerializeToString()) for action in actions]
     regroup(copies, router.locate)
     return copies
@@ -58,7 +61,7 @@ def _elements(record: bytes) -> list[str]:
 
 
 class _SingleOperation(Pending):
-    """A read or write of one item."""
+    """A read or write of a single item."""
 
     __slots__ = ("ended",)
 
@@ -72,13 +75,13 @@ class _SingleOperation(Pending):
 
 
 class _TransactionRequest:
-    """A transaction, however often it is sent."""
+    """A write transaction, shared by all attempts to send it."""
 
     def __init__(self, call: Transaction, actions: list[data_pb2.Operation], token: data_pb2.TokenClaim | None) -> None:
         self.call = call
         self.actions = actions
         self.token = token
-        # Tries that are not answered, or whose end nobody knows.
+        # The number of attempts that are in flight or whose outcome is unknown.
         self.in_doubt = 0
 
 
@@ -91,7 +94,7 @@ class Run:
         self.partitions = {number: self._new_partition(number) for number in PARTITIONS}
         self._first_hashes = {number: _hash(number) for number in PARTITIONS}
         self._messages: list[tuple[int, PartitionMessage]] = []
-        # Copies of requests that may come at any time.
+        # Requests that may be delivered again at any time.
         self._recent_requests: list[data_pb2.Operation] = []
         self._tokens: list[_TransactionRequest] = []
         self._known: dict[str, list[str]] = {key: [] for key in KEYS}
@@ -123,7 +126,7 @@ class Run:
         return Partition(number, self.draw, self._seconds, self.checks, self._send, self._add_child, parent)
 
     def _add_child(self, parent: Partition, split: log_pb2.Split) -> None:
-        # Replaced, because a caller may be iterating over it.
+        # Replace the dict instead of modifying it, because a caller may be iterating over it.
         self.partitions = {**self.partitions, split.child: self._new_partition(split.child, parent)}
         self._first_hashes[split.child] = split.first_hash
 
@@ -132,7 +135,6 @@ class Run:
         return Router(self.draw, self._seconds, cluster_time, self._first_hashes)
 
     def execute(self) -> None:
-        """Run to the end. Raises Violation."""
         try:
             self._execute()
         except Violation:
@@ -156,7 +158,7 @@ class Run:
         return state.get(keyspace.item_key(TABLE_ID, _item_key(key))) or b""
 
     def _settle(self) -> None:
-        """Every router is gone, nothing is lost any more: leaders finish what is left."""
+        """Kill all routers and stop losing messages, until the leaders have finished every open transaction."""
         for router in self._routers:
             router.is_alive = False
         for _ in range(SETTLE_ROUNDS_MAX):
@@ -175,9 +177,9 @@ class Run:
         names = [name.hex() for name in open_rows]
         raise self.world.violation(f"transactions that never end: {names}, or items that stay locked: {held}")
 
-    # ------------------------------------------------------------------ what clients do
+    # ------------------------------------------------------------------ client requests
     def _begin(self) -> None:
-        """A client asks for something, or once more for what it asked before."""
+        """Start a new client request, or retry an earlier transaction with its token."""
         if not self._calls_left:
             return
         self._calls_left -= 1
@@ -206,7 +208,7 @@ class Run:
         operation.expressions = orjson.dumps({**expressions, "values": {**values, **condition.get("values", {})}})
 
     def _condition(self, call: Transaction, key: str) -> dict[str, Any]:
-        """True of the longest state that anybody was shown."""
+        """Return a condition that the item still has the newest value that any client has seen."""
         seen = call.reads[key] = self._known[key]
         if not seen:
             return {"condition": "attribute_not_exists(v)"}
@@ -247,7 +249,7 @@ class Run:
             if outcome.failure is not Failure.UNKNOWN:
                 request.in_doubt -= 1
                 if not request.in_doubt and call.returned_at > self._step and call in self.calls:
-                    # Refused each time: what it wrote was written by nobody.
+                    # Every attempt was refused, so the transaction's writes must never appear.
                     self.calls.remove(call)
 
         router.writer.write(_addressed(request.actions, router), request.token, ended)
@@ -304,7 +306,7 @@ class Run:
         reads = [self._operation(data_pb2.GET_STRONG, key, place) for place, key in enumerate(keys)]
         router.reader.read(_addressed(reads, router), ended)
 
-    # ------------------------------------------------------------------ what happens to what they asked
+    # ------------------------------------------------------------------ delivery, time and faults
     def _send_one(self) -> None:
         router = self.draw.choice(self._routers)
         if router.to_send:
@@ -315,7 +317,7 @@ class Run:
             self.partitions[operation.partition].receive(operation, router.on_response)
 
     def _duplicate_request(self) -> None:
-        """A request comes once more, perhaps much later; nobody hears the answer."""
+        """Deliver an earlier request again, possibly much later, and discard the response."""
         if self._recent_requests:
             copy = data_pb2.Operation()
             copy.CopyFrom(
@@ -342,7 +344,7 @@ class Run:
     def _deliver_message(self) -> None:
         if self._messages:
             place = self.draw.randrange(len(self._messages))
-            # Now and then one is lost, and one comes again later.
+            # A tenth of the messages stay queued and arrive again later, and another tenth are lost.
             sample = self.draw.random()
             partition, message = self._messages[place] if sample < 0.1 else self._messages.pop(place)
             if sample < 0.9:
@@ -383,14 +385,17 @@ class Run:
         self.partitions[parent].start_split(split)
 
     def _kill_router(self) -> None:
-        """Another one takes its place; whoever waited for it never hears."""
+        """Replace a router with a new one. Its clients never get a response."""
         place = self.draw.randrange(len(self._routers))
         self._routers[place].is_alive = False
         self._routers[place] = self._new_router()
 
 
 class BusyRun(Run):
-    """No faults, and many requests for an item that moves and one that stays. Reads are slow, so they span splits."""
+    """A run without faults, with many requests for one item that a split moves and one that stays.
+
+    Transactional reads are slowed down so that they span splits.
+    """
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)

@@ -1,7 +1,7 @@
-"""Partitions and routers of simulation.protocol: the product's own, over a log that commits when it is told to.
+"""The partitions and routers of simulation.protocol: production code over a log that commits on demand.
 
-Invariant: what the parts promise each other is what Raft and streams promise, and no more: an entry commits in order or
-is lost with its leader, a request may come late or twice, an answer may be lost.
+They guarantee no more than Raft and the streams do. An entry commits in order or is lost with its leader, a request may
+arrive late or twice, and a response may be lost.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ from simulation.transactions import TransactionChecks
 from wire import data_pb2, log_pb2
 from wire.partition_messages import PartitionMessage
 
-# A leader's wall clock may be behind or ahead of the others' by so much.
+# Offsets of a leader's wall clock from true time.
 WALL_OFFSETS_MS = (0, 0, 0, 15, -2000, 60_000)
 OPERATION_S = 3.0
 _FIRST_WALL_MS = 1_700_000_000_000
-# Else the operation was not judged, or nobody knows.
+# Statuses that complete an operation. With any other, it was not evaluated or its outcome is unknown.
 _FINAL = frozenset(
     (
         data_pb2.OK,
@@ -51,34 +51,30 @@ OnResponse = Callable[[int, data_pb2.Result], None]
 
 
 class LeaderClock:
-    """The time of a run; implements runtime.clock.Clock for one leader."""
+    """The clock of one leader, whose wall time has a fixed offset. Implements runtime.clock.Clock."""
 
     def __init__(self, seconds: Callable[[], float], offset_ms: int) -> None:
         self.monotonic = seconds
         self._offset_ms = offset_ms
 
     def wall_ms(self) -> int:
-        """Of a machine that is not set right."""
         return _FIRST_WALL_MS + self._offset_ms + int(self.monotonic() * 1000)
 
 
 class Session(RouterSession):
-    """A stream of a router: answers leave at once, one by one."""
+    """A router session that passes each result to a callback immediately."""
 
     def __init__(self, on_response: OnResponse) -> None:
         super().__init__(lambda _: None)
         self._on_response = on_response
 
     def respond(self, operation_id: int, status: data_pb2.ResultStatus, item: bytes = b"") -> None:
-        """Without further members."""
         self._on_response(operation_id, data_pb2.Result(status=status, item=item))
 
     def refuse(self, operation_id: int, status: data_pb2.ResultStatus, leader: str | None = None) -> None:  # noqa: ARG002
-        """Nothing happened, or it is not known."""
         self._on_response(operation_id, data_pb2.Result(status=status))
 
     def respond_to_read(self, rows: Rows, operation: data_pb2.Operation, item: bytes | None) -> None:  # noqa: ARG002
-        """An item, or that there is none."""
         self._on_response(operation.id, data_pb2.Result(status=data_pb2.OK, item=item or b""))
 
     def respond_to_write(self, operation_id: int, decision: Decision) -> None:
@@ -88,7 +84,7 @@ class Session(RouterSession):
 
 
 class Partition:
-    """One partition and its leader; stands for a whole Raft group, as node.hosting.replica sees it.
+    """A partition and its leader. It stands in for the whole Raft group that node.hosting.replica uses.
 
     It also implements node.machine.state.Births.
     """
@@ -129,13 +125,13 @@ class Partition:
         )
         self._store: MemoryStore = parent._store if parent else MemoryStore()
         self._shared: SharedPrefixes = parent._shared if parent else SharedPrefixes(self._store)
-        # What is appended and not committed; and who wants to know whether this leader still leads.
+        # Appended entries that are not committed yet, and read barriers that wait for `confirm`.
         self.entries: deque[tuple[int, bytes, Callable[[ProposalOutcome, object], None]]] = deque()
         self.barriers: list[Callable[[int | None], None]] = []
         self._lead()
 
     def _lead(self) -> None:
-        """A new leadership, by another clock, of what is stored."""
+        """Start a new term, with a new leader that has its own clock and loads the stored state."""
         self.term += 1
         now = LeaderClock(self._seconds, self._draw.choice(WALL_OFFSETS_MS))
         self.clock = HybridClock(now)
@@ -156,20 +152,19 @@ class Partition:
         )
         self.turn()
 
-    # ------------------------------------------------------------------ what happens to it
+    # ------------------------------------------------------------------ events
     def receive(self, operation: data_pb2.Operation, on_response: OnResponse) -> None:
-        """A request arrives on a stream."""
         self.replica.arrive(Session(on_response), operation, operation.kind)
 
     def turn(self) -> None:
-        """Judge what has arrived."""
+        """Evaluate the operations that have arrived and write the resulting batch."""
         now = self._seconds()
         self.replica.turn(now)
         self.replica.advance(now, is_busy=False)
         self._written(now)
 
     def start_split(self, split: log_pb2.Split) -> None:
-        """Let the leader attempt a split, unless it has happened."""
+        """Start a split on the leader, unless the partition has already split there."""
         leadership = self.replica.leadership
         if leadership is not None and self.state.lineage.can_split_at(split.first_hash):
             leadership.split.start(split, self._seconds())
@@ -181,7 +176,7 @@ class Partition:
         self.replica.batch_written(now)
 
     def commit(self, count: int) -> None:
-        """So many entries are on a majority."""
+        """Commit and apply up to `count` entries."""
         for _ in range(min(count, len(self.entries))):
             index, payload, ended = self.entries.popleft()
             ended(ProposalOutcome.COMMITTED, self._apply(index, payload))
@@ -192,13 +187,13 @@ class Partition:
         return self.state.apply(index, payload)
 
     def confirm(self) -> None:
-        """A majority says that this leader leads."""
+        """Complete the pending read barriers, as if a majority had confirmed the leader."""
         barriers, self.barriers = self.barriers, []
         for confirmed in barriers:
             confirmed(self.applied_index)
 
     def elect(self) -> None:
-        """Another leader: of what was under way it has a beginning, which is committed; nobody is told."""
+        """Replace the leader. A random prefix of the entries in flight commits, and all are reported as unknown."""
         entries, self.entries = self.entries, deque()
         barriers, self.barriers = self.barriers, []
         self.is_leader = self.is_ready_leader = False
@@ -219,55 +214,48 @@ class Partition:
 
     # ------------------------------------------------------------------ as node.machine.state.Births
     def begin(self, parent_id: int, split: log_pb2.Split) -> bool:  # noqa: ARG002
-        """The child is always created here."""
         return True
 
     def finish(self, parent_id: int, split: log_pb2.Split) -> None:  # noqa: ARG002
-        """The child's state has been stored."""
         self._on_split(self, split)
 
     def catch_up(self, parent_id: int, split: log_pb2.Split, snapshot_index: int) -> bool:  # noqa: ARG002
-        """There are no snapshots."""
         return False
 
     # ------------------------------------------------------------------ as replication.raft.replica.RaftReplica
     @property
     def applied_index(self) -> int:
-        """The last entry that is applied."""
         return self.state.applied_index
 
     def propose(self, payload: bytes, callback: Callable[[ProposalOutcome, object], None]) -> int:
-        """Append an entry."""
         index: int = self.journal.last_index + 1
         self.journal.last_index = index
         self.entries.append((index, payload, callback))
         return index
 
     def read_barrier(self, callback: Callable[[int | None], None]) -> None:
-        """Ask whether this leader leads."""
         self.barriers.append(callback)
 
     def next_event_at(self) -> float:
-        """It wants nothing by itself."""
         return math.inf
 
     def tick(self) -> None:
-        """There is no engine."""
+        """Do nothing: there is no Raft engine."""
 
     def ship(self, *, is_busy: bool = False, to_all: bool = False) -> None:
-        """There are no followers."""
+        """Do nothing: there are no followers."""
 
     def batch_written(self) -> None:
-        """Nothing waits for it."""
+        """Do nothing: no message waits for the batch."""
 
 
 class Router:
-    """One life of a router; implements router.transactions.writing.TransactionPort."""
+    """One incarnation of a router. Implements router.transactions.writing.TransactionPort."""
 
     def __init__(
         self, draw: random.Random, seconds: Callable[[], float], cluster_time: int, first_hashes: Mapping[int, bytes]
     ) -> None:
-        # By partition. The router learns about children only from MOVED results.
+        # Partition -> the start of its range. The router learns about children only from MOVED results.
         self._first_hashes = dict(first_hashes)
         self.cluster_time = cluster_time
         self.is_alive = True
@@ -281,24 +269,21 @@ class Router:
         self._number = 0
 
     def locate(self, key: bytes) -> int:
-        """The partition that owns a key, as far as this router knows."""
+        """Return the partition that owns a key according to this router's map, which may be stale."""
         return max((first, partition) for partition, first in self._first_hashes.items() if first <= key)[1]
 
     def submit(self, pending: Pending) -> None:
-        """Route an operation."""
         pending.deadline_s = pending.deadline_s or self.new_deadline_s()
         self.to_send.append(pending)
 
     def new_deadline_s(self) -> float:
-        """The deadline of an operation that begins now."""
         return self._seconds() + OPERATION_S
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None:
-        """Run `callback` once after a delay."""
         self._timers.append((self._seconds() + delay_ms / 1000, callback))
 
     def take(self, pending: Pending) -> data_pb2.Operation:
-        """What is sent for an operation now, under a number of its own."""
+        """Mark an operation as sent under a new id, and return its wire form."""
         self._number += 1
         pending.id, pending.sent = self._number, True
         self.sent[pending.id] = pending
@@ -307,13 +292,13 @@ class Router:
         return frame.operations[0]
 
     def on_response(self, number: int, result: data_pb2.Result) -> None:
-        """An answer is on its way; that to an earlier sending is not taken."""
+        """Queue a response for delivery, unless it belongs to an attempt that has timed out."""
         pending = self.sent.pop(number, None)
         if pending is not None:
             self.responses.append((pending, result))
 
     def handle_response(self, pending: Pending, result: data_pb2.Result | None) -> None:
-        """An answer arrives, or is lost."""
+        """Complete, retry or fail an operation. A `result` of None means that the response was lost."""
         if pending.done:
             return
         if result is not None and result.status in _FINAL:
@@ -341,7 +326,7 @@ class Router:
         pending.give_up(Failure.UNKNOWN if in_doubt else Failure.NOT_DONE)
 
     def fire_timers(self) -> None:
-        """Timers and deadlines."""
+        """Run the timers that are due and fail the operations whose deadline has passed."""
         now = self._seconds()
         due = [callback for at, callback in self._timers if at <= now]
         self._timers = [timer for timer in self._timers if timer[0] > now]

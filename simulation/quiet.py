@@ -1,6 +1,6 @@
-"""The simulated cluster without clients and faults, for tests that want one thing to happen at one moment.
+"""A simulated cluster without clients or faults, for tests that script each event.
 
-Used by tests/node. Invariant: the same machines, network and checks as a run of a seed; only who acts differs.
+It uses the same machines, network and checks as a seeded run.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ SETTLE_BOUND_S = 10.0
 
 
 def quiet_knobs(replication: ReplicationSettings, proposals_in_flight_max: int = 64) -> Knobs:
-    """A fast network, fast disks and equal clocks."""
+    """Return knobs for a fast network, fast disks, clocks without drift and no faults."""
     return Knobs(
         replication=replication,
         proposals_in_flight_max=proposals_in_flight_max,
@@ -33,7 +33,7 @@ def quiet_knobs(replication: ReplicationSettings, proposals_in_flight_max: int =
 
 
 class FakeRouter:
-    """A router's session on one process, with every answer it got in order."""
+    """A router's session with one node process, which records every result in order."""
 
     def __init__(self, process: Process, number: int, process_id: bytes = b"", stream: int = 0) -> None:
         self.results: list[data_pb2.Result] = []
@@ -49,7 +49,7 @@ class FakeRouter:
         self.results.extend(data_pb2.NodeFrame.FromString(data).results)
 
     def submit(self, *operations: data_pb2.Operation) -> list[int]:
-        """Hand operations to the node in one frame now; returns the ids they were given."""
+        """Send operations to the node in one frame, and return the ids that were assigned to them."""
         numbers = []
         for operation in operations:
             self._operation_number += 1
@@ -60,16 +60,15 @@ class FakeRouter:
 
     @property
     def statuses(self) -> dict[int, int]:
-        """Operation id -> status of its answer."""
+        """The status of each result, by operation id."""
         return {result.id: result.status for result in self.results}
 
     def result(self, number: int) -> data_pb2.Result:
-        """The answer to one operation."""
         return next(result for result in self.results if result.id == number)
 
 
 class QuietCluster:
-    """Three machines, started and settled."""
+    """Three machines, which are started and have elected their leaders when the constructor returns."""
 
     def __init__(
         self,
@@ -96,11 +95,9 @@ class QuietCluster:
             self.settle(group_id)
 
     def run(self, seconds: float) -> None:
-        """Let virtual time pass."""
         self.world.run_until(self.world.now + seconds)
 
     def process(self, node_id: str) -> Process:
-        """The process that runs on a machine."""
         process = self.machines[node_id].process
         assert process is not None
         return process
@@ -109,9 +106,9 @@ class QuietCluster:
         return [machine.process for machine in self.machines.values() if machine.process is not None]
 
     def settle(self, group_id: int) -> Process:
-        """Wait until all running replicas follow one ready leader and have applied everything; returns its process.
+        """Wait until all running replicas follow one ready leader and have applied their logs, and return the leader.
 
-        Raises Violation when that takes longer than SETTLE_BOUND_S.
+        Raises Violation if that takes longer than SETTLE_BOUND_S.
         """
         self.world.run_until(self.world.now + SETTLE_BOUND_S, lambda: self._is_settled(group_id))
         if not self._is_settled(group_id):
@@ -127,35 +124,34 @@ class QuietCluster:
         return len(positions) == 1 and applied == last and sum(replica.is_ready_leader for replica in replicas) == 1
 
     def leader(self, group_id: int) -> Process:
-        """The process whose replica leads in the highest term."""
+        """Return the process whose replica is the leader with the highest term."""
         leaders = [process for process in self._running() if process.host.group(group_id).is_leader]
         return max(leaders, key=lambda process: process.host.group(group_id).term)
 
     def follower(self, group_id: int) -> Process:
-        """A process that does not lead."""
         return next(process for process in self._running() if not process.host.group(group_id).is_leader)
 
     def publish(self, catalog: catalog_pb2.Catalog) -> None:
-        """Let every node hear of a newer catalog."""
+        """Give every running node a newer catalog."""
         self.catalog = catalog
         for process in self._running():
             process.host.take_remote_catalog(catalog)
 
     def isolate(self, node_id: str, seconds: float) -> None:
-        """Cut a node off from the others, and let all notice."""
+        """Cut a node off from its peers for `seconds`. Its streams break if the cut outlasts their keepalive."""
         for peer in NODES:
             if peer != node_id:
                 self.network.cut(node_id, peer, seconds)
                 self.network.cut(peer, node_id, seconds)
 
     def silence(self, node_id: str) -> None:
-        """Let nothing pass between a node and the others, and no stream break, until `network.heal_all`."""
+        """Block all traffic between a node and its peers, without breaking streams, until `network.heal_all`."""
         for peer in NODES:
             if peer != node_id:
                 self.network.silence(node_id, peer)
                 self.network.silence(peer, node_id)
 
     def fake_router(self, process: Process, process_id: bytes = b"", stream: int = 0) -> FakeRouter:
-        """A new router's session on a process; with `process_id` one of the streams of that router's process."""
+        """Open a new router session with a process. Sessions with the same `process_id` belong to the same router."""
         self._sessions += 1
         return FakeRouter(process, self._sessions, process_id, stream)

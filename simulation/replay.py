@@ -1,6 +1,6 @@
-"""Tables at any time, from the committed log entries alone: what a restored table is compared with.
+"""Reconstructs a table at any time from the committed log entries, for comparison with a restored table.
 
-Told by simulation.checks of every entry. Invariant: none of the code that applies, records or restores is used here.
+The production code that applies, records and restores writes is deliberately not used here.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from wire import data_pb2, log_pb2
 
 
 class Write(NamedTuple):
-    """Of one item; no record deletes it. That of a transaction over several partitions has its commit time."""
+    """A write of one item. An empty `record` is a delete. A multi-partition transaction's write has its commit time."""
 
     time_ms: int
     key: bytes
@@ -21,16 +21,16 @@ class Write(NamedTuple):
 
 class LogReplay:
     def __init__(self) -> None:
-        # By table id; those of one item in the order of its log.
+        # Keyed by table id. The writes of each item are in log order.
         self.writes: defaultdict[int, list[Write]] = defaultdict(list)
         self._votes: dict[tuple[int, bytes], log_pb2.TransactionVote] = {}
 
     def applied(self, group_id: int, payload: bytes) -> None:
-        """Take the next entry of a partition."""
+        """Record the writes in the next committed entry of a partition."""
         entry = log_pb2.LogEntry.FromString(payload)
         for mutation in entry.mutations:
             if mutation.is_verdict:
-                continue  # a refused write, which repeats the item: it would pass for a late copy of an earlier one
+                continue  # a refused write repeats the item, and would look like a late duplicate of an earlier write
             if mutation.table_id:
                 self._write(mutation, entry.hybrid_time)
             elif mutation.vote.answer.vote == data_pb2.VOTE_APPLIED:
@@ -51,6 +51,6 @@ class LogReplay:
         self.writes[mutation.table_id] += [Write(hybrid_time >> 16, key, record) for key, record in rows]
 
     def table_at(self, table_id: int, time_ms: int) -> dict[bytes, bytes]:
-        """Records by item key, at the end of that millisecond."""
+        """Return the table's records by item key, as of the end of millisecond `time_ms`."""
         newest = {write.key: write.record for write in self.writes[table_id] if write.time_ms <= time_ms}
         return {key: record for key, record in newest.items() if record}

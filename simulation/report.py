@@ -1,4 +1,4 @@
-"""What a run did, in numbers."""
+"""The result and the counters of one run."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from simulation.world import World
 
 @dataclass(slots=True, kw_only=True)
 class Report:
-    """What a run did; `violation` is empty when all was well."""
+    """The result of one run. `violation` is empty if no check failed."""
 
     seed: int
     knobs: Knobs | DaxPlan
@@ -32,16 +32,16 @@ class Report:
     snapshots: int = 0
     moves: int = 0
     splits: int = 0
-    # Of nodes. Drains include removals and cancelled drains, and losses are permanent.
+    # Node changes. Drains include removals and cancelled drains, and losses are permanent.
     joins: int = 0
     drains: int = 0
     losses: int = 0
-    # That consumers of streams read, and how often they went on behind trimmed ones.
+    # Stream records that consumers read, and how often a consumer skipped trimmed records.
     records: int = 0
     gaps: int = 0
-    # That were compared with the logs.
+    # Restored tables that were compared with the logs.
     restores: int = 0
-    # Of KMS keys and of the root key; and the writes, rows and objects that were searched for plaintext.
+    # KMS key changes, root key rotations, and the writes, rows and objects that were searched for plaintext.
     key_changes: int = 0
     rotations: int = 0
     ciphertexts: int = 0
@@ -50,11 +50,11 @@ class Report:
     of_kind: dict[str, int] = field(default_factory=dict)
     faults: dict[str, int] = field(default_factory=dict)
     situations: set[str] = field(default_factory=set)
-    # None unless it was asked for.
+    # None unless a trace was requested.
     trace: Trace | None = None
 
     def add_cluster(self, cluster: Cluster, faults: Faults, workers: Workers | None = None) -> None:
-        """Count what happened in one."""
+        """Add the counters of one cluster to the report."""
         self.answered += cluster.clients.answered
         self.refused += cluster.clients.refused
         self.unknown += cluster.clients.unknown
@@ -76,7 +76,7 @@ class Report:
 
 
 def new_report(world: World, knobs: Knobs | DaxPlan, violation: str) -> Report:
-    """With what the world alone tells."""
+    """Create a report without any cluster's counters."""
     return Report(
         seed=world.seed,
         knobs=knobs,

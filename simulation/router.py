@@ -1,7 +1,6 @@
-"""One router of the simulation: the real routing and the real operations, without HTTP.
+"""A simulated router, which runs the real routing and operations without HTTP.
 
-Made by simulation.cluster, asked by simulation.client, broken by simulation.faults. Invariant: a router keeps only its
-list of nodes between two lives; whoever it had not answered when it died is told that the connection broke.
+Only the list of nodes survives a restart. When a router dies, its open requests fail with a broken connection.
 """
 
 from __future__ import annotations
@@ -38,18 +37,18 @@ from wire.catalog_pb2 import Catalog
 from wire.regions_pb2 import RegionAnswer, RegionRequest
 
 REGION = "us-east-1"
-# Body of a success, or the error; None: the connection broke before an answer.
+# The body of a successful response, an error, or None if the connection broke before the response.
 Reply = bytes | DynamoError | None
 OnResponse = Callable[[Reply], None]
 _Result = TypeVar("_Result")
 _CallRouter = Callable[["RouterProcess", str, RegionRequest], Coroutine[Any, Any, RegionAnswer]]
 _THREAD_S = 0.005
-# The waits for the nodes to confirm the root key, and for the table of jobs to be encrypted.
+# Time to wait for the nodes to confirm the root key and for the jobs table to be encrypted.
 _START_OF_ENCRYPTION_S = 16.0
 
 
 class Request:
-    """A request as operations see it; implements router.operations.call.Call."""
+    """Implements router.operations.call.Call."""
 
     def __init__(
         self, action: str, body: bytes, on_response: OnResponse, write: ClientWrite | None, region: str
@@ -68,11 +67,9 @@ class Request:
     host = "simulated"
 
     def succeed(self, body: bytes) -> None:
-        """Answer with this JSON."""
         self._respond(body)
 
     def fail(self, error: DynamoError) -> None:
-        """Answer an error."""
         self._respond(error)
 
     def _respond(self, reply: Reply) -> None:
@@ -82,7 +79,7 @@ class Request:
 
 
 class _Tasks(TaskOwner):
-    """A router also starts tasks from timers and responses, which are not callbacks of its loop here."""
+    """A TaskOwner that also works in timers and response handlers, which the simulation runs outside the event loop."""
 
     def __init__(self, loop: VirtualLoop, on_failure: Callable[[BaseException], None]) -> None:
         super().__init__(on_failure)
@@ -94,7 +91,7 @@ class _Tasks(TaskOwner):
 
 
 class RouterProcess(Incarnation):
-    """One life of a router."""
+    """One incarnation of a router."""
 
     is_worker = False
 
@@ -103,7 +100,7 @@ class RouterProcess(Incarnation):
         randomness = world.random_stream(f"{machine.router_id}/{number}")
         super().__init__(machine.router_id, world, randomness, machine.clock)
         self.machine = machine
-        # Requests without an answer, and whom to tell when the connection breaks.
+        # Requests that have no response yet, and the callback of each.
         self.open: dict[Request, OnResponse] = {}
         self.begin(self._start)
 
@@ -138,7 +135,9 @@ class RouterProcess(Incarnation):
             tasks.start("encryption", apply_settings(self.core.cluster))
 
     async def _serve_region_call(self, method: Callable[[RegionCall], Awaitable[bytes]], call: RegionCall) -> bytes:
-        """Another region would take a method that breaks for an outage, and try again."""
+        """Run a call from another region, and fail the run if it crashes. The caller would just retry, hiding the
+        bug.
+        """
         try:
             return await method(call)
         except DynamoError:
@@ -148,14 +147,14 @@ class RouterProcess(Incarnation):
             raise
 
     async def _offload(self, function: Callable[..., _Result], *arguments: Any) -> _Result:
-        """Without a thread, but with time on both sides in which the process may die or be deposed."""
+        """Simulate a thread: run `function` between two delays, during which the process may die or lose a lease."""
         await asyncio.sleep(self._randomness.expovariate(1 / _THREAD_S))
         result = function(*arguments)
         await asyncio.sleep(self._randomness.expovariate(1 / _THREAD_S))
         return result
 
     def _operation_failed(self, call: Call, error: Exception) -> None:
-        """An operation that breaks is answered 500: a client, and so a history, would take that for an outage."""
+        """Fail the run when an operation crashes. Clients would mistake the 500 for an outage, hiding the bug."""
         raise self._world.violation(f"{self.name}: {call.target!r} broke: {error!r}") from error
 
     def _task_failed(self, error: BaseException) -> None:
@@ -165,12 +164,12 @@ class RouterProcess(Incarnation):
     def handle_request(
         self, action: str, body: bytes, on_response: OnResponse, write: ClientWrite | None = None
     ) -> None:
-        """A request arrives, and is answered within a bound as long as this router lives and runs."""
+        """Dispatch a request. The run fails if the router is running and does not respond within `response_bound_s`."""
         request = Request(action, body, lambda reply: self._reply(request, reply), write, self.machine.region)
         self.open[request] = on_response
         self._expect_response(request, self.machine.response_bound_s)
         if self.machine.settings.regions.own:
-            # On its loop: the operation may begin coroutines, which call other regions as this process.
+            # Run on the router's loop, because the operation may start tasks that call other regions as this process.
             self.loop.call_soon(self.core.operations.dispatch, request.target, request)
         else:
             self.core.operations.dispatch(request.target, request)
@@ -192,7 +191,7 @@ class RouterProcess(Incarnation):
         self._world.at(bound_s, check)
 
     def close_connections(self) -> None:
-        """After death: nobody who waits gets an answer."""
+        """Fail the open requests of a dead router with a broken connection."""
         waiting, self.open = self.open, {}
         for on_response in waiting.values():
             on_response(None)
@@ -203,7 +202,7 @@ async def _no_other_regions(_caller: RouterProcess, _address: str, _request: Reg
 
 
 class RouterMachine:
-    """Where a router runs, and whether it does."""
+    """A router's machine, and its process while one is running."""
 
     def __init__(
         self,
@@ -227,17 +226,17 @@ class RouterMachine:
         self.process: RouterProcess | None = None
         self.region = settings.regions.own or REGION
         self.call_router: _CallRouter = _no_other_regions
-        # The router's file of nodes, and its --join addresses. A process reads both when it starts.
+        # The router's saved list of nodes and its --join addresses. A process reads both when it starts.
         self.saved_nodes = Catalog()
         self.seeds: Sequence[str] = ()
         self.has_power = True
         self.crashes = 0
         self.on_crash: Callable[[], None] = lambda: None
         timeouts = settings.timeouts
-        # A read of the catalog and the operation itself, several times over, and the wait for a table.
+        # Enough for a catalog read, several attempts of the operation, and the wait for a table to become active.
         self.response_bound_s = (5 * timeouts.operation_ms + timeouts.table_activation_ms) / 1000
         if knobs.jobs_bound_s:
-            # Who begins a recording also waits for the table of jobs, and for all partitions to record.
+            # A request that starts a recording also waits for the jobs table and for all partitions to start recording.
             self.response_bound_s += ACTIVATION_S_MAX + OPENING_MS_MAX / 1000
         if knobs.encryption is not Encryption.NONE:
             self.response_bound_s += ACTIVATION_S_MAX + _START_OF_ENCRYPTION_S
@@ -245,17 +244,15 @@ class RouterMachine:
         self.clock = DriftingClock(world, self._randomness, knobs.clock_drift)
 
     def save_nodes(self, nodes: Catalog) -> None:
-        """Keep the list for the next start."""
         self.saved_nodes = nodes
 
     def start(self) -> None:
-        """Start the router unless it runs."""
         if self.process is None and self.has_power:
             self.world.trace_event(f"{self.router_id} starts")
             self.process = RouterProcess(self, self.crashes)
 
     def crash(self) -> None:
-        """End the router at once and start it again after a while."""
+        """Kill the router and restart it after a random delay."""
         process = self.process
         if process is None:
             return

@@ -1,8 +1,7 @@
-"""One run: a cluster of real nodes and routers, clients and faults, from one seed, judged from beginning to end.
+"""Runs one seed: a cluster of real nodes and routers, with clients, faults and checks.
 
-Called by simulation.__main__ and by tests/simulation. Invariant: a run ends with every fault healed, and then
-everything must come to rest in a bounded time, hold every acknowledged write and be explained by what clients asked
-for.
+At the end of a run, every fault is healed. The cluster must then become quiescent within a bounded time, hold every
+acknowledged write, and hold nothing that the clients' requests do not explain.
 """
 
 from __future__ import annotations
@@ -39,12 +38,12 @@ from simulation.workloads.probe import Probe
 from simulation.workloads.running import Workloads
 from simulation.world import Violation, World
 
-# In seconds of a cluster of pace 1.
+# Seconds at pace 1 for which clients continue after the faults end.
 AFTER_FAULTS_S = 1.5
 
 
 def knobs_of(world: World, only: str = "", splits: bool | None = None) -> Knobs:
-    """`only`: "transactions", "streams", "backups" or "throttling" replaces the workloads that the seed draws."""
+    """Sample a run's knobs. `only` may be "transactions", "streams", "backups" or "throttling" to fix the workloads."""
     knobs = draw_knobs(world.random_stream("knobs"))
     if only == "transactions":
         knobs = with_transactions(knobs, world.random_stream("loads"))
@@ -58,7 +57,7 @@ def knobs_of(world: World, only: str = "", splits: bool | None = None) -> Knobs:
 
 
 class Run:
-    """The parts of one run."""
+    """A run with a single cluster and its routers."""
 
     def __init__(self, seed: int, trace: Trace | None = None, *, only: str = "", splits: bool | None = None) -> None:
         self.world = World(seed, trace)
@@ -70,7 +69,7 @@ class Run:
         self._probe = Probe(self.workloads.context, self.workloads.pause_s)
 
     def execute(self) -> None:
-        """Run to the end. Raises Violation."""
+        """Run the workloads under faults, heal the cluster and check the results. Raises Violation."""
         world, pace, workloads = self.world, self.knobs.pace, self.workloads
         self.cluster.start()
         workloads.set_up(self._probe)
@@ -102,7 +101,6 @@ class Run:
         workloads.check()
 
     def report(self, violation: str) -> Report:
-        """What happened so far."""
         report = new_report(self.world, self.knobs, violation)
         report.add_cluster(self.cluster, self.faults, self.workers)
         self.workloads.add_to(report)
@@ -129,7 +127,7 @@ def _new_run(
 
 
 def run_seed(seed: int, trace: Trace | None = None, *, only: str = "", splits: bool | None = None) -> Report:
-    """Run one seed to its end or to its first violation, and fill its story if one is given.
+    """Run one seed to its end or to its first violation, and record its events in `trace` if one is given.
 
     `splits` forces or forbids splits. By default the seed decides.
     """

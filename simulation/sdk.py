@@ -1,8 +1,7 @@
-"""Clients that use the SDK: its own code decides when a write is sent again, to which router and with which id.
+"""Sends single-item writes through the real SDK code, which decides when to retry, where, and with which request id.
 
-Made by simulation.client in half of the seeds, for writes of single items. What lies between the SDK's decisions and a
-router's operations (frames, gRPC) is left out. Invariant: a router that dies or does not answer leaves a write in
-doubt, and whatever was sent to it may still happen.
+Half of the seeds use it. Framing and gRPC between the SDK and the router are not simulated. If a router dies or does
+not respond, the write's outcome is unknown, and it may still be applied later.
 """
 
 from __future__ import annotations
@@ -22,12 +21,12 @@ from simulation.router import Reply, RouterMachine
 from simulation.world import Action
 
 NAMED_WRITES = frozenset(("PutItem", "UpdateItem", "DeleteItem"))
-# A write may take so many times as long as one router is given.
+# The timeout of a write, as a multiple of the timeout of one attempt.
 TRIES = 3
 
 
 class _Connection:
-    """A session with one router; implements trizone.caller.Session."""
+    """A session with one router. Implements trizone.caller.Session."""
 
     def __init__(
         self,
@@ -50,7 +49,7 @@ class _Connection:
         until_s: float,
         write: api_pb2.WriteIdentity | None = None,
     ) -> None:
-        """Send a call; how it ends, the caller is told."""
+        """Send a write, and resolve `answered` with the response or with NotAnswered."""
         assert write is not None, "only writes come here"
         named = ClientWrite(write.request_id, write.issued_at, write.is_repeat)
 
@@ -64,7 +63,7 @@ class _Connection:
 
         def replied(reply: Reply) -> None:
             router = self._machine.process
-            # What a frame tells is of the moment it leaves.
+            # A frame carries the cluster time at which it was sent, not at which it arrives.
             cluster_time = router.core.dispatcher.cluster_time if router is not None else 0
 
             def arrive() -> None:
@@ -95,7 +94,7 @@ def _answer_of(reply: Reply) -> api_pb2.Answer | NotAnswered:
 
 
 class _Sessions:
-    """Any router, and another one after one that failed; implements trizone.caller.Sessions."""
+    """Picks a random router, avoiding the one that just failed. Implements trizone.caller.Sessions."""
 
     def __init__(self, connections: list[_Connection], draw: random.Random) -> None:
         self._connections = connections
@@ -105,12 +104,12 @@ class _Sessions:
         return self._draw.choice([one for one in self._connections if one is not avoid])
 
     async def wait(self, _until_s: float) -> _Connection:
-        """Sessions are always there, if nobody at their end."""
+        """Return a session immediately. Sessions always exist here, even to a router that is down."""
         return self.choose()
 
 
 class SdkWriter:
-    """Writes as a program with the SDK does. Made on the clients' loop."""
+    """Writes items as an application that uses the SDK does. Must be created on the clients' loop."""
 
     def __init__(
         self,
@@ -125,7 +124,7 @@ class SdkWriter:
         self._timeout_s = TRIES * try_s
 
     async def write(self, action: str, body: bytes) -> Reply:
-        """What a router would have answered; None when the write is in doubt to the end."""
+        """Return the final reply after all retries, or None if the write's outcome is unknown."""
         try:
             return await self._caller.call(action, body, Kind.WRITE, self._timeout_s)
         except OutcomeUnknown:

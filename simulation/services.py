@@ -1,8 +1,4 @@
-"""What runs on a node beside its host: the daemons and the service that routers and other nodes talk to.
-
-Attached by simulation.cluster to every node process that starts. Invariant: wired as node.process.wiring does it; only
-channels and clocks are of the simulation.
-"""
+"""The daemons and the gRPC service of a simulated node, wired as in node.process.wiring."""
 
 from __future__ import annotations
 
@@ -34,7 +30,7 @@ async def _run_inline(work: Callable[..., T], /, *arguments: Any) -> T:
 
 
 class _MemoryFiles:
-    """node.encryption.upkeep.StoreFiles. A store in memory keeps obsolete data only in batches that are not synced."""
+    """Implements node.encryption.upkeep.StoreFiles. In memory, obsolete data survives only until the next sync."""
 
     is_waiting_for_scan = False
 
@@ -49,7 +45,9 @@ class _MemoryFiles:
 
 
 class _CountedUpkeep(EncryptionUpkeep):
-    """Counts the steps that continue a rewrite. The first one needs no space, because it also cuts the logs."""
+    """Counts the steps that continue a rewrite. The first step is exempt from space checks, as it truncates the
+    logs.
+    """
 
     def __init__(self, process: Process, tasks: TaskOwner) -> None:
         super().__init__(process.host, process.store, _MemoryFiles(process.machine.store), _run_inline, tasks)
@@ -63,7 +61,7 @@ class _CountedUpkeep(EncryptionUpkeep):
 
 
 class NodeServices:
-    """Daemons and service of one node process; made on its loop."""
+    """The daemons and service of one node process. Must be created on that process's loop."""
 
     def __init__(
         self,
@@ -86,7 +84,7 @@ class NodeServices:
         upkeep = _CountedUpkeep(process, tasks)
 
         def sizes(shares: Mapping[int, Share]) -> dict[int, Size]:
-            """Large enough for the rows of each partition to be counted."""
+            """Report each partition as just over the split size, so that the node measures its rows."""
             return {one: Size(memtable_bytes=machine.knobs.automatic_split_bytes + 1) for one in shares if is_growing()}
 
         disk = Disk(sizes, host.space.spare_bytes)

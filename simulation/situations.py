@@ -53,7 +53,7 @@ class _Event:
         return parent is not None and parent.split.reason == catalog_pb2.SPLIT_BY_SIZE
 
 
-# By event, the situations that it shows. None: always.
+# Event -> situation -> a condition under which the event shows that situation, or None if it always does.
 _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
     "partition_split": {
         "a child born marked": lambda event: event.child.journal.is_rebuilding,
@@ -108,7 +108,7 @@ _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
     "timeout_now_refused": {"a refused leadership transfer": None},
     "not_a_member": {"a dismissed replica": None},
 }
-# The simulation reports these by name.
+# Situations that the simulation's own code reports.
 READ_UNDER_LEASE = "a read under a lease"
 ENTRIES_LOST = "committed entries that no disk has"
 GROUP_STOPPED = "a group that may stop"
@@ -123,7 +123,7 @@ NAMES = (
 
 
 class Situations(set[str]):
-    """The names of those that have occurred in one cluster."""
+    """The names of the rare situations that have occurred in one cluster."""
 
     def event(self, process: Process, name: str, fields: Mapping[str, Any]) -> None:
         for situation, is_shown in _BY_EVENT.get(name, {}).items():
@@ -132,5 +132,5 @@ class Situations(set[str]):
 
 
 def describe_counts(seeds: Counter[str]) -> str:
-    """In how many seeds each situation occurred, rarest first."""
+    """Format the number of seeds in which each situation occurred, rarest first."""
     return "\n".join(f"{seeds[name]:7} {name}" for name in sorted(NAMES, key=seeds.__getitem__))

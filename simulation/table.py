@@ -1,6 +1,6 @@
-"""The one table of clusters without a catalog group: its keys, items and indexes, as log entries and records have them.
+"""The keys, items and indexes of the single table in a cluster without a catalog group.
 
-Used by simulation.quiet and the tests on it, and for its key by the workloads. Pure.
+Used by simulation.quiet and the tests that build on it. The workloads use the same key schema.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from topology.base.ring import PartitionRing, initial_boundaries
 from wire import catalog_pb2, log_pb2
 
 TABLE_ID = 7
-# All items of a group are one item collection.
+# Items with the same `g` form one item collection.
 TABLE_KEY = KeySchema(KeyAttribute("g", "S"), KeyAttribute("k", "S"))
-# The machines and partitions of such a cluster: every machine holds everything.
+# Every node holds a replica of every partition.
 NODES = ("n1", "n2", "n3")
 GROUPS = (1, 2)
 _GROUP_KEY = catalog_pb2.KeyAttribute(name="g", type=catalog_pb2.KEY_S)
@@ -35,7 +35,7 @@ INITIAL_INDEXES = (
         projection=catalog_pb2.PROJECT_KEYS_ONLY,
     ),
     catalog_pb2.Index(index_id=TABLE_ID + 2, name="", kind=catalog_pb2.INDEX_COLLECTION_SIZES),
-    # Entries of it move from partition to partition.
+    # An update moves this index's entry to another key, and often to another partition.
     catalog_pb2.Index(
         index_id=TABLE_ID + 3,
         name="by-value",
@@ -44,7 +44,7 @@ INITIAL_INDEXES = (
         projection=catalog_pb2.PROJECT_ALL,
     ),
 )
-# Entries of this one stay where they are and change.
+# An update changes this index's entry in place.
 ADDED_INDEX = catalog_pb2.Index(
     index_id=TABLE_ID + 4,
     name="by-key",
@@ -58,7 +58,7 @@ ADDED_INDEX = catalog_pb2.Index(
 
 @lru_cache
 def ring_over(groups: tuple[int, ...]) -> PartitionRing:
-    """Where hashes lie in a cluster with these partitions."""
+    """Return the initial hash ring of a cluster with these partitions."""
     return PartitionRing(initial_boundaries(len(groups)), groups)
 
 
@@ -66,17 +66,16 @@ RING = ring_over(GROUPS)
 
 
 def key_item(key: str) -> Item:
-    """The key attributes of an item."""
     return {"g": {"S": key[:2]}, "k": {"S": key}}
 
 
 def to_item(key: str, value: str) -> bytes:
-    """The record of the item that holds a register's value."""
+    """Encode the item that holds a register's value as a stored record."""
     return encode_record({**key_item(key), "v": {"S": value}})
 
 
 def from_item(item: bytes) -> str | None:
-    """The value in a record or in returned attributes (JSON); None: there is no item."""
+    """Return the register's value from a stored record or from JSON attributes, or None if `item` is empty."""
     if not item:
         return None
     attributes = orjson.loads(item if item.startswith(b"{") else record_json(item))
@@ -85,7 +84,7 @@ def from_item(item: bytes) -> str | None:
 
 
 def simulated_catalog(version: int = 1, index_delay_ms: int = 0) -> catalog_pb2.Catalog:
-    """What nodes of the simulation are told: where hashes lie."""
+    """Return a minimal catalog with the partitions' hash ranges and replicas."""
     catalog = catalog_pb2.Catalog(version=version, index_delay_ms=index_delay_ms)
     for group_id in GROUPS:
         catalog.partitions.add(id=group_id, first_hash=RING.range_of(group_id)[0], replicas=NODES)
@@ -93,7 +92,7 @@ def simulated_catalog(version: int = 1, index_delay_ms: int = 0) -> catalog_pb2.
 
 
 def begin_entry(index: catalog_pb2.Index, *, backfill: bool = False) -> log_pb2.LogEntry:
-    """What makes a partition maintain an index of the simulated table."""
+    """Return the log entry that makes a partition start maintaining `index`."""
     begin = log_pb2.BeginIndex(
         table_id=TABLE_ID, index=index, backfill=backfill, partition_key=_GROUP_KEY, sort_key=_ITEM_KEY
     )

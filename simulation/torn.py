@@ -1,6 +1,6 @@
-"""The fault TORN: whoever carries a transaction dies between a vote and the end, and then who takes over dies too.
+"""The TORN fault: kills a transaction's router or a leader between a vote and the outcome, and then its successors.
 
-Created by simulation.faults. Invariant: it strikes only while some partition has said yes and does not know the end.
+It strikes only while a partition has voted yes and has not yet committed or aborted.
 """
 
 from __future__ import annotations
@@ -12,17 +12,16 @@ from simulation.router import RouterMachine
 from simulation.transactions import TransactionChecks, leaders_of
 from simulation.world import World
 
-# From the vote, as its leader applies it, to the first death: before or behind the answer, or amid the ends.
+# Upper bounds on the delay from applying a vote to the first crash: before the response, after it, or during the
+# commits.
 _STRIKE_AFTER_S = (0.0, 0.0005, 0.01)
-# How often, and how many times at most, somebody looks whether there is a successor.
+# The interval and the maximum number of polls for a successor.
 _POLL_S = 0.02
 _POLLS_MAX = 100
 _RESTART_S = (0.01, 0.5)
 
 
 class TornTransactions:
-    """The one who tears them."""
-
     def __init__(
         self,
         world: World,
@@ -43,11 +42,10 @@ class TornTransactions:
         checks.on_yes_vote = self._voted
 
     def stop(self) -> None:
-        """Nobody dies from now on."""
         self._is_stopped = True
 
     def arm(self) -> None:
-        """Tear the next transaction of several partitions."""
+        """Make the fault hit the next multi-partition transaction."""
         self._is_armed = True
 
     def _voted(self, transaction_id: bytes) -> None:
@@ -58,7 +56,7 @@ class TornTransactions:
             self._world.at(after_s, lambda: self._strike(transaction_id, deaths))
 
     def _strike(self, transaction_id: bytes, deaths: int) -> None:
-        """Kill routers or a leader; nobody but a router knows which one carries it."""
+        """Kill one or all routers, or one leader. The log does not reveal which router coordinates the transaction."""
         transaction = self._checks.open.get(transaction_id)
         if self._is_stopped or transaction is None:
             return
@@ -74,7 +72,7 @@ class TornTransactions:
             self._strike_successor(transaction_id, deaths - 1, _POLLS_MAX)
 
     def _strike_successor(self, transaction_id: bytes, deaths: int, polls: int) -> None:
-        """Strike again when all its partitions are led, while the leaders bring it to its end."""
+        """Strike again once all the transaction's partitions have leaders, while those are finishing it."""
 
         def poll() -> None:
             transaction = self._checks.open.get(transaction_id)

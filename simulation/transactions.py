@@ -1,8 +1,9 @@
-"""What must hold of transactions in every moment of a run, by the log entries that partitions apply.
+"""Checks the invariants of transactions throughout a run, from the log entries that partitions apply.
 
-Owned by simulation.checks; simulation.faults is told of votes, to break things between them and the end. Invariants: a
-partition votes once; all partitions end a transaction alike, at one time that is later than all votes; hybrid times
-ascend strictly in each log; and while its partitions can be reached, no transaction stays open.
+- Each partition votes once on a transaction.
+- All partitions reach the same outcome, with one commit time that is later than every vote.
+- Hybrid times increase strictly in each log.
+- No transaction stays open while all its partitions are reachable.
 """
 
 from __future__ import annotations
@@ -19,47 +20,45 @@ if TYPE_CHECKING:
     from simulation.network import Network
     from simulation.process import Machine, Process
 
-# Items may be locked for so long while everybody who is needed can be reached: the leaders begin to ask after 0.7 s at
-# the latest (node.leader.recovery), and then there are two commits. More in a cluster whose disks and network are slow.
+# How long items may stay locked at pace 1 while all participants are reachable. Leaders start to query each other after
+# at most 0.7 s (node.leader.recovery), and two commits follow.
 OPEN_S_MAX = 2.0
 _POLL_S = 0.1
 
 
 class _Transaction:
-    """One that some partition has voted on."""
+    """A transaction on which at least one partition has voted."""
 
     __slots__ = ("ends", "open_s", "partitions", "reachable_by", "votes")
 
     def __init__(self) -> None:
-        # Known with the first yes.
+        # Empty until the first yes vote.
         self.partitions: tuple[int, ...] = ()
-        # By partition the time of a yes, 0 for a no; and the time of the end, 0 when it is cancelled.
+        # Partition -> the time of its yes vote (0 for no), and partition -> the commit time (0 if aborted).
         self.votes: dict[int, int] = {}
         self.ends: dict[int, int] = {}
-        # For how long somebody could have ended it since a yes, and who led its partitions then.
+        # How long the transaction has been open while it could have been finished, and its leaders during that time.
         self.open_s = 0.0
         self.reachable_by: tuple[str, ...] = ()
 
     @property
     def is_open(self) -> bool:
-        """Whether a partition has said yes and does not know the end."""
+        """Whether a partition has voted yes and has not yet committed or aborted."""
         return any(time and partition not in self.ends for partition, time in self.votes.items())
 
 
 class TransactionChecks:
-    """The memory of one run."""
-
     def __init__(self, world: World) -> None:
         self._world = world
         self._times: dict[int, int] = {}
         self._all: dict[bytes, _Transaction] = {}
-        # Those that some partition has locked items for.
+        # The transactions for which a partition holds locks.
         self.open: dict[bytes, _Transaction] = {}
-        # Told of each yes that waits for others.
+        # Called with the transaction id for each yes vote that waits for other partitions.
         self.on_yes_vote: Callable[[bytes], None] = lambda _transaction_id: None
 
     def applied(self, group_id: int, payload: bytes) -> None:
-        """Take an entry when the first replica applies it: of each partition all, in their order."""
+        """Check an entry when the first replica applies it. Each partition's entries must all arrive here, in order."""
         entry = log_pb2.LogEntry.FromString(payload)
         before = self._times.get(group_id, 0)
         if entry.hybrid_time <= before:
@@ -110,9 +109,9 @@ class TransactionChecks:
         if len(set(transaction.ends.values())) > 1:
             raise self._world.violation(f"transaction {name} ends differently, by partition: {transaction.ends}")
 
-    # ------------------------------------------------------------------ how long they are open
+    # ------------------------------------------------------------------ open transactions
     def watch(self, machines: Mapping[str, Machine], network: Network, pace: float) -> None:
-        """Look again and again whether one is open for too long."""
+        """Start polling for transactions that stay open for too long."""
 
         def poll() -> None:
             if self.open:
@@ -146,10 +145,10 @@ class TransactionChecks:
             transaction.open_s = 0.0
             transaction.reachable_by = names
             return
-        # Each round trip waits for its stream's backlog: up to half a second behind a lost packet, more on a slow link.
+        # Round trips wait for their stream's backlog: up to half a second behind a lost packet, more on a slow link.
         if any(network.backlog_s(one, other) > _POLL_S * pace for one in names for other in names):
             return
-        # So does each commit, even if one node leads all the partitions.
+        # Commits wait for backlogs too, even if one node leads all the partitions.
         if not all(_commits_promptly(leaders[one], one, network, _POLL_S * pace) for one in transaction.partitions):
             return
         transaction.open_s += _POLL_S * pace
@@ -161,14 +160,14 @@ class TransactionChecks:
 
 
 def locked_items(replica: Replica) -> list[str]:
-    """What the leader of a partition keeps locked, in hexadecimal; in the end nothing."""
+    """Return the keys that a partition's leader has locked, in hexadecimal."""
     leadership = replica.leadership
     guards = leadership._context.guards if leadership is not None else {}
     return [key.hex() for key, guard in guards.items() if guard.holder]
 
 
 def leaders_of(machines: Mapping[str, Machine]) -> dict[int, Process]:
-    """Who leads each partition and is ready to; a leader that does not know that it is deposed does not count."""
+    """Return the ready leader of each partition. If several nodes claim to lead, the highest term wins."""
     leaders: dict[int, tuple[int, Process]] = {}
     for machine in machines.values():
         process = machine.process
@@ -181,7 +180,7 @@ def leaders_of(machines: Mapping[str, Machine]) -> dict[int, Process]:
 
 
 def _can_commit(leader: Process, group_id: int, machines: Mapping[str, Machine], network: Network) -> bool:
-    """Whether it reaches a majority. Replicas count for no commit while they are rebuilt or are sent a snapshot."""
+    """Whether the leader can reach a majority, not counting replicas that are rebuilding or receiving a snapshot."""
     group = leader.host.group(group_id)
     voters, behind = group.membership.voters, group.snapshot_progress()
     present = (machines[voter] for voter in voters if voter in machines and voter not in behind)
@@ -200,7 +199,7 @@ def _commits_promptly(leader: Process, group_id: int, network: Network, backlog_
 
 
 def _can_communicate(processes: list[Process], network: Network) -> bool:
-    """Whether none of them sleeps, and each hears the others."""
+    """Whether none of the processes is paused and all are connected to each other."""
     names = {process.node_id for process in processes}
     return not any(process.is_paused for process in processes) and all(
         network.is_connected(one, other) and not network.is_cut(one, other)

@@ -1,6 +1,6 @@
-"""How far streams have been trimmed on any replica: what a consumer that is told so is compared with.
+"""Records how far any replica has trimmed each stream, to check the gaps that consumers report.
 
-Told by simulation.checks of every state. Invariant: it looks and never touches, and remembers through crashes.
+The records survive crashes.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ class Trims:
     def __init__(self) -> None:
         self._stream_ids: dict[str, int] = {}
         self._catalog_version = 0
-        # By stream id and partition.
+        # (stream id, partition) -> the last trimmed sequence number.
         self._last: dict[tuple[int, int], int] = {}
-        # By stream id and partition: the last position that any replica had, and the true time when it first did.
+        # (stream id, partition) -> each new last position, with the true time at which a replica first had it.
         self._seen: defaultdict[tuple[int, int], list[tuple[int, float]]] = defaultdict(list)
-        # The least age at which a record was gone. In true time: timestamps and nodes' clocks may all be wrong.
+        # The lowest age at which a record was trimmed, in true time, because timestamps and node clocks may be wrong.
         self.youngest_ms = math.inf
 
     def record_stream_arns(self, catalog: catalog_pb2.Catalog | None) -> None:
-        """Consumers know streams by ARN, partitions by id."""
+        """Map each stream's ARN, which consumers use, to its id, which partitions use."""
         if catalog is not None and catalog.version > self._catalog_version:
             self._catalog_version = catalog.version
             for one in catalog.streams:
@@ -34,7 +34,7 @@ class Trims:
                 self._stream_ids[arn] = one.stream_id
 
     def observe(self, partition: int, history: History, now_s: float) -> None:
-        """A replica has applied more."""
+        """Record the stream positions of a replica that has applied new entries."""
         for stream_id, stream in history.streams.items():
             stored, seen = stream.stored, self._seen[stream_id, partition]
             if not seen or stream.last_position > seen[-1][0]:
@@ -43,10 +43,10 @@ class Trims:
             if last > self._last.get((stream_id, partition), 0):
                 self._last[stream_id, partition] = last
                 if stream.for_archive or stored.view.member_id:
-                    continue  # trimmed when it is shipped, at any age
+                    continue  # these streams are trimmed once shipped, at any age
                 _, written_s = seen[bisect_left(seen, (stored.trimmed_position, 0.0))]
                 self.youngest_ms = min(self.youngest_ms, round((now_s - written_s) * 1000))
 
     def last(self, arn: str, partition: int) -> int:
-        """The last sequence number that is gone; 0: none."""
+        """Return the last sequence number that any replica has trimmed, or 0 if there is none."""
         return self._last.get((self._stream_ids.get(arn, 0), partition), 0)

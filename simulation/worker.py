@@ -1,7 +1,6 @@
-"""A process that runs the seeds it is told on its standard input and writes one line of JSON for each.
+"""The worker process of simulation.pool. Reads seeds from standard input and writes one line of JSON for each.
 
-Started by simulation.pool, one a core. Invariant: it ends when its input does, so that none outlives who started it;
-what breaks in a run is an outcome of that seed, not the end of the worker.
+It exits when its input ends, so it cannot outlive its parent. An exception in a run fails only that seed.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from simulation.run import run_seed
 
 
 def run(seed: int, *, only: str = "", splits: bool | None = None) -> SeedOutcome:
-    """Run one seed; a simulation that breaks is a violation as well."""
+    """Run one seed. An exception in the simulation itself is reported as a violation."""
     try:
         return outcome_of(run_seed(seed, only=only, splits=splits))
     except Exception:
@@ -27,11 +26,11 @@ def run(seed: int, *, only: str = "", splits: bool | None = None) -> SeedOutcome
 
 def main() -> None:
     """Serve until the input ends. The optional arguments are the kind of run and the value of --splits."""
-    # Ctrl-C reaches the whole group of processes: who started this one closes the input.
+    # Ctrl-C reaches the whole process group. Leave it to the parent to stop this worker.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    # What the nodes log of elections is in the story.
+    # To see the nodes' log events, replay the seed with its trace.
     logs.configure(component="simulation", level="critical")
-    # A run makes few cycles: they are collected between two runs, not again and again in the middle of one.
+    # A run creates few reference cycles, so collect garbage once between runs instead of repeatedly during them.
     gc.freeze()
     gc.disable()
     only, splits = (*sys.argv[1:], "", "")[:2]

@@ -1,8 +1,7 @@
-"""Virtual time: one queue of events, one digest of what happened and, when somebody will read it, its story.
+"""Virtual time: the event queue of a run, its digest and its optional trace.
 
-Created by simulation.run for every seed; everything that happens in a run is an event of this queue. Invariant: nothing
-here or above reads a clock, hashes an address or iterates over a set of strings, so that a seed gives the same digest
-in every process, whether its story is kept or not.
+Everything that happens in a run is an event in this queue. No simulated code may read a real clock, hash a memory
+address or iterate over a set of strings, so that a seed has the same digest in every process, with or without a trace.
 """
 
 from __future__ import annotations
@@ -17,48 +16,48 @@ from simulation.loop import caching_running_loop
 from simulation.trace import Trace
 
 Action = Callable[[], None]
-# A run that handles more than this has a loop without time in it.
+# More events than this indicate an endless loop in which time barely advances.
 EVENTS_MAX = 2_000_000
 
 
 class Violation(Exception):
-    """What must never happen happened; the message says what, where and when."""
+    """An invariant was violated. The message says which, where and when."""
 
 
 class World:
-    """Time, randomness and the story of one run."""
+    """The virtual time, random streams, digest and trace of one run."""
 
     def __init__(self, seed: int, trace: Trace | None = None) -> None:
         self.seed = seed
         self.now = 0.0
         self.randomness = self.random_stream("world")
-        # The first one made, so that no coroutine can swallow it.
+        # Kept so that the run ends even if a coroutine swallows the exception.
         self.first_violation: Violation | None = None
         self.trace = trace
         self._queue: list[tuple[float, int, Action]] = []
         self._count = 0
-        # When every event happened: whatever differs between two runs soon shifts one of them.
+        # The time of every event, for the digest. Any difference between two runs soon shifts one of them.
         self._times = array("d")
         self._digest = hashlib.blake2b(digest_size=16)
-        # Add bytes that travelled or were answered to the digest.
+        # Called with the bytes of messages and responses.
         self.add_to_digest = self._digest.update
 
     @property
     def events(self) -> int:
-        """How many events were handled."""
+        """The number of events handled so far."""
         return len(self._times)
 
     def random_stream(self, name: str) -> random.Random:
-        """An independent stream: what one part draws does not shift what another one gets."""
+        """Return an independent random stream, so that draws in one component do not shift those in another."""
         return random.Random(f"{self.seed}/{name}")
 
     def at(self, delay_s: float, action: Action) -> None:
-        """Let `action` happen `delay_s` (>= 0) seconds from now; equal times happen in the order of the calls."""
+        """Schedule `action` in `delay_s` (>= 0) seconds. Events with the same time run in the order of scheduling."""
         self._count += 1
         heapq.heappush(self._queue, (self.now + delay_s, self._count, action))
 
     def run_until(self, end: float, is_over: Callable[[], bool] | None = None) -> None:
-        """Handle events up to time `end`, or until `is_over` after one of them. Raises Violation."""
+        """Handle events up to time `end`, or until `is_over` returns True after an event. Raises Violation."""
         with caching_running_loop():
             self._run_until(end, is_over)
 
@@ -77,7 +76,7 @@ class World:
         self.now = end
 
     def wait_until_resolved(self, problem: Callable[[], str], bound_s: float, poll_s: float) -> None:
-        """Run until `problem` returns nothing. Raises Violation if that takes longer than `bound_s`."""
+        """Run until `problem` returns an empty string. Raises Violation if that takes longer than `bound_s`."""
         end_s = self.now + bound_s
         while reason := problem():
             if self.now > end_s:
@@ -85,10 +84,10 @@ class World:
             self.run_until(self.now + poll_s)
 
     def trace_event(self, text: str, *arguments: object, group: int | None = None, key: str | None = None) -> None:
-        """Add a line to the story, of a group or of a key of it if it is about one.
+        """Add a line to the trace, tagged with the group or key that it concerns.
 
-        With arguments `text` is a str.format template that costs nothing while nobody keeps the story; what it tells
-        must then be in the digest by other means. Without arguments the text is in the digest itself.
+        Without `arguments`, `text` is also added to the digest. With `arguments`, it is a str.format template that is
+        formatted only if there is a trace, and the caller must get the information into the digest some other way.
         """
         if not arguments:
             self._digest.update(text.encode())
@@ -96,14 +95,14 @@ class World:
             self.trace.add(self.now, text.format(*arguments) if arguments else text, group=group, key=key)
 
     def violation(self, what: str) -> Violation:
-        """The exception to raise when `what` went wrong now; it ends the run whoever catches it."""
+        """Return a Violation for the caller to raise. It ends the run even if it is caught."""
         violation = Violation(f"at {self.now:.6f} s: {what}")
         self.first_violation = self.first_violation or violation
         return violation
 
     @property
     def digest(self) -> str:
-        """Of everything that happened so far, in hexadecimal."""
+        """The hexadecimal digest of everything that has happened so far."""
         digest = self._digest.copy()
         digest.update(self._times.tobytes())
         return digest.hexdigest()
