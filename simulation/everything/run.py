@@ -162,7 +162,7 @@ class EverythingRun:
         await self.ledger.finish()
         for name, moment_ms in self.ledger.restored.items():
             self.table.restored.append(Restored(moment_ms, await self.ledger.items_of(name)))
-        keys = [self.ledger.table_and_key(account)["Key"] for account in ACCOUNTS]
+        keys = [self.ledger.address_of(account)["Key"] for account in ACCOUNTS]
         keys += [key_item(call.key) for call in self.writers[0].calls]
         self.table.transaction_keys.update(map(item_text, keys))
 

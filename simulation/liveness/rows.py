@@ -47,7 +47,7 @@ _TIMED = (kinds.SCHEDULE, kinds.UPKEEP, kinds.KEY_CHECKS, kinds.KMS_DELETION)
 
 
 # ------------------------------------------------------------------ replicas
-def _copy_progress(view: ClusterSnapshot, group_id: int) -> Hashable:
+def _catch_up(view: ClusterSnapshot, group_id: int) -> Hashable:
     """Return a progress measure for a group's membership changes and for the catch-up of its members."""
     if group_id not in view.leaders:
         return None
@@ -74,7 +74,7 @@ def _moves(view: ClusterSnapshot) -> Samples:
         target = tuple(one.target_replicas)
         snapshot = _snapshot(view, one.id, view.group(one.id).membership.learners)
         yield Sample(
-            f"partition {one.id} to {target}", _copy_progress(view, one.id), _can_move(view, one.id, target), snapshot
+            f"partition {one.id} to {target}", _catch_up(view, one.id), _can_move(view, one.id, target), snapshot
         )
 
 
@@ -84,7 +84,7 @@ def _splits(view: ClusterSnapshot) -> Samples:
         is_settled = not one.target_replicas and set(membership.voters) == set(membership.members) == set(one.replicas)
         is_healthy = _can_move(view, one.id, () if is_settled else wanted_replicas(one))
         is_healthy = is_healthy and (not state.transactions.unfinished or view.can_serve)
-        measure = len(state.lineage.record.children), None if is_settled else _copy_progress(view, one.id)
+        measure = len(state.lineage.record.children), None if is_settled else _catch_up(view, one.id)
         yield Sample(f"partition {one.id} into {one.split.child}", measure, is_healthy)
 
 
@@ -94,7 +94,7 @@ def _rebuilds(view: ClusterSnapshot) -> Samples:
             if node_id in (members := view.group(group_id).membership.members):
                 is_healthy = view.is_healthy(view.relatives(group_id), members) and view.have_space([node_id])
                 snapshot = _snapshot(view, group_id, (node_id,))
-                yield Sample(f"group {group_id} on {node_id}", _copy_progress(view, group_id), is_healthy, snapshot)
+                yield Sample(f"group {group_id} on {node_id}", _catch_up(view, group_id), is_healthy, snapshot)
 
 
 def _hand_overs(view: ClusterSnapshot) -> Samples:
@@ -102,7 +102,7 @@ def _hand_overs(view: ClusterSnapshot) -> Samples:
         preferred = preferred_leader(one, view.group(one.id).membership)
         if preferred not in ("", view.leaders[one.id].node_id):
             is_healthy = _can_move(view, one.id, (preferred,))
-            yield Sample(f"partition {one.id} to {preferred}", _copy_progress(view, one.id), is_healthy)
+            yield Sample(f"partition {one.id} to {preferred}", _catch_up(view, one.id), is_healthy)
 
 
 def _losses(view: ClusterSnapshot) -> Samples:
@@ -124,7 +124,7 @@ def _heals(view: ClusterSnapshot) -> Samples:
             is_healthy = any(view.is_healthy([one.id], [new]) and view.have_space([new]) for new in successors)
             moving = [other for other in view.catalog.partitions if other.target_replicas]
             measure = tuple(
-                (*other.target_replicas, other.is_move_stalled, _copy_progress(view, other.id)) for other in moving
+                (*other.target_replicas, other.is_move_stalled, _catch_up(view, other.id)) for other in moving
             )
             yield Sample(f"partition {one.id} on {old}", measure, is_healthy)
 

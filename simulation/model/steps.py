@@ -89,10 +89,10 @@ class GroupSteps:
         candidates = {
             node: (replica.log, self.rules.candidacy(node, replica, self.known, knows_of_lost_tail))
             for node, replica in self.replicas.items()
-            if replica.log is not None and not replica.leads and not self._has_promised_lease(node)
+            if replica.log is not None and not replica.leads and not self._has_promised(node)
         }
         for node, (log, candidacy) in candidates.items():
-            free = tuple(voter for voter in candidacy.pre_votes if not self._has_promised_lease(voter))
+            free = tuple(voter for voter in candidacy.pre_votes if not self._has_promised(voter))
             yield from self._elect(self.state, node, log, candidacy._replace(pre_votes=free), "is elected")
             # A voter that learns of a more recent log neither campaigns nor votes in a recovery.
             if candidacy.surveyed and not any(
@@ -101,7 +101,7 @@ class GroupSteps:
             ):
                 yield from self._recover(node, log, candidacy)
 
-    def _has_promised_lease(self, node: str) -> bool:
+    def _has_promised(self, node: str) -> bool:
         return self.group == PARENT and any(follower == node for follower, _ in self.state.promises)
 
     def _voters_for(self, log: Log, asked: Sequence[str], request: Kind) -> dict[str, Replica]:
@@ -124,7 +124,7 @@ class GroupSteps:
         for asked in (node, *candidacy.surveyed):
             replica = self._reach(asked, Kind.PRE_VOTE_REQUEST)
             report = replica and survey_report(asked, replica, log, self.known if asked != node else Membership())
-            if report is None or self._has_promised_lease(asked):
+            if report is None or self._has_promised(asked):
                 return
             reports[asked] = report
         others = [voter for voter in candidacy.membership.voters if voter != node]
@@ -156,7 +156,7 @@ class GroupSteps:
                 may_promise
                 and follower.mark is INTACT
                 and follower.term == leader.term
-                and not self._has_promised_lease(peer)
+                and not self._has_promised(peer)
             ):
                 after = state._replace(promises=state.promises | {(peer, node)})
                 yield Step(f"parent: {peer} grants {node} a lease", after)

@@ -19,7 +19,7 @@ from topology.catalog.global_tables import others_of
 
 _RETRY_S = 0.7
 # Longer than any pause of a router. Otherwise a request that timed out could still run and undo the next one.
-_REQUEST_TIMEOUT_S = 40.0
+_TIMEOUT_S = 40.0
 # A replica that was never unreachable for this long must not be abandoned. The margin allows for clock drift.
 _EXCUSING_SILENCE_S = 0.7 * SHORT_LEAVE_WAIT_S
 _REFUSALS = ("ResourceInUse", "ResourceNotFound", "ValidationException")
@@ -38,7 +38,7 @@ class TableOwner:
         self.replicas: dict[str, Writers] = {}
         # Removed replicas that may have been abandoned before they shipped all their writes.
         self.abandoned: list[Writers] = []
-        self.current_step = ""
+        self.activity = ""
         self._world = world
         self._plan = plan
         self._regions = regions
@@ -193,8 +193,8 @@ class TableOwner:
         self.counts["removed_lost"] += 1
 
     def _begin(self, what: str) -> None:
-        self.current_step = f"the owner {what}"
-        self._world.trace_event(self.current_step)
+        self.activity = f"the owner {what}"
+        self._world.trace_event(self.activity)
 
     async def _all_active(self) -> None:
         self._begin(f"waits until {list(self.replicas)} are ACTIVE")
@@ -223,9 +223,7 @@ class TableOwner:
         """Send one request to a region, and pause afterwards unless it was a successful DescribeTable."""
         clients, is_describe = self._regions[region].cluster.clients, action == "DescribeTable"
         request["TableName"] = TABLE
-        response = await clients.send(
-            self._rng.choice(ROUTERS), action, request, None if is_describe else _REQUEST_TIMEOUT_S
-        )
+        response = await clients.send(self._rng.choice(ROUTERS), action, request, None if is_describe else _TIMEOUT_S)
         if response.outcome is RequestOutcome.ERROR and not response.code.startswith(_REFUSALS):
             raise self._world.violation(f"{region}: {action} {request} was answered {response.code}")
         if not (is_describe and response.is_ok):

@@ -112,9 +112,7 @@ class RegionsRun:
         return region.cluster.clients.loop.create_task(work)
 
     def _finish(self, what: str, tasks: list[asyncio.Task[None]]) -> None:
-        self._converge(
-            lambda: (f"clients cannot {what}; {self.owner.current_step}" for task in tasks if not task.done())
-        )
+        self._converge(lambda: (f"clients cannot {what}; {self.owner.activity}" for task in tasks if not task.done()))
         for task in tasks:
             task.result()
 

@@ -58,7 +58,7 @@ class Backups(Transfers):
         self._acknowledged: set[str] = set()
         self._reported_earliest_ms: set[int] = set()
 
-    def table_and_key(self, account: Account) -> dict[str, Any]:
+    def address_of(self, account: Account) -> dict[str, Any]:
         """Keep all accounts in one table, because a backup covers a single table."""
         name = {"S": "/".join(account)}
         return {"TableName": self.table, "Key": {"g": name, "k": name}}
@@ -120,7 +120,7 @@ class Backups(Transfers):
             # Nothing awaits this task, so only a violation makes the error visible.
             raise self.violation(f"a client broke: {error!r}") from error
 
-    async def _send_until_definite(self, action: str, *refusals: str, **request: Any) -> ClientResponse:
+    async def _retry(self, action: str, *refusals: str, **request: Any) -> ClientResponse:
         """Retry a request until it succeeds or fails with one of `refusals`. Raises Violation on any other error."""
         while not _is_definite(response := await self.send(self.rng.randrange(2), action, request)):
             await self.pause()
@@ -130,13 +130,11 @@ class Backups(Transfers):
 
     async def _back_up(self) -> None:
         notes, paid = set(self._acknowledged), dict(self._done)
-        response = await self._send_until_definite(
-            "CreateBackup", TableName=self.table, BackupName=self._new_name("backup")
-        )
+        response = await self._retry("CreateBackup", TableName=self.table, BackupName=self._new_name("backup"))
         arn = response.body["BackupDetails"]["BackupArn"]
         await self._restore_backup(arn, notes, paid)
         if self.rng.random() < 0.5:
-            await self._send_until_definite("DeleteBackup", "BackupNotFound", "BackupInUse", BackupArn=arn)
+            await self._retry("DeleteBackup", "BackupNotFound", "BackupInUse", BackupArn=arn)
 
     async def _restore_backup(self, arn: str, notes: set[str], paid: dict[Account, int]) -> None:
         while (moment_ms := await self._backup_time_ms(arn)) is None:
@@ -151,7 +149,7 @@ class Backups(Transfers):
         await self._restore("RestoreTableFromBackup", moment_ms, BackupArn=arn)
 
     async def _backup_time_ms(self, arn: str) -> int | None:
-        response = await self._send_until_definite("DescribeBackup", BackupArn=arn)
+        response = await self._retry("DescribeBackup", BackupArn=arn)
         if response.body["BackupDescription"]["BackupDetails"]["BackupStatus"] == "CREATING":
             return None
         root_key = RootKey(next(iter(self.context.machines.values())).root_key_file)
@@ -163,12 +161,12 @@ class Backups(Transfers):
     async def _window_ms(self) -> tuple[int, int]:
         """Return the earliest and latest restorable times, after enabling point-in-time recovery if necessary."""
         while True:
-            response = await self._send_until_definite("DescribeContinuousBackups", TableName=self.table)
+            response = await self._retry("DescribeContinuousBackups", TableName=self.table)
             window = response.body["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
             if "EarliestRestorableDateTime" in window:
                 break
             wanted = {"PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": True}}
-            await self._send_until_definite("UpdateContinuousBackups", TableName=self.table, **wanted)
+            await self._retry("UpdateContinuousBackups", TableName=self.table, **wanted)
         earliest_ms, latest_ms = (round(window[f"{end}RestorableDateTime"] * 1000) for end in ("Earliest", "Latest"))
         self._reported_earliest_ms.add(earliest_ms)
         if len(self._reported_earliest_ms) > 1:
@@ -190,14 +188,12 @@ class Backups(Transfers):
         name = self._new_name("restored")
         # An earlier attempt may have created the table, and the latest restorable time differs between routers.
         refusals = "TableAlreadyExists", "TableInUse", "InvalidRestoreTime"
-        response = await self._send_until_definite(action, *refusals, TargetTableName=name, **request)
+        response = await self._retry(action, *refusals, TargetTableName=name, **request)
         if "damage" in response.code:
             raise self.violation(f"the archive loses nothing here, but {action} was answered {response.code}")
         if response.code.startswith(refusals[-1]):
             return
-        while (
-            status := (await self._send_until_definite("DescribeTable", TableName=name)).body["Table"]["TableStatus"]
-        ) != "ACTIVE":
+        while (status := (await self._retry("DescribeTable", TableName=name)).body["Table"]["TableStatus"]) != "ACTIVE":
             if status == "DELETING":
                 raise self.violation(f"the restore of {name} has failed")
             await self.pause()
@@ -209,12 +205,10 @@ class Backups(Transfers):
         """Delete the table, and restore it from the system backup that point-in-time recovery leaves behind."""
         await super().finish()
         await self._window_ms()
-        while not (
-            left := (await self._send_until_definite("ListBackups", BackupType="SYSTEM")).body["BackupSummaries"]
-        ):
+        while not (left := (await self._retry("ListBackups", BackupType="SYSTEM")).body["BackupSummaries"]):
             # DeleteTable is refused while a backup is in progress, which can happen if a CreateBackup response was
             # lost.
-            await self._send_until_definite("DeleteTable", "ResourceNotFound", "ResourceInUse", TableName=self.table)
+            await self._retry("DeleteTable", "ResourceNotFound", "ResourceInUse", TableName=self.table)
             await self.pause()
         await self._restore_backup(left[0]["BackupArn"], self._acknowledged, self._done)
 

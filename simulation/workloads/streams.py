@@ -54,7 +54,7 @@ class FollowedStream:
     enabled_until: float = -math.inf
     disabled_from: float = math.inf
 
-    def as_expected_in_stream(self, write: Write) -> Write:
+    def expected(self, write: Write) -> Write:
         """Return `write` with an outcome that says whether it must (OK), may (UNKNOWN) or must not (FAILED) appear."""
         if write.outcome is records.Outcome.FAILED or write.invoked_at > self.disabled_from:
             return replace(write, outcome=records.Outcome.FAILED)
@@ -194,9 +194,7 @@ class Streams(Workload):
                 self._expect_none(arn, consumer.problems)
                 for run in consumer.runs if consumer.has_gaps else [consumer.changes_as_read]:
                     self._expect_none(arn, check_chains(run, began_empty=table == STEADY and not consumer.has_gaps))
-                self._expect_none(
-                    arn, check_writes(consumer.changes, map(followed.as_expected_in_stream, writer.writes))
-                )
+                self._expect_none(arn, check_writes(consumer.changes, map(followed.expected, writer.writes)))
         self._check_final_records()
 
     def _check_final_records(self) -> None:

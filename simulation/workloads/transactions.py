@@ -31,7 +31,7 @@ class ItemLocation(NamedTuple):
     key: str
 
     @property
-    def table_and_key(self) -> dict[str, Any]:
+    def address(self) -> dict[str, Any]:
         """The TableName and Key parameters of a request for this item."""
         key = {"k": {"S": self.key}}
         return {"TableName": self.table, "Key": {"g": {"S": self.key[:2]}, **key} if self.table == INDEXED else key}
@@ -94,7 +94,7 @@ class Transactions(Workload):
         first = MOVING_LOCATIONS[0]
         request = {
             "TableName": first.table,
-            "Item": first.table_and_key["Key"],
+            "Item": first.address["Key"],
             "ConditionExpression": "attribute_not_exists(k)",
         }
         await self.send_until(
@@ -143,11 +143,11 @@ class Transactions(Workload):
             await self._send_with_token(worker, rng, call, request)
         else:
             response = await self.send(worker, "TransactWriteItems", request)
-            self._record_attempts(call, [(call.invoked_at, response)], request)
+            self._record_tries(call, [(call.invoked_at, response)], request)
 
     def _append(self, call: Transaction, name: str, *, is_conditional: bool) -> dict[str, Any]:
         element = call.appends[name] = f"t{self._number}"
-        update = {**FIXED_LISTS[name].table_and_key, "UpdateExpression": _APPEND}
+        update = {**FIXED_LISTS[name].address, "UpdateExpression": _APPEND}
         values = {":none": {"L": []}, ":new": {"L": [{"S": element}]}, ":v": {"S": element}}
         if is_conditional:
             update["ConditionExpression"], more = self._known[name].condition()
@@ -159,7 +159,7 @@ class Transactions(Workload):
     def _condition_check(self, call: Transaction, name: str) -> dict[str, Any]:
         condition, values = self._known[name].condition()
         call.reads[name] = self._known[name].elements
-        check = {**FIXED_LISTS[name].table_and_key, "ConditionExpression": condition, **_values_parameter(values)}
+        check = {**FIXED_LISTS[name].address, "ConditionExpression": condition, **_values(values)}
         return {"ConditionCheck": {**check, "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}}
 
     def _move(self, call: Transaction, rng: random.Random) -> list[dict[str, Any]]:
@@ -172,11 +172,11 @@ class Transactions(Workload):
         elements = [{"S": one} for one in (*known.elements, element)]
         # A missing item also satisfies attribute_not_exists(v), so require that the item exists.
         delete = {
-            **known.location.table_and_key,
+            **known.location.address,
             "ConditionExpression": f"attribute_exists(k) AND {condition}",
-            **_values_parameter(values),
+            **_values(values),
         }
-        item = {**target.table_and_key["Key"], "l": {"L": elements}, "v": {"S": element}}
+        item = {**target.address["Key"], "l": {"L": elements}, "v": {"S": element}}
         put = {"TableName": target.table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
         return [{"Delete": delete}, {"Put": put}]
 
@@ -196,7 +196,7 @@ class Transactions(Workload):
         await concurrently(send(number) for number in range(rng.choice((1, 1, 2))))
         while len(tries) < TRIES and all(response.outcome is RequestOutcome.UNKNOWN for _, response in tries):
             await send(len(tries))
-        self._record_attempts(call, tries, request)
+        self._record_tries(call, tries, request)
         if not any(response.is_ok for _, response in tries) or rng.random() < 0.6:
             return
         again = await self.send(worker + 1, "TransactWriteItems", request)
@@ -207,7 +207,7 @@ class Transactions(Workload):
         if mismatch.is_ok or ("ParameterMismatch" not in mismatch.code and mismatch.outcome is RequestOutcome.ERROR):
             raise self.violation(f"{call.describe()}: other parameters with its token were answered {mismatch}")
 
-    def _record_attempts(
+    def _record_tries(
         self, call: Transaction, tries: Iterable[tuple[float, ClientResponse]], request: dict[str, Any]
     ) -> None:
         """Record the outcome of one transaction from the responses to all its attempts."""
@@ -267,7 +267,7 @@ class Transactions(Workload):
 
     async def _get_item(self, worker: int, location: ItemLocation, *, is_strong: bool) -> None:
         call = self._call("get", is_single_read=True, is_eventual=not is_strong)
-        response = await self.send(worker, "GetItem", {**location.table_and_key, "ConsistentRead": is_strong})
+        response = await self.send(worker, "GetItem", {**location.address, "ConsistentRead": is_strong})
         if response.is_ok:
             self._record_read(call, location, response.body.get("Item"))
 
@@ -309,7 +309,7 @@ class Transactions(Workload):
         read.
         """
         call = self._call("get together")
-        request = {"TransactItems": [{"Get": location.table_and_key} for location in locations]}
+        request = {"TransactItems": [{"Get": location.address} for location in locations]}
         response = await self.send(worker, "TransactGetItems", request)
         if response.outcome is RequestOutcome.ERROR:
             raise self.violation(f"{request} was answered {response.code}")
@@ -350,9 +350,7 @@ class Transactions(Workload):
         for router_id in ROUTERS:
             closing = {"UpdateExpression": "SET closer = :by", "ExpressionAttributeValues": {":by": {"S": router_id}}}
             request = {
-                "TransactItems": [
-                    {"Update": {**location.table_and_key, **closing}} for location in FIXED_LISTS.values()
-                ]
+                "TransactItems": [{"Update": {**location.address, **closing}} for location in FIXED_LISTS.values()]
             }
             await self.send_until_ok(router_id, "TransactWriteItems", request)
         while not await self._transact_get(0, list(ALL_LOCATIONS)):
@@ -375,6 +373,6 @@ class Transactions(Workload):
             raise self.violation("; ".join(differences))
 
 
-def _values_parameter(values: dict[str, Any]) -> dict[str, Any]:
+def _values(values: dict[str, Any]) -> dict[str, Any]:
     """Return the ExpressionAttributeValues parameter, or nothing if `values` is empty, which DynamoDB would reject."""
     return {"ExpressionAttributeValues": values} if values else {}

@@ -42,7 +42,7 @@ class Transfers(Workload):
         self._unknown = dict.fromkeys(ACCOUNTS, 0)
         self._number = 0
 
-    def table_and_key(self, account: Account) -> dict[str, Any]:
+    def address_of(self, account: Account) -> dict[str, Any]:
         table, owner = account
         return {"TableName": table, "Key": {"k": {"S": owner}}}
 
@@ -53,7 +53,7 @@ class Transfers(Workload):
     async def setup(self) -> None:
         await self.make_tables()
         money = {"cash": {"N": str(OPENING_BALANCE)}, "held": {"N": "0"}, "paid": {"N": "0"}}
-        for address in map(self.table_and_key, ACCOUNTS):
+        for address in map(self.address_of, ACCOUNTS):
             table, item = address["TableName"], {**address["Key"], **money}
             # The condition keeps a delayed earlier attempt from resetting the balance after money has moved.
             request = {"TableName": table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
@@ -80,7 +80,7 @@ class Transfers(Workload):
         """Move money between two attributes of one item with a single write, which leaves the total unchanged."""
         source, target = ("cash", "held") if amount % 2 else ("held", "cash")
         request = {
-            **self.table_and_key(account),
+            **self.address_of(account),
             "UpdateExpression": f"SET {source} = {source} - :n, {target} = {target} + :n",
             "ConditionExpression": f"{source} >= :n",
             "ExpressionAttributeValues": {":n": {"N": str(amount)}},
@@ -99,7 +99,7 @@ class Transfers(Workload):
         actions: list[dict[str, Any]] = [
             {
                 "Update": {
-                    **self.table_and_key(payer),
+                    **self.address_of(payer),
                     "UpdateExpression": "SET cash = cash - :n ADD paid :one",
                     "ConditionExpression": "cash >= :n",
                     "ExpressionAttributeValues": {":n": {"N": str(sum(amounts))}, ":one": {"N": "1"}},
@@ -110,10 +110,10 @@ class Transfers(Workload):
         for payee, amount in zip(others, amounts, strict=False):
             values = {":n": {"N": str(amount)}}
             update = {"UpdateExpression": "SET cash = cash + :n", "ExpressionAttributeValues": values}
-            actions.append({"Update": {**self.table_and_key(payee), **update}})
+            actions.append({"Update": {**self.address_of(payee), **update}})
         if rng.random() < 0.2:
             actions.append(
-                {"ConditionCheck": {**self.table_and_key(others[-1]), "ConditionExpression": "attribute_exists(k)"}}
+                {"ConditionCheck": {**self.address_of(others[-1]), "ConditionExpression": "attribute_exists(k)"}}
             )
         rng.shuffle(actions)
         request: dict[str, Any] = {"TransactItems": actions}
@@ -156,7 +156,7 @@ class Transfers(Workload):
     async def _read_all(self, worker: int, accounts: list[Account]) -> bool:
         """Read all accounts atomically and check them. Return whether the read succeeded."""
         paid = dict(self._done)
-        request = {"TransactItems": [{"Get": self.table_and_key(account)} for account in accounts]}
+        request = {"TransactItems": [{"Get": self.address_of(account)} for account in accounts]}
         response = await self.send(worker, "TransactGetItems", request)
         if response.outcome is RequestOutcome.ERROR:
             raise self.violation(f"{request} was answered {response.code}")
@@ -175,7 +175,7 @@ class Transfers(Workload):
 
     async def _read_one(self, worker: int, account: Account, *, is_strong: bool) -> None:
         paid = self._done[account]
-        response = await self.send(worker, "GetItem", {**self.table_and_key(account), "ConsistentRead": is_strong})
+        response = await self.send(worker, "GetItem", {**self.address_of(account), "ConsistentRead": is_strong})
         item = response.body.get("Item") if response.is_ok else None
         if item is not None:
             self._check_no_debt(item)
@@ -196,15 +196,13 @@ class Transfers(Workload):
         """Check through every router that no account is still locked, and then check the final balances and counts."""
         for router_id in ROUTERS:
             closing = {"UpdateExpression": "SET closer = :by", "ExpressionAttributeValues": {":by": {"S": router_id}}}
-            request = {
-                "TransactItems": [{"Update": {**self.table_and_key(account), **closing}} for account in ACCOUNTS]
-            }
+            request = {"TransactItems": [{"Update": {**self.address_of(account), **closing}} for account in ACCOUNTS]}
             await self.send_until_ok(router_id, "TransactWriteItems", request)
         while not await self._read_all(0, list(ACCOUNTS)):
             pass
         for account in ACCOUNTS:
             response = await self.send_until(
-                "GetItem", {**self.table_and_key(account), "ConsistentRead": True}, lambda one: one.is_ok
+                "GetItem", {**self.address_of(account), "ConsistentRead": True}, lambda one: one.is_ok
             )
             paid, least = int(response.body["Item"]["paid"]["N"]), self._done[account]
             most = least + self._unknown[account]

@@ -134,7 +134,7 @@ class Script:
         """And again while the rows of the backup's restore are on their way."""
         user = self._user
         await self._write_notes(len(NOTES))
-        answer = await user._send_until_definite("CreateBackup", TableName=user.table, BackupName="slow")
+        answer = await user._retry("CreateBackup", TableName=user.table, BackupName="slow")
         arn = answer.body["BackupDetails"]["BackupArn"]
         await until(lambda: self._cluster.objects.stored)
         await self._write_notes()
@@ -176,7 +176,7 @@ class Script:
         """By default so few that they are not shipped for their size."""
         user, notes = self._user, NOTES[:count]
         puts = [{"PutRequest": {"Item": key_item(note) | {"v": {"S": user._new_name("note")}}}} for note in notes]
-        await user._send_until_definite("BatchWriteItem", RequestItems={user.table: puts})
+        await user._retry("BatchWriteItem", RequestItems={user.table: puts})
 
     async def _restore_latest(self) -> None:
         user = self._user

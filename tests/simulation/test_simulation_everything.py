@@ -115,7 +115,7 @@ def test_a_write_that_is_not_replicated_is_noticed(finished: EverythingRun) -> N
 
 def test_half_a_transfer_is_noticed(finished: EverythingRun) -> None:
     update = {"UpdateExpression": "ADD cash :one", "ExpressionAttributeValues": {":one": {"N": "1"}}}
-    request(finished, "UpdateItem", Key=finished.ledger.table_and_key(ACCOUNTS[0])["Key"], **update)
+    request(finished, "UpdateItem", Key=finished.ledger.address_of(ACCOUNTS[0])["Key"], **update)
     with pytest.raises(Violation, match="the total is 121 and not 120"):
         finished.complete("read the accounts", finished.ledger.finish())
 
