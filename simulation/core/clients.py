@@ -126,7 +126,6 @@ class CoreClients:
         )
 
     def check(self) -> None:
-        """Check that each key's history is linearizable. Raises Violation."""
         doubtful = {value.decode() for value in self._cluster.checks.forgettable_values}
         calls = [call for call in self._calls.values() if (call.value or call.observed) not in doubtful]
         for key in KEYS:

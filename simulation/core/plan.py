@@ -71,10 +71,7 @@ def _with_partial_loss(knobs: Knobs) -> Knobs:
 
 
 def _with_encryption(knobs: Knobs) -> Knobs:
-    """Encrypt the table while disk space is low.
-
-    No machine is lost, because encryption would then finish only after an operator removed that machine.
-    """
+    """Encrypt the table while space is low. No machine is lost, which would block encryption until its removal."""
     faults = (*(fault for fault in knobs.faults if fault is not Fault.LOST_MACHINE), *[Fault.LOW_SPACE] * 2)
     return replace(knobs, encryption=Encryption.ALL_LATER, faults=faults)
 

@@ -1,6 +1,4 @@
-"""The requests of a DAX run. They start and end inside the cache nodes, which makes the checks as strict as
-possible.
-"""
+"""The requests of a DAX run. They start and end inside the cache nodes, where the checks can be strictest."""
 
 from __future__ import annotations
 
@@ -58,12 +56,10 @@ class DaxClients:
         self._lists: dict[int, Names] = {}
 
     def begin(self, seconds: float) -> None:
-        """Start sending requests, and stop after `seconds`."""
         self._ends_s = self._world.now + seconds
         self._burst()
 
     def new_item(self, key: str) -> Item:
-        """Return an item with a unique value."""
         self._values += 1
         extra = self._rng.choice(_EXTRA_NAMES)
         return _key(key) | {"v": {"S": f"v{self._values}"}, extra: {"S": extra}}
@@ -167,9 +163,7 @@ class DaxClients:
         return response
 
     async def _decoded(self, process: CacheProcess, item: Item | EncodedItem) -> Item:
-        """Decode an item by fetching its attribute list from the node, as clients do. Raises DynamoError or
-        Violation.
-        """
+        """Decode an item with the attribute list from the node, as clients do. Raises DynamoError or Violation."""
         if not isinstance(item, EncodedItem):
             return item
         list_id = list_id_of(item.item)

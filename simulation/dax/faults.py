@@ -31,11 +31,9 @@ class DaxFaults:
 
     @property
     def over_s(self) -> float:
-        """The time by which all faults have ended."""
         return self._ends_s + FAULT_S_MAX
 
     def begin(self) -> None:
-        """Start injecting faults, and stop after `DaxPlan.faults_s`."""
         self._ends_s = self._world.now + self._plan.faults_s
         self._cluster.network.loss_at_close = 0.3
         self._world.at(self._plan.faults_s, self._end)

@@ -19,8 +19,6 @@ ABSENT = ""
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """A write of one key through DAX."""
-
     key: str
     value: str
     began_s: float
@@ -29,8 +27,6 @@ class Write:
 
 
 class Read(NamedTuple):
-    """The start of a read of one key."""
-
     key: str
     node_id: str
     began_s: float
@@ -79,10 +75,7 @@ class History:
         self._reads.append((read, value, len(self._versions[read.key])))
 
     def outsider_took_over(self, wait_s: float) -> None:
-        """Record a takeover by a non-member.
-
-        The new leader has no record of the writes in flight, so it caches nothing for `wait_s` on its own clock.
-        """
+        """Record a takeover by a non-member, which does not know the writes in flight and waits `wait_s` to cache."""
         self._takeovers.append((self._world.now, self._world.now + wait_s / (1 + DRIFT_MAX)))
 
     def applied(self, key: str, value: str) -> bool:
@@ -108,7 +101,6 @@ class History:
             raise self._world.violation(f"{node_id} keeps {key} = {value!r}, but the table has {versions[-1]!r}")
 
     def check(self) -> None:
-        """Check all reads and failed writes so far. Raises Violation."""
         for write in self._failed:
             if write.value and write.value in self._versions[write.key]:
                 raise self._world.violation(f"the write {write.key} = {write.value!r} failed, but took effect")
@@ -128,9 +120,7 @@ class History:
         self._reads.clear()
 
     def _version_of(self, write: Write) -> int:
-        """Return the version that `write` created. Deletes are indistinguishable, so assume the earliest possible
-        one.
-        """
+        """Return the version that `write` created. All deletes look alike, so assume the earliest possible one."""
         try:
             return self._versions[write.key].index(write.value, write.version)
         except ValueError:

@@ -112,7 +112,6 @@ class DaxNetwork:
         return max(0.0, path.cut_until_s - now_s) + latency_s * self.rng.uniform(0.2, 1.8)
 
     def dial(self, node_id: str, life: Incarnation, peer_id: str) -> LinkEnd:
-        """Open a link from a process of `node_id`."""
         peer_life, accept = self.listeners.get(peer_id, (None, None))
         near, far = LinkEnd(self, node_id, peer_id, life), LinkEnd(self, peer_id, node_id, peer_life)
         near.peer, far.peer = far, near
@@ -127,7 +126,6 @@ class DaxNetwork:
         return near
 
     def reset(self, node_id: str) -> None:
-        """Break all links of a node."""
         for end in self._ends_of(node_id):
             end.end(loses_messages=True)
 

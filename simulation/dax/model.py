@@ -113,9 +113,7 @@ class ModelDatabase:
         return self.world.now < self.conditions.flaky_until_s and self.rng.random() < probability
 
     def maybe_later(self, effect: Callable[[], object]) -> None:
-        """Simulate a write with an unknown outcome: usually apply `effect` after a random delay, and sometimes
-        never.
-        """
+        """Simulate a write with an unknown outcome, which usually takes effect after a random delay."""
 
         def apply() -> None:
             _outcome_of(effect)

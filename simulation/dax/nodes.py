@@ -97,7 +97,6 @@ class CacheProcess:
 
     @property
     def is_leader(self) -> bool:
-        """Whether this node acts as the leader under a valid lease."""
         return self.node.state.leader_id == self.node_id and self.has_lease
 
     def has_write_ticket(self, cache_key: bytes) -> bool:
@@ -130,8 +129,6 @@ class CacheProcess:
 
 
 class CacheCluster:
-    """All cache nodes of a run."""
-
     def __init__(self, world: World, plan: DaxPlan, database: Database, history: History) -> None:
         self.world = world
         self.plan = plan
@@ -147,7 +144,6 @@ class CacheCluster:
             item_cache_bytes=plan.cache_bytes,
         )
         self.settings = database.settings.model_copy(update={"dax": dax})
-        # The running processes, by node id.
         self.processes: dict[str, CacheProcess] = {}
         # Processes that stay paused until the end of the run.
         self.suspended: list[CacheProcess] = []
@@ -177,10 +173,7 @@ class CacheCluster:
             self.world.at(down_s, partial(self.start, node_id))
 
     def stop(self, node_id: str, down_s: float) -> None:
-        """Stop the node gracefully, and restart it after `down_s`.
-
-        Requests that outlast the drain are still running when the node resigns.
-        """
+        """Stop the node gracefully and restart it after `down_s`. Slow requests are still running when it resigns."""
         if (process := self.processes.get(node_id)) is None or process.node.state.is_draining:
             return
 
@@ -194,7 +187,6 @@ class CacheCluster:
         process.begin(stop)
 
     def end(self) -> None:
-        """Terminate the coroutines of all processes."""
         for process in (*self.processes.values(), *self.suspended):
             process.life.die()
             process.life.loop.shut_down()

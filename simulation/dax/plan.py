@@ -16,8 +16,6 @@ DRIFT_MAX = 0.14
 
 
 class DaxFault(enum.Enum):
-    """A fault that can be injected into a cache cluster."""
-
     KILL = "dax_kill"
     POWER_LOSS = "dax_power_loss"  # peers do not notice that its links have closed
     KILL_ALL = "dax_kill_all"
@@ -48,8 +46,6 @@ _MIXES = (_FAILOVERS, _PARTITIONS, _RESTARTS, _LINKS)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DaxPlan:
-    """The settings of one DAX run. Times are in seconds."""
-
     is_stored: bool
     nodes: int
     keys: int
@@ -62,8 +58,7 @@ class DaxPlan:
     link_latency_s: float
     database_latency_s: float
     clock_drift: float
-    # These two override the constants of dax.cache.doubts. With the real values, one write with an unknown outcome
-    # would stop the caching of its key for the rest of the run.
+    # Overrides for dax.cache.doubts. With the real values, one unknown outcome would end a key's caching for the run.
     doubt_s: float
     doubted_keys_max: int
     faults: tuple[DaxFault, ...]
@@ -78,7 +73,6 @@ class DaxPlan:
 
 
 def draw_plan(seed: int, rng: random.Random) -> DaxPlan:
-    """Choose the settings of the DAX run for `seed`."""
     faults = rng.choice(_MIXES) if rng.random() < 0.4 else tuple(rng.sample(list(DaxFault), rng.randint(1, 5)))
     return DaxPlan(
         is_stored=seed % _STORED_EVERY == 0,

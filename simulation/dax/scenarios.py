@@ -77,9 +77,8 @@ class Scenarios:
         self._wait(self._cluster.settings.timeouts.operation_ms / 1000 / (1 - DRIFT_MAX))
 
     def leader_without_a_database_gives_way(self, conditions: Conditions) -> None:
-        """Check that a leader that cannot reach the database is replaced.
-
-        Such a leader cannot remove a restarted node's old membership from the record, which would block writes.
+        """Check that a leader without database access is replaced, since it cannot drop old members and blocks
+        writes.
         """
         cluster, leader = self._cluster, self._cluster.leader()
         if leader is None or len(cluster.processes) == 1:

@@ -39,8 +39,7 @@ _SETUP_S_MAX = 60.0
 _RECOVERY_S = 8.0
 _PACE = 2.0
 _EXTRA_LOADS_WEIGHT = 7.0
-# Most seeds have one region. With two, the table is an eventually consistent global table; with three, it is strongly
-# consistent.
+# Mostly one region. Two share an eventually consistent global table, and three a strongly consistent one.
 _REGION_COUNTS = (1, 1, 1, 1, 1, 1, 2, 3)
 _REGION_LATENCY_S = 0.005
 
@@ -208,7 +207,6 @@ class StoredDatabase:
         self._workloads.finish(self._home.pending_router_work)
 
     def check(self) -> None:
-        """Check the cluster and its other tables at the end of the run. Raises Violation."""
         for region in self._regions:
             region.workers.stop()
         self._workloads.wait_until_resolved(self.cluster.pending_work)

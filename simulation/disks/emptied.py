@@ -15,10 +15,7 @@ from simulation.process import Machine
 
 
 def empty_founders(cluster: Cluster, rng: random.Random, seconds: float) -> None:
-    """Restart two founding nodes on empty directories for `seconds`.
-
-    Does nothing unless every node has durably recorded the original data directories of both.
-    """
+    """Restart two founding nodes on empty directories, provided that all nodes have stored their real ones."""
     machines = cluster.machines
     founders = [machines[node_id] for node_id in cluster.knobs.nodes if node_id in machines]
     victims = rng.sample(founders, min(2, len(founders)))

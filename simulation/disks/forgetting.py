@@ -50,10 +50,7 @@ class ForgetfulDisks:
             return
 
     def _draw_lost(self) -> Machine:
-        """Choose the machine that loses its disk.
-
-        Prefer one that received a replica after bootstrap, because it cannot learn of that replica from its settings.
-        """
+        """Choose a disk to lose, preferring a node with a moved replica, which is not listed in its settings."""
         cluster = self._cluster
         voters = {
             (voter, group_id) for group_id, one in cluster.checks.majorities.newest.items() for voter in one.voters

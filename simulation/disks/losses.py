@@ -24,8 +24,6 @@ _RESTART_S = (0.005, 0.05)
 
 
 class LostDisks:
-    """Injects the loss of disks and machines."""
-
     def __init__(
         self,
         world: World,
@@ -59,9 +57,8 @@ class LostDisks:
         if len(zone) > 1 and len(self._machines) == len(machine.founders) and self._may_lose_disk:
             machine.retire()
             if self._may_lose and self._randomness.random() < 0.8:
-                # Choose a disk in another zone, since otherwise no group would have replicas on both machines. A zone's
-                # only machine is chosen less often, because losing it stops every group that was on the removed
-                # machine.
+                # Use another zone, or no group would be on both machines. Avoid a zone's only machine, which stops all
+                # such groups.
                 zones = [one.az for one in self._machines.values()]
                 others = [one for one in self._machines.values() if one.az != machine.az]
                 self._randomness.choices(others, [zones.count(one.az) for one in others])[0].lose_disk()
@@ -164,6 +161,5 @@ class LostDisks:
 
 
 def _led_term(machine: Machine, group_id: int) -> int | None:
-    """Return the term in which the machine leads the group, or None if it is not the leader."""
     partition = machine.process.host.replicas.get(group_id) if machine.process is not None else None
     return partition.group.term if partition is not None and partition.group.is_leader else None

@@ -57,7 +57,6 @@ _Result = TypeVar("_Result")
 
 
 def draw_region(rng: random.Random, name: str) -> Knobs:
-    """Choose the knobs of the region `name`, which is HOME or REPLICA."""
     drawn = with_backups(draw_knobs(rng, may_be_dense=False), rng)
     drawn = replace(
         drawn,
@@ -186,7 +185,6 @@ class EverythingRun:
 
     # ------------------------------------------------------------------ checks
     def check_features(self) -> None:
-        """Run the check of every feature. Raises Violation, which lists all features that failed."""
         self._findings = self.complete("check the features", self.features.check())
         if problems := problems_of(self._findings):
             raise self.world.violation(problems)
@@ -198,7 +196,6 @@ class EverythingRun:
             yield f"{name_of(key)} is {here.get(key)!r} in {HOME}, and {there.get(key)!r} in {REPLICA}"
 
     def _check_conflicts(self) -> None:
-        """Check that the last writer wins for the items that both regions write."""
         calls = {one.name: one.calls + one.eventual for one in self.writers}
         keys = {call.key for own in calls.values() for call in own}
         rows = self.home.rows(self.home.table().table_id)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 RESTARTS_MAX = 5
-# One step is tolerated: the first step after the remainder of an earlier rewrite was deleted counts as continuing it.
+# One step is tolerated, because the first step after an earlier rewrite's leftovers are deleted is counted too.
 STEPS_WITHOUT_SPACE_MAX = 1
 
 
@@ -39,7 +39,6 @@ class Stalls:
     def __init__(self, job: str, bound_s: float) -> None:
         self._job = job
         self._bound_s = bound_s
-        # Both are keyed by `Sample.subject`.
         self._healthy: dict[str, _Series] = {}
         self._without_space: dict[str, int] = {}
 

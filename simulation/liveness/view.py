@@ -1,6 +1,4 @@
-"""A read-only view of a cluster at the time of one sample: its leaders, its stored jobs, and which parts are
-healthy.
-"""
+"""A read-only view of a cluster at the time of one sample: its leaders, stored jobs and healthy parts."""
 
 from __future__ import annotations
 
@@ -38,7 +36,6 @@ class ClusterSnapshot:
         self._ran: dict[str, Process] = previous.running if previous else {}
 
     def group(self, group_id: int) -> RaftReplica:
-        """Return the leader's replica of the group."""
         return self.leaders[group_id].host.group(group_id)
 
     @cached_property
@@ -49,7 +46,6 @@ class ClusterSnapshot:
 
     @cached_property
     def partitions(self) -> list[pb.Partition]:
-        """The partitions that have a leader."""
         return [partition for partition in self.catalog.partitions if partition.id in self.leaders]
 
     @cached_property
@@ -63,18 +59,14 @@ class ClusterSnapshot:
         return [job for item in items if item["kind"]["S"] in workers.job_kinds and (job := _job(item)).is_active]
 
     def relatives(self, group_id: int) -> list[int]:
-        """Return all partitions that descend from the same initial partition. After a split, they may block each
-        other.
-        """
+        """Return all partitions that descend from the same initial one. After a split, they may block each other."""
         ranges = self.cluster.checks.ranges
         founder = ranges.founder_of(group_id)
         return [one for one in (*self.cluster.placement, *ranges.children) if ranges.founder_of(one) == founder]
 
     # ------------------------------------------------------------------ health
     def is_healthy(self, groups: Iterable[int] = (), nodes: Iterable[str] = ()) -> bool:
-        """Whether `groups` and the catalog can commit, and their leaders and `nodes` are up and can reach each
-        other.
-        """
+        """Whether `groups` and the catalog can commit, and their leaders and `nodes` are up and connected."""
         groups = (CATALOG_PARTITION, *groups)
         if not all(one in self.leaders and self._has_majority(one) for one in groups):
             return False
@@ -91,7 +83,6 @@ class ClusterSnapshot:
 
     @cached_property
     def can_serve(self) -> bool:
-        """Whether every partition is healthy."""
         return self.is_healthy(partition.id for partition in self.catalog.partitions)
 
     @cached_property

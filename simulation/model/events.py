@@ -79,10 +79,7 @@ def _power_returns(state: State) -> Iterator[Step]:
 
 @cache
 def _earlier_disks(node: str, parent: Replica, child: Replica) -> list[tuple[str, Replica, Replica]]:
-    """Return the earlier states that a disk may be rolled back to.
-
-    The child is created in the same write batch in which the parent applies the split.
-    """
+    """Return the states that a disk may roll back to. The split and the child's creation are one write batch."""
     disks = []
     no_child = _with_lost_tail(child, None)
     # A rollback may undo the deletion of a replica.

@@ -39,10 +39,7 @@ def _has_lost_entry(group: Group) -> bool:
 
 
 def _too_few_rows(state: State) -> str | None:
-    """Check that a majority holds the child's rows, either in the child or in a parent that will still create it.
-
-    A failed disk counts as still holding its data.
-    """
+    """Check that a majority has the child's rows, in the child or an unsplit parent. Failed disks still count."""
     committed = state.groups[PARENT].committed
     entry = committed and committed.split_entry
     if entry is None:
@@ -80,7 +77,6 @@ def _serving_leader(group: Group) -> Replica | None:
 
 
 def is_serving(state: State) -> bool:
-    """Whether every key is served."""
     parent = _serving_leader(state.groups[PARENT])
     return parent is not None and (not parent.has_split or _serving_leader(state.groups[CHILD]) is not None)
 

@@ -32,8 +32,7 @@ async def _pause() -> None:
 class TableOwner:
     def __init__(self, world: World, plan: RegionsPlan, regions: Mapping[str, Region], links: Links) -> None:
         self.counts = Counter(dict.fromkeys(("added", "removed", "removed_lost", "removed_healing"), 0))
-        # `writers` has the clients of every replica that ever existed. `replicas` has those of the current ones, by
-        # region.
+        # The clients of every replica that ever existed, and those of the current replicas by region.
         self.writers: list[Writers] = []
         self.replicas: dict[str, Writers] = {}
         # Removed replicas that may have been abandoned before they shipped all their writes.
@@ -76,8 +75,7 @@ class TableOwner:
                 await self._remove(self._rng.choice(list(self.replicas)))
             if len(self.replicas) > 1 and self._rng.random() < 0.7:
                 await asyncio.sleep(min(self._rng.uniform(0.0, pause_s_max), until_s - self._world.now))
-        # This must come last. If the only replica that received the writes were lost later, the check would excuse
-        # their loss.
+        # This comes last: a later loss of the only replica that received the writes would excuse their loss.
         if ends_healing:
             for region in [one for one in self._regions if one not in self.replicas]:
                 await self._add(region)
@@ -178,9 +176,8 @@ class TableOwner:
             await self._send(remover, "UpdateTable", ReplicaUpdates=[{"Delete": {"RegionName": region}}])
 
     async def _lose(self, remover: str, region: str, *, is_down: bool) -> None:
-        """Remove a replica while its region is unreachable.
-
-        The region returns once `remover` has abandoned it, possibly before the third region learns of the removal.
+        """Remove an unreachable replica. It returns once `remover` abandons it, perhaps before the third region
+        knows.
         """
         self._links.severed.add(region)
         if is_down:

@@ -30,8 +30,6 @@ _OUTBOX_LIMITS: tuple[dict[str, Any], ...] = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegionsPlan:
-    """The settings of one multi-region run."""
-
     knobs: dict[str, Knobs] = field(repr=False)
     clock_offsets_ms: dict[str, int]
     # The one-way latency between two regions.

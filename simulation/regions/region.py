@@ -24,11 +24,7 @@ _OTHER_REGIONS_S = 70.0
 
 
 class _RegionWorld(World):
-    """A region's view of the shared World.
-
-    Machines have the same names in all regions, so random streams, trace lines and violations get the region's name as
-    a prefix.
-    """
+    """A region's view of the shared World. It prefixes names with the region's, because machine names repeat."""
 
     def __init__(self, world: World, name: str) -> None:
         self._world, self._name = world, name

@@ -91,9 +91,7 @@ class RegionsRun:
             region.faults.finish(self.world)
 
     def _run_without(self, lost: Region) -> None:
-        """Check that two regions can serve a strong table while `lost` is down. Sometimes also reduce it to one
-        replica.
-        """
+        """Check that two regions can serve a strong table while `lost` is down. Sometimes remove all but one, too."""
         lost.power_off()
         left = [writers for writers in self.owner.replicas.values() if writers.region is not lost]
         self._finish(f"go on without {lost.name}", [self._begin(one.region, one.write_and_read()) for one in left])

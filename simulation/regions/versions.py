@@ -123,10 +123,7 @@ class Versions:
                 yield f"{name_of(key)} is {from_item(record)} in {region.name}, and {largest}"
 
     def wrong_version_counts(self, writers: Writers, all_writers: Iterable[Writers]) -> Iterator[str]:
-        """Describe each write with a wrong version count.
-
-        An acknowledged write must have one version, even if it changed nothing. A failed write must have none.
-        """
+        """Describe each write with a wrong version count: one if acknowledged (even a no-op), and none if failed."""
         member_id = writers.region.table().global_table.own_id
         opened_s = max(outbox.opened_s for outbox in self._outboxes[member_id].values())
         calls = [call for call in writers.calls if call.action is not Action.READ and not call.failed]

@@ -110,7 +110,6 @@ class Writers(Registers):
             super().check_not_rejected(response, request)
 
     async def write_and_read(self) -> None:
-        """Retry until a write and a strong read have succeeded."""
         while not await self._set(0, "Put", _key(0), self.next_value()):
             await self.pause()
         await self.read(_key(0))

@@ -28,7 +28,6 @@ class Leases:
         self._leases: dict[int, _Lease] = {}
 
     def turn_ended(self, node_id: str, host: NodeHost) -> None:
-        """Record the leases that a node holds after a turn, and check the leases of its groups. Raises Violation."""
         for group_id, group in host.replicas.groups.items():
             lease = self._leases.get(group_id)
             if lease is not None and lease.leader is not group and self._is_valid(lease):
@@ -76,10 +75,7 @@ class Leases:
             )
 
     def _free_at(self, voter: str, leader: RaftReplica) -> float:
-        """Return the earliest time at which a voter may help to replace the leader.
-
-        A voter that is down is never free, because it waits for an election timeout when it restarts.
-        """
+        """Return when a voter may help to replace the leader. A stopped voter waits for a timeout after it starts."""
         host = self._hosts.get(voter)
         group = host.replicas.groups.get(leader.group_id) if host is not None else None
         if host is None or group is None or group.journal.is_rebuilding:

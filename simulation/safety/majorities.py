@@ -131,10 +131,7 @@ class Majorities:
         self._ends = {key: end for key, end in self._ends.items() if key[0] != node_id}
 
     def recovered(self, node_id: str, group: RaftReplica, *, may_lose: bool) -> bool:
-        """Check the winner of a recovery election, and return whether it has every committed entry.
-
-        It may lack only entries that no voter's disk has, and only if `may_lose` is set.
-        """
+        """Check that a recovery's winner lacks only entries that no voter has. Return whether it has all commits."""
         group_id = group.group_id
         commit, end = self.newest.pop(group_id, None), self._ends.get((node_id, group_id), _NOTHING)
         if commit is not None and end < commit.position:

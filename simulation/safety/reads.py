@@ -16,8 +16,6 @@ _STRONG_READS = frozenset((data_pb2.GET_STRONG, data_pb2.RANGE_STRONG, data_pb2.
 
 
 class ReadWatch:
-    """Checks the strong reads of one session of a node."""
-
     def __init__(self, process: Process) -> None:
         self._process = process
         self._checks = process.machine.checks
@@ -30,7 +28,6 @@ class ReadWatch:
                 self._waiting[operation.id] = operation.partition, commit.position[1]
 
     def answered(self, results: Iterable[data_pb2.Result]) -> None:
-        """Check the results of the strong reads among `results`. Raises Violation."""
         for result in results:
             if (read := self._waiting.pop(result.id, None)) is None or result.status != data_pb2.OK:
                 continue
@@ -60,8 +57,6 @@ class _WatchedFrames:
 
 
 def watched_pipe(process: Process, pipe: StreamHandler) -> StreamHandler:
-    """Wrap the handler of a router's stream so that its strong reads are checked."""
-
     async def serve(frames: AsyncIterator[data_pb2.RouterFrame], context: Any) -> AsyncIterator[data_pb2.NodeFrame]:
         watch = ReadWatch(process)
         async for frame in pipe(_WatchedFrames(frames, watch), context):

@@ -8,17 +8,13 @@ from wire import data_pb2
 
 
 class HeldReports:
-    """Decides when the report of each split may reach the catalog's leader."""
-
     def __init__(self, world: World, delay_s_max: float) -> None:
         self._world = world
         self._delay_s_max = delay_s_max
         self._rng = world.random_stream("held reports")
-        # By child partition id.
         self._held_until: dict[int, float] = {}
 
     def stop(self) -> None:
-        """Stop delaying reports."""
         self._delay_s_max = 0.0
 
     def without_held(self, report: data_pb2.NodeReport) -> data_pb2.NodeReport:

@@ -70,9 +70,7 @@ class RangeChecks:
         self._world.trace_event(f"partition {parent} splits off {split.child}")
 
     def leads(self, node_id: str, replica: Replica) -> None:
-        """Check that a child's leader does not overlap its parent's newest leader, and resumes the parent's index
-        feeds.
-        """
+        """Check that a child's leader does not overlap its parent's newest leader, and resumes its index feeds."""
         group_id, term = replica.group.group_id, replica.group.term
         if group_id not in self._leaders or self._leaders[group_id][0] < term:
             self._leaders[group_id] = term, node_id, replica
@@ -98,9 +96,7 @@ class RangeChecks:
             self._held[node_id].add(group_id)
 
     def check_catalog(self, catalog: catalog_pb2.Catalog) -> None:
-        """Check that the partitions cover the ring exactly once, and that each child was created by its parent's
-        log.
-        """
+        """Check that the partitions cover the ring exactly once, and that a parent's log created each child."""
         try:
             splits.ring_of(catalog)
         except ValueError as error:

@@ -64,9 +64,7 @@ class Backups(Transfers):
         return {"TableName": self.table, "Key": {"g": name, "k": name}}
 
     async def make_tables(self) -> None:
-        """Create the table with no index, a global index, or a global and a local one. A restore loads each
-        differently.
-        """
+        """Create the table with no index, a global one, or also a local one. A restore loads each differently."""
         more: dict[str, Any] = {}
         for member, name, keys, projection in _INDEXES[: self.rng.randint(0, len(_INDEXES))]:
             shape = {"KeySchema": key_schema(keys), "Projection": {"ProjectionType": projection}}
@@ -90,7 +88,6 @@ class Backups(Transfers):
 
     # ------------------------------------------------------------------ writes
     async def step(self, worker: int, rng: random.Random) -> None:
-        """Send a transfer, or a non-transactional write of notes."""
         chance, value = rng.random(), self._new_name("note")
         key, other = map(key_item, rng.sample(NOTES, 2))
         item = {**key, "v": {"S": value}, "pad": {"S": "x" * rng.randint(0, self.context.knobs.padding_bytes)}}

@@ -105,7 +105,6 @@ class Bank(Workload):
 
     # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """Read the final transfer count of each bank."""
         for number, bank in enumerate(BANKS):
             transfers = None
             while transfers is None:

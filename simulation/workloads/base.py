@@ -43,13 +43,10 @@ class WorkloadContext:
     objects: MemoryObjectStore
 
     def processes(self) -> list[Process]:
-        """Return the running node processes."""
         return [machine.process for machine in self.machines.values() if machine.process is not None]
 
 
 class Workload:
-    """Base class with the worker loop, request helpers and common checks."""
-
     name = ""
     # Whether single-item writes go through the SDK, in the seeds that enable it.
     uses_sdk = True
@@ -88,7 +85,6 @@ class Workload:
 
     # ------------------------------------------------------------------ workers
     def start(self) -> None:
-        """Start the workers, which run until `stop` is called."""
         self.is_working = True
         loop = asyncio.get_running_loop()
         self._workers = [
@@ -129,9 +125,7 @@ class Workload:
     async def send_until(
         self, action: str, request: dict[str, Any], is_accepted: Callable[[ClientResponse], bool]
     ) -> ClientResponse:
-        """Send a request to each router in turn until `is_accepted` holds. Only the run's time limit ends the
-        retries.
-        """
+        """Send a request to each router in turn until `is_accepted` holds, or the run's time limit is reached."""
         while True:
             for router_id in ROUTERS:
                 response = await self.clients.send(router_id, action, request)
@@ -140,12 +134,10 @@ class Workload:
             await _SLEEP(_RETRY_S * self.context.knobs.pace)
 
     async def send_until_ok(self, router_id: str, action: str, request: dict[str, Any]) -> None:
-        """Retry a request at one router until it succeeds."""
         while not (await self.clients.send(router_id, action, request)).is_ok:
             await self.pause()
 
     async def pause(self) -> None:
-        """Sleep before a retry or the next poll."""
         await _SLEEP(_RETRY_S * self.context.knobs.pace)
 
     async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
@@ -156,11 +148,9 @@ class Workload:
 
     # ------------------------------------------------------------------ checks
     def violation(self, what: str) -> Exception:
-        """Return the Violation to raise for `what`, prefixed with the workload's name."""
         return self.context.world.violation(f"{self.name}: {what}")
 
     def check_linearizable(self, calls: Iterable[Call]) -> None:
-        """Check that the history of every key is linearizable. Raises Violation."""
         by_key: dict[str, list[Call]] = {}
         for call in calls:
             by_key.setdefault(call.key, []).append(call)

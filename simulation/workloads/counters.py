@@ -112,7 +112,6 @@ class Counters(Workload):
 
     # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """Add a strong read of every counter to the history."""
         for number, key in enumerate((*ADD_KEYS, *CONDITIONAL_KEYS)):
             while not await self._read(number, key, is_strong=True):
                 pass

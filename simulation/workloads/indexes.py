@@ -115,7 +115,6 @@ class Indexes(Registers):
         await self.send_until("UpdateTable", request, is_accepted)
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """Send register requests, and occasionally query an index."""
         if rng.random() < 0.1:
             await self._query_index(worker, rng)
         else:

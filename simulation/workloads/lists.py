@@ -93,7 +93,6 @@ class Lists(Workload):
 
     # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """Read the final contents of each list."""
         for number, key in enumerate(LISTS):
             elements = None
             while elements is None:
@@ -101,7 +100,6 @@ class Lists(Workload):
             self._final[key] = elements
 
     def check(self) -> None:
-        """Check the final lists against the appends, and every read against the final lists."""
         for key, elements in self._final.items():
             appends = {append.element: append for append in self._appends if append.key == key}
             if len(set(elements)) != len(elements) or not set(elements) <= appends.keys():

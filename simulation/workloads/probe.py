@@ -17,7 +17,6 @@ class Probe(Workload):
         await self.make_table(_TABLE, ("k",))
 
     async def write_and_read(self) -> None:
-        """Retry writes and strong reads until they have succeeded through every router."""
         await concurrently(self._probe_key(number) for number in range(_KEYS))
 
     async def _probe_key(self, number: int) -> None:

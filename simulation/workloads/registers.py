@@ -28,7 +28,6 @@ def key_of(key: str) -> dict[str, Any]:
 
 
 def value_in(attributes: dict[str, Any] | None) -> str | None:
-    """Return the value of a register, or None if the item does not exist."""
     if not attributes:
         return None
     value: str = attributes["v"]["S"]
@@ -38,7 +37,7 @@ def value_in(attributes: dict[str, Any] | None) -> str | None:
 class Registers(Workload):
     name = "registers"
     table = "registers"
-    # The prefix of this workload's values. It must be unique, because `checks` identifies commits by value alone.
+    # The prefix of this workload's values. `checks` identifies commits by value, so a run must not use one twice.
     letter = "v"
 
     def __init__(self, *arguments: Any) -> None:
@@ -112,7 +111,6 @@ class Registers(Workload):
         return Call(key=key, action=action, invoked_at=self.clients.now, **more)
 
     def next_value(self) -> str:
-        """Return a value that has never been written."""
         self._value_number += 1
         return f"{self.letter}{self._value_number}"
 

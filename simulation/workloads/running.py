@@ -43,7 +43,6 @@ class Workloads:
         return iter(self._all)
 
     def job_kinds(self) -> dict[str, Kind]:
-        """Return the job kinds that the cluster's workers must be able to run."""
         kinds = possible_job_kinds(self._knobs, has_backups=Load.BACKUPS in self._knobs.loads)
         for workload in self:
             if isinstance(workload, Triggers):
@@ -69,7 +68,7 @@ class Workloads:
         self.complete({workload: workload.finish() for workload in self}, bound_s, "read what is there")
 
     def check(self) -> None:
-        """Run the checks of every workload. The cluster must be quiescent."""
+        """Call this only while the cluster is quiescent."""
         for workload in self:
             workload.check()
 
@@ -106,7 +105,6 @@ class Workloads:
         return pending_cluster_work() or next(filter(None, (workload.pending_work() for workload in self)), "")
 
     def add_to(self, report: Report) -> None:
-        """Add the workloads' counters to `report`."""
         consumers = [one for load in self if isinstance(load, Streams) for one in load.consumers]
         report.records += sum(len(one.records) for one in consumers)
         report.gaps += sum(len(one.runs) - len(one.lineages) for one in consumers)

@@ -80,7 +80,6 @@ class Streams(Workload):
 
     @property
     def consumers(self) -> list[StreamConsumer]:
-        """The consumers that read during the faults."""
         return [one.consumer for streams in self.followed.values() for one in streams.values()]
 
     async def _send(self, worker: int, action: str, request: Json) -> Reply:
@@ -182,7 +181,6 @@ class Streams(Workload):
             await self.pause()
 
     def check(self) -> None:
-        """Check every stream against the writes to its table."""
         knobs, youngest_ms = self.context.knobs, self.context.checks.trims.youngest_ms
         # A leader's monotonic clock may be a few percent fast.
         if knobs.streams.when_full != "trim" and youngest_ms < 0.9 * knobs.streams.retention_ms:

@@ -58,14 +58,11 @@ class Tables(Workload):
         """Do nothing: the workers create their own tables."""
 
     def _new(self, worker: int) -> _WorkerTable:
-        """Return a table with an unused name, because a delayed request for the old name could still run at any
-        time.
-        """
+        """Return a table with an unused name, because a delayed request for the old name could still run."""
         self._number += 1
         return _WorkerTable(f"table-{worker}-{self._number}")
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """Create, use or delete the worker's table, depending on its state."""
         owned = self._owned.setdefault(worker, self._new(worker))
         if not owned.is_active:
             await self._create(worker, owned, rng)
@@ -228,7 +225,6 @@ class Tables(Workload):
             await self._scan(worker, owned, is_strong=False)
 
     def check(self) -> None:
-        """Check that every item is linearizable, and that no rows of deleted tables remain."""
         self.check_linearizable(self._calls)
         catalog = self._catalog()
         existing = {table.table_id for table in catalog.tables}

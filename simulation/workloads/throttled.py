@@ -62,7 +62,6 @@ def worst_excess(admissions: list[Admission], rate: float, since: float) -> tupl
 
 
 def is_throttled(response: ClientResponse) -> bool:
-    """Whether the request was refused for lack of capacity."""
     reasons = response.body.get("CancellationReasons", ())
     return "ThrottlingReasons" in response.body or any(reason["Code"] == _THROTTLED_ACTION for reason in reasons)
 
@@ -86,8 +85,6 @@ class Throttled(Indexes):
         self._is_on = False
 
     async def make_table(self, name: str, keys: tuple[str, ...], **more: Any) -> None:
-        """Create the table of `Indexes` with provisioned capacity."""
-
         def provisioned(resource: str) -> dict[str, Any]:
             units = self._rates[resource]
             return {"ProvisionedThroughput": {"ReadCapacityUnits": units, "WriteCapacityUnits": units}}
@@ -167,9 +164,7 @@ class Throttled(Indexes):
         self._record_write(call, await self.send(worker, "ExecuteStatement", request), request)
 
     async def _transact(self, worker: int, rng: random.Random) -> None:
-        """Put two or three items in a transaction. If it commits and has a token, check that a retry is not
-        cancelled.
-        """
+        """Put two or three items in a transaction. If it commits with a token, check that a retry is not cancelled."""
         keys = rng.sample(KEYS, rng.randint(2, 3))
         calls: list[Call] = [self._call(key, Action.PUT, value=self.next_value()) for key in keys]
         puts = [{"Put": {"TableName": self.table, "Item": self.item(call.key, str(call.value))}} for call in calls]
@@ -189,12 +184,10 @@ class Throttled(Indexes):
 
     # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:
-        """Turn throttling off for the final reads."""
         await self._switch("off")
         await super().finish()
 
     def check(self) -> None:
-        """Check the histories and the indexes, and then the capacity limits."""
         super().check()
         for value in self._throttled_values:
             if value.encode() in self.context.checks.committed_at:

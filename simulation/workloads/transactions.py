@@ -183,10 +183,7 @@ class Transactions(Workload):
     async def _send_with_token(
         self, worker: int, rng: random.Random, call: Transaction, request: dict[str, Any]
     ) -> None:
-        """Send a transaction with a token, through one router or both at once, and retry while its outcome is unknown.
-
-        Sometimes resend a committed transaction, to check that the token is idempotent and rejects other parameters.
-        """
+        """Send a transaction with a token until its outcome is known, and sometimes check that a resend is a no-op."""
         tries: list[tuple[float, ClientResponse]] = []
 
         async def send(number: int) -> None:
@@ -305,9 +302,7 @@ class Transactions(Workload):
             self._record_read(call, ItemLocation(INDEXED, item["k"]["S"]), item)
 
     async def _transact_get(self, worker: int, locations: list[ItemLocation]) -> bool:
-        """Read several items atomically. The moving list must be in at most one location, and in one if all were
-        read.
-        """
+        """Read several items atomically. If all its locations are read, the moving list must be in exactly one."""
         call = self._call("get together")
         request = {"TransactItems": [{"Get": location.address} for location in locations]}
         response = await self.send(worker, "TransactGetItems", request)
@@ -329,9 +324,7 @@ class Transactions(Workload):
 
     # ------------------------------------------------------------------ final checks
     def pending_work(self) -> str:
-        """Describe index changes that are still in flight or not applied by every replica, or return an empty
-        string.
-        """
+        """Describe index changes that some replica has not yet applied, or return an empty string."""
         replicas = [pair for process in self.context.processes() for pair in process.host.replicas.items()]
         for group_id, replica in replicas:
             if replica.index_backlog:
@@ -360,7 +353,6 @@ class Transactions(Workload):
             await self.pause()
 
     def check(self) -> None:
-        """Check that all operations have a serial order, and that the indexes match the items."""
         wrong = check_transactions(self._calls, self._final)
         if wrong:
             raise self.violation(wrong)

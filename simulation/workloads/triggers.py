@@ -79,9 +79,7 @@ class Triggers(Workload):
         await self._features.enable()
 
     async def step(self, worker: int, rng: random.Random) -> None:
-        """Run this worker's feature client. Each client has one worker, because a consumer must not poll
-        concurrently.
-        """
+        """Run this worker's feature client. Each client has one worker, so a consumer never polls concurrently."""
         del rng
         for step in self._features.steps()[worker : worker + 1]:
             await step()
