@@ -162,7 +162,7 @@ class Clients(Incarnation):
         if self._world.trace is not None:
             key, group = _key_and_partition(request, self._ring)
             self._world.trace_event(
-                "{} {} {}: {} {}", router_id, action, request, text, response.body, key=key, group=group
+                "{} {} {} -> {} {}", router_id, action, request, text, response.body, key=key, group=group
             )
         return response
 

@@ -136,7 +136,7 @@ class Faults:
         self._schedule_fault()
 
     def _inject(self, fault: Fault) -> None:
-        self._world.trace_event(f"fault {fault.value}")
+        self._world.trace_event(f"fault injected: {fault.value}")
         self.counts[fault.value] = self.counts.get(fault.value, 0) + 1
         self._cluster.progress.note_fault()
         self._actions[fault]()
@@ -144,7 +144,7 @@ class Faults:
     def _inject_aimed(self, victim: Machine) -> None:
         faults = [fault for fault in self._knobs.faults if fault in _AIMABLE]
         if faults and not self._is_stopped and victim.node_id in self._machines:
-            self._world.trace_event(f"aimed at {self._knobs.aimed_at}")
+            self._world.trace_event(f"the next fault is aimed at the event {self._knobs.aimed_at}")
             self.counts["aimed"] = self.counts.get("aimed", 0) + 1
             self._target = victim
             self._inject(self._randomness.choice(faults))

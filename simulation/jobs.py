@@ -57,7 +57,7 @@ class WorkerProcess(RouterProcess):
 
     async def _run_job(self, kind: Kind, context: Context, lease: Lease) -> None:
         job = lease.job
-        self._world.trace_event(f"the worker of {self.name} begins {job.kind} {job.id}")
+        self._world.trace_event(f"the worker of {self.name} starts the {job.kind} job {job.id}")
         try:
             await kind.run(context, lease)
         except* (DynamoError, LeaseLost, StoreUnavailable):
@@ -65,7 +65,9 @@ class WorkerProcess(RouterProcess):
         except* Exception as errors:
             self._task_failed(errors)
         finally:
-            self._world.trace_event("the worker of {} leaves {} {} at {}", self.name, job.kind, job.id, job.progress)
+            self._world.trace_event(
+                "the worker of {} stops {} job {} at progress {}", self.name, job.kind, job.id, job.progress
+            )
 
 
 def possible_job_kinds(knobs: Knobs, *, has_backups: bool) -> dict[str, Kind]:
@@ -166,7 +168,7 @@ class Workers:
         cluster, draw = self._cluster, self._randomness
         fault, router_id = draw.choice(self._kinds), draw.choice(ROUTERS)
         seconds = draw.uniform(*FAULT_S) * cluster.knobs.pace
-        self._world.trace_event(f"fault {fault}")
+        self._world.trace_event(f"fault injected: {fault}")
         self.faults[fault] = self.faults.get(fault, 0) + 1
         cluster.progress.note_fault()
         match fault:

@@ -56,12 +56,16 @@ class Operator:
             return
         target = self._randomness.choice(others)
         request = data_pb2.MoveRequest(partition=group_id, target_replicas=target)
-        self._request(f"move of {group_id} to {list(target)}", services.ADMIN_MOVE, request, data_pb2.MoveReply)
+        self._request(
+            f"a move of partition {group_id} to {list(target)}", services.ADMIN_MOVE, request, data_pb2.MoveReply
+        )
 
     def split(self, group_id: int, first_hash: bytes) -> None:
         """Request a split without waiting for it."""
         request = data_pb2.SplitRequest(partition=group_id, first_hash=first_hash)
-        self._request(f"split of {group_id} at {first_hash.hex()}", services.ADMIN_SPLIT, request, data_pb2.SplitReply)
+        self._request(
+            f"a split of partition {group_id} at {first_hash.hex()}", services.ADMIN_SPLIT, request, data_pb2.SplitReply
+        )
 
     def _request(self, what: str, path: str, request: Any, reply_type: type[_Reply]) -> None:
         self._cluster.clients.loop.create_task(
@@ -75,7 +79,9 @@ class Operator:
             reply = await self.call(node_id, path, request, reply_type)
             if reply is not None and (reply.accepted or reply.reason):
                 self.accepted += reply.accepted and path == services.ADMIN_MOVE
-                self._cluster.world.trace_event(f"{what}: {'accepted' if reply.accepted else reply.reason}")
+                self._cluster.world.trace_event(
+                    f"operator requests {what}: {'accepted' if reply.accepted else reply.reason}"
+                )
                 return
             node_id = (reply.leader if reply is not None else "") or self._randomness.choice([*self._cluster.machines])
             await asyncio.sleep(self._randomness.uniform(0.05, 0.3) * pace)

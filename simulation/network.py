@@ -180,7 +180,7 @@ class Network:
         pair = (stream.source.node_id, stream.target.node_id)
         if self._streams.get(pair) is stream and not stream.is_broken:
             stream.is_up = True
-            self._world.trace_event(f"link {pair[0]}>{pair[1]} up epoch {stream.epoch}")
+            self._world.trace_event(f"link {pair[0]}>{pair[1]} is up with epoch {stream.epoch}")
             process, messages = self._unconfirmed.pop(pair, (stream.source, []))
             if process is stream.source and self._randomness.random() < self._resend_probability:
                 # Resend in order and before any new message, the only kind of duplication that invariant 3 allows.
@@ -216,7 +216,7 @@ class Network:
         if stream.is_up:
             stream.is_up = False
             self._unconfirmed[source.node_id, target] = (source, list(stream.recent))
-            self._world.trace_event(f"link {source.node_id}>{target} down")
+            self._world.trace_event(f"link {source.node_id}>{target} is down at the sender")
             source.host.peer_disconnected(target)
         self._world.at(RECONNECT_DELAY_S, lambda: self._dial(source, target))
 
@@ -224,7 +224,7 @@ class Network:
         stream.is_ended_at_target = True
         source = stream.source.node_id
         if stream.target.accepted_epochs.get(source) == stream.epoch:
-            self._world.trace_event(f"link {source}>{stream.target.node_id} lost")
+            self._world.trace_event(f"link {source}>{stream.target.node_id} is down at the receiver")
             stream.target.host.peer_lost(source)
 
     # ------------------------------------------------------------------ messages
@@ -268,7 +268,7 @@ class Network:
         self._world.add_to_digest(data)
         for raw in replication_pb2.PeerFrame.FromString(data).messages:
             message = decode(raw)
-            self._world.trace_event("{}>{} g{} {!r}", source, target.node_id, raw.group, message, group=raw.group)
+            self._world.trace_event("{}>{} group {}: {!r}", source, target.node_id, raw.group, message, group=raw.group)
             target.host.message_arrived(source, raw.group, message)
             if message.kind is PartitionKind.FEED and self._randomness.random() < _LATE_FEED_PROBABILITY:
                 self._repeat_late(source, target, raw.group, message)

@@ -77,7 +77,7 @@ class NodeChanges:
             await asyncio.sleep(self._draw.uniform(0.0, self._knobs.faults_end_s / (len(changes) + 2)))
             if number and self._is_stopped:
                 break
-            self._cluster.world.trace_event(f"node change {change.value}")
+            self._cluster.world.trace_event(f"node change starts: {change.value}")
             await self._apply_change(change)
             await self._fill_zones()
         await self._until(lambda: "" if self._is_stopped else "faults go on")
@@ -164,7 +164,7 @@ class NodeChanges:
             while not await self._drain(node_id, pb.REMOVE_NODE):
                 await self._pause()
         await self._until(lambda: self._pending_work() or "unknown" if cluster.machines.keys() & founders else "")
-        cluster.world.trace_event("all founders are gone, and everything restarts")
+        cluster.world.trace_event("all founding nodes have been replaced, and every process restarts")
         for machine in cluster.machines.values():
             machine.crash(power_loss=True)
         for router in cluster.routers.values():
@@ -202,7 +202,7 @@ class NodeChanges:
             for target in list(self._cluster.machines):
                 reply = await self._operator.call(target, services.ADMIN_SET_NODE, request, data_pb2.NodeReply)
                 if reply is not None and (reply.accepted or reply.reason):
-                    self._cluster.world.trace_event(f"{name} {node_id}: {reply.reason or 'accepted'}")
+                    self._cluster.world.trace_event(f"operator requests {name} {node_id}: {reply.reason or 'accepted'}")
                     return reply.accepted
             await self._wait(f"there is no response to {name} {node_id}")
 

@@ -319,7 +319,7 @@ class Machine:
             # The write-ahead log is torn at a random byte, or in half of the cases where the last sync ended.
             torn_at = self._randomness.choice((0, self._randomness.randint(0, self.store.unsynced_bytes)))
             kept = self.store.batches_within(torn_at)
-        self.world.trace_event(f"{self.node_id} crashes, keeps {kept} of {written} unsynced batches")
+        self.world.trace_event(f"{self.node_id} crashes and keeps {kept} of {written} unsynced batches")
         process.die()
         self.process = None
         self.crashes += 1
@@ -339,7 +339,7 @@ class Machine:
     def retire(self) -> None:
         """Switch the machine off permanently."""
         self.crash(power_loss=True)
-        self.world.trace_event(f"{self.node_id} is gone for good")
+        self.world.trace_event(f"{self.node_id} is switched off permanently")
         self.has_power = False
         self.on_retired()
 

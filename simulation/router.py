@@ -256,7 +256,7 @@ class RouterMachine:
         process = self.process
         if process is None:
             return
-        self.world.trace_event(f"{self.router_id} crashes with {len(process.open)} requests")
+        self.world.trace_event(f"{self.router_id} crashes with {len(process.open)} requests in flight")
         process.die()
         self.process = None
         self.crashes += 1

@@ -56,23 +56,23 @@ class _Event:
 # Event -> situation -> a condition under which the event shows that situation, or None if it always does.
 _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
     "partition_split": {
-        "a child born marked": lambda event: event.child.journal.is_rebuilding,
-        "a child born cut": lambda event: event.child.journal.has_lost_tail,
-        "a child that inherits its leader": lambda event: event.group.is_leader,
+        "a child created with a rebuild mark": lambda event: event.child.journal.is_rebuilding,
+        "a child created with a lost-tail mark": lambda event: event.child.journal.has_lost_tail,
+        "a child that inherits its parent's leader": lambda event: event.group.is_leader,
         "a split of a child": lambda event: event.is_child,
         "a split by size": lambda event: event.is_automatic_split,
     },
     "split_waits": {"a split that waits for transactions": lambda event: event["open_transactions"]},
-    "replica_opened": {"a child opened empty": lambda event: event.is_child},
+    "replica_opened": {"a child opened without data": lambda event: event.is_child},
     "membership_proposed": {
-        "a promotion": lambda event: event["change"] == "promote",
+        "a learner promoted to voter": lambda event: event["change"] == "promote",
         "a move of the catalog": lambda event: event["partition"] == CATALOG_PARTITION,
         "a move of a child": lambda event: event.is_child,
         "a lost voter removed early": lambda event: len(event["voters"]) < REPLICAS,
     },
     "move_waits": {"a move that waits for a new child": lambda event: "new child" in event["reason"]},
     "move_stalled": {"a stalled move": None},
-    "leadership_hand_over": {"a leadership handed over": None},
+    "leadership_hand_over": {"a leadership transfer": None},
     "replica_closed": {"a deleted replica": None},
     "node_change_planned": {
         "a node declared lost": lambda event: event["change"] == "mark_node_lost",
@@ -95,10 +95,10 @@ _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
     },
     "recovery_vote_request": {"an election by all voters": None},
     "vote_granted": {
-        "a vote from an empty child": lambda event: (
+        "a vote from a child with an empty log": lambda event: (
             event.is_child and event.group.journal.last_index == FIRST_POSITION[0]
         ),
-        "a vote from a lost disk": lambda event: (
+        "a vote from a replica that lost its disk": lambda event: (
             event.group.journal.is_rebuilding and not event.group.journal.has_lost_tail
         ),
     },
@@ -106,14 +106,14 @@ _BY_EVENT: dict[str, dict[str, Callable[[_Event], object] | None]] = {
         "a replica that returns to a node": lambda event: event.group.journal.previous_replica_reached(1)
     },
     "timeout_now_refused": {"a refused leadership transfer": None},
-    "not_a_member": {"a dismissed replica": None},
+    "not_a_member": {"a replica notified that it is not a member": None},
 }
 # Situations that the simulation's own code reports.
 READ_UNDER_LEASE = "a read under a lease"
-ENTRIES_LOST = "committed entries that no disk has"
-GROUP_STOPPED = "a group that may stop"
+ENTRIES_LOST = "committed entries lost from every disk"
+GROUP_STOPPED = "a group that is allowed to stay unavailable"
 MINORITY_BROKEN = "progress while a minority stays broken"
-EMPTIED_FOUNDER_STOPPED = "an emptied founder that stops"
+EMPTIED_FOUNDER_STOPPED = "a founder that exits on an empty directory"
 JOB_WAITS_FOR_SPACE = "a job that waits for disk space"
 
 NAMES = (
