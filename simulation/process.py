@@ -51,9 +51,9 @@ CLUSTER_ID = "simulated"
 TURN_DELAY_S = (0.00002, 0.0003)
 SPACED_TURN_DELAY_S = (0.0003, 0.0008)
 SLOW_SYNC_S = (0.01, 0.3)
-# A supervisor restarts at once, a person later.
 DRAIN_S = 2.0
 DRAIN_GRACE_S = 0.01
+# Restart delays: short under a supervisor, and longer if an operator restarts the process.
 RESTART_S = ((0.01, 0.1), (0.1, 2.0))
 # While its disk is full, a process exits at its first write, and its supervisor keeps restarting it.
 _FULL_RESTART_S = (0.1, 0.5)
