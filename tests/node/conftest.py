@@ -1,4 +1,6 @@
-"""Tests of the node: helpers that several files share lie beside them (importlib mode, no package)."""
+"""Makes the support modules in this folder importable. Pytest runs in importlib mode, so the folder is not a
+package.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Items, operations and waiting, for tests of indexes on three real hosts in virtual time."""
+"""Helpers for tests of indexes on three real hosts in virtual time."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from wire import catalog_pb2, data_pb2
 
 
 def item(key: str, **attributes: object) -> Item:
-    """An item of group 1: `v="a"` a string, `n=1` a number."""
+    """Return an item with partition key `g1`. `v="a"` adds a string attribute, and `n=1` adds a number."""
     made: Item = {"g": {"S": "g1"}, "k": {"S": key}}
     for name, value in attributes.items():
         made[name] = {"S": value} if isinstance(value, str) else {"N": str(value)}
@@ -40,7 +40,7 @@ def update(key: str, text: str, flags: int = 0, **values: Item) -> data_pb2.Oper
 
 
 def begin(cluster: QuietCluster, indexes: Iterable[catalog_pb2.Index], *, backfill: bool = False) -> None:
-    """Let every partition begin indexes."""
+    """Start the indexes in every partition."""
     for group_id in GROUPS:
         host = cluster.leader(group_id).host
         for index in indexes:
@@ -63,12 +63,12 @@ def feed_all(cluster: QuietCluster, bound_s: float = 10.0) -> None:
 
 
 def rows(process: Process, index_id: int) -> dict[int, int]:
-    """How many rows of an index each partition has on a node."""
+    """Return the number of rows that the index has in each partition on this node."""
     return {group_id: len(list(process.host.replicas[group_id].state.rows_after(index_id, b""))) for group_id in GROUPS}
 
 
 def check(cluster: QuietCluster, *more: catalog_pb2.Index) -> None:
-    """Every index is what the items say, on every node."""
+    """Assert that every index matches its table on every running node."""
     for machine in cluster.machines.values():
         if machine.process is not None:
             assert differences_of([*INITIAL_INDEXES, *more], machine.process.data_states()) == []

@@ -1,7 +1,7 @@
-"""Four real hosts whose groups move, driven step by step in virtual time, and the catalog that moves them.
+"""A cluster of four real hosts for tests of replica moves, driven step by step in virtual time.
 
-Messages take one step and pass through their encoding; syncs take one step, too. The catalog is the real state machine,
-kept by the test, which is what the catalog's leader would be; every node has its daemon that moves replicas.
+Each message is encoded and decoded, and takes one step. A sync also takes one step. The test acts as the catalog's
+leader and holds the real catalog state machine. Every node runs its own ReplicaDaemon.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ GROUP = 1
 STEP_S = 0.01
 ZONES = {"n1": "az-a", "n2": "az-b", "n3": "az-c", "n4": "az-c"}
 TABLE_ID = 7
-# A few entries a log, so that who comes late is sent a snapshot of several chunks.
+# The log keeps only a few entries, so a new replica needs a snapshot of several chunks.
 SHORT_LOG = ReplicationSettings(append_window_entries=16, log_entries_kept=16, snapshot_chunk_bytes=64)
 
 
 class Stopped(Exception):
-    """A process ended itself."""
+    """Raised when a host stops its own process."""
 
 
 @dataclass(slots=True)
@@ -51,7 +51,9 @@ class Machine:
 
 
 class _Ways:
-    """node.base.interfaces.Links and Loop of one life of a process; nothing of an earlier life has an effect."""
+    """The Links and Loop (node.base.interfaces) of one incarnation of a process. Callbacks of earlier ones are
+    dropped.
+    """
 
     def __init__(self, cluster: MovingCluster, machine: Machine) -> None:
         self._cluster = cluster
@@ -89,7 +91,7 @@ class _Ways:
 
 
 class Asker(RouterSession):
-    """A router's stream to one process, with what came back."""
+    """A router's session with one host, which collects the responses."""
 
     def __init__(self, host: NodeHost) -> None:
         super().__init__(host.session_dirty)
@@ -107,14 +109,14 @@ class Asker(RouterSession):
         return self._number
 
     def answers(self) -> dict[int, data_pb2.Result]:
-        """All since the last look."""
+        """Return the responses since the last call, by operation id."""
         frame = self.take_frame()
         self.leaders.extend(frame.leaders)
         return {result.id: result for result in frame.results}
 
 
 class MovingCluster:
-    """n4 stands in the zone of n3; every partition begins on n1, n2, n3."""
+    """Every partition starts on n1, n2 and n3. n4 is in the same zone as n3."""
 
     def __init__(self, seed: int = 1, replication: ReplicationSettings = SHORT_LOG) -> None:
         self.clock = ManualClock()
@@ -158,7 +160,7 @@ class MovingCluster:
         host.take_remote_catalog(self.catalog.catalog)
 
     def crash(self, node_id: str, *, power_loss: bool = True) -> None:
-        """End a process; with `power_loss` some of what was written since the last sync is gone."""
+        """Stop a process. With `power_loss`, a random number of its unsynced batches are lost."""
         machine = self.machines[node_id]
         written = machine.store.unsynced_batches
         machine.store = machine.store.crash(self.random.randint(0, written) if power_loss else written)
@@ -169,7 +171,7 @@ class MovingCluster:
                 peer.host.peer_disconnected(node_id)
 
     def isolate(self, node_id: str) -> None:
-        """Nothing reaches it and nothing comes from it, and all notice."""
+        """Cut all links of the node, and notify both ends of each link."""
         self.cut.add(node_id)
         for peer in self._others(node_id):
             for host, lost in ((peer, node_id), (self.host(node_id), peer.settings.node_id)):
@@ -198,7 +200,7 @@ class MovingCluster:
 
     # ------------------------------------------------------------------ time
     def step(self) -> None:
-        """What is due happens in its order, then time goes on and everybody looks at the clock."""
+        """Run the queued callbacks in order, advance the clock, and fire the timers of every node."""
         for _ in range(len(self.queue)):
             self.queue.popleft()()
         self.clock.advance(STEP_S)
@@ -209,7 +211,7 @@ class MovingCluster:
                 self._report(machine.host)
 
     def _report(self, host: NodeHost) -> None:
-        """What node.background.tables does: say what settled, and hear of the newest catalog."""
+        """Report settled memberships and fetch the newest catalog, as node.background.tables does."""
         if host.settings.node_id in self.cut:
             return
         for group_id in host.led_groups():
@@ -231,7 +233,7 @@ class MovingCluster:
             self.step()
         raise AssertionError(f"not within {within_s} s: {what}")
 
-    # ------------------------------------------------------------------ looking and asking
+    # ------------------------------------------------------------------ inspection and requests
     def host(self, node_id: str) -> NodeHost:
         host = self.machines[node_id].host
         assert host is not None, f"{node_id} does not run"
@@ -252,7 +254,7 @@ class MovingCluster:
         return leader
 
     def hand_to(self, node_id: str) -> None:
-        """Let a voter lead."""
+        """Transfer leadership to the given voter."""
         while self.wait_leader().settings.node_id != node_id:
             self.wait_leader().start_transfer(GROUP, node_id)
             self.run(1.0)
@@ -270,7 +272,7 @@ class MovingCluster:
         assert result.outcome == catalog_pb2.CATALOG_OK, result.reason
 
     def is_on(self, *nodes: str) -> bool:
-        """The catalog, the group and the disks agree, and no move is under way."""
+        """Whether the catalog, the group and the disks all place the partition on `nodes`, with no move in progress."""
         record, leader = self.record(), self.leader()
         return (
             leader is not None
@@ -280,7 +282,7 @@ class MovingCluster:
         )
 
     def write(self, key: str, value: str) -> bool:
-        """Whether the leader, if there is one, acknowledged it soon."""
+        """Put an item through the leader, and return whether it was acknowledged within 20 steps."""
         leader = self.leader()
         if leader is None:
             return False

@@ -56,7 +56,7 @@ def flush_when_due(store):
     ],
 )
 def test_the_families_agree_wherever_a_crash_interrupts_a_flush(tmp_path, flush):
-    """A flush takes effect through records that it appends to the manifest, so a crash leaves a prefix of those."""
+    """A flush takes effect by appending records to the manifest, so a crash leaves a prefix of those records."""
     folder, flushed = tmp_path / "store", tmp_path / "flushed"
     store = RocksStore(folder, slots=FlushSlots(1 << 19))
     write_everywhere(store, 1)
@@ -79,7 +79,9 @@ def test_the_families_agree_wherever_a_crash_interrupts_a_flush(tmp_path, flush)
 
 
 def killed_during_flush(tmp_path, flushed_names, *, recycled_logs=1):
-    """A copy of a store whose families were flushed one by one, as earlier releases did, and only some of them."""
+    """Return a copy of a store that was killed after flushing only some families, one by one as earlier releases
+    did.
+    """
     folder = tmp_path / "store"
     RocksStore(folder, wal_recycle_files=recycled_logs).close()
     options, family_options = rocksdict.Options.load_latest(str(folder))
@@ -155,7 +157,7 @@ def test_old_bytes_at_the_end_of_a_recycled_log_are_no_gap(tmp_path):
     folder = killed_during_flush(tmp_path, ("log", "meta"))
     log, last_write = older_log(folder), b"number\x013"
     content = log.read_bytes()
-    # They look like a whole record of a log that is not recycled, with a far higher sequence number.
+    # These bytes look like a complete record of a non-recycled log, with a far higher sequence number.
     old_bytes = struct.pack("<IHBQI", 7, 12, 1, 1 << 40, 1)
     log.write_bytes(content[: content.rindex(last_write) + len(last_write)] + old_bytes)
     assert not find_gap(folder)

@@ -1,4 +1,4 @@
-"""The sweep for expired items: which tables, which rows, in slices, and what is disabled while it runs."""
+"""The TTL sweep: which tables and rows it covers, how it is sliced, and what happens if TTL changes while it runs."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ TABLE = ExpiringTable(7, "ttl", expiry_mark("ttl"))
 
 
 def state_with(rows: dict[tuple[int, bytes], int]) -> PartitionState:
-    """A partition with items by table id and key, each with its `ttl`."""
+    """Return a partition state with the given items. `rows` maps a table id and a key to the item's `ttl`."""
     store = MemoryStore()
     state = PartitionState(store, 1, HybridClock(ManualClock()))
     entry = log_pb2.LogEntry(version=LOG_ENTRY_VERSION)
@@ -51,7 +51,7 @@ def state_with(rows: dict[tuple[int, bytes], int]) -> PartitionState:
 
 
 def swept(state: PartitionState, clock: ManualClock, *, row_s: float = 0.0) -> list[list[bytes]]:
-    """What each slice of a whole sweep finds, when every look at the clock takes `row_s`."""
+    """Return the expired keys of each slice of a full sweep, if every clock reading takes `row_s`."""
 
     def monotonic() -> float:
         clock.advance(row_s)
@@ -132,7 +132,7 @@ def catalog_of(version: int, tables: list[catalog_pb2.Table]) -> catalog_pb2.Cat
 
 @pytest.fixture
 def cluster() -> QuietCluster:
-    """A table with time to live, every item of which is expired and lies in partition 1."""
+    """A cluster with a TTL table whose items are all expired and all in partition 1."""
     made = QuietCluster(proposals_in_flight_max=2000)
     made.publish(catalog_of(2, [table(catalog_pb2.TABLE_ACTIVE, ENABLED)]))
     fake_router = made.fake_router(made.leader(1))
@@ -155,7 +155,7 @@ def cluster() -> QuietCluster:
 def whole_sweep(
     cluster: QuietCluster, process: Process, *, only: Sequence[int] = (), meanwhile: Callable[[], object] = lambda: None
 ) -> data_pb2.SweepReply:
-    """Sweep on one node; `meanwhile` happens when its first deletions are under way."""
+    """Run a sweep on one node, and call `meanwhile` while its first deletions are in flight."""
 
     async def both() -> data_pb2.SweepReply:
         sweeper = ExpirySweeper(process.host, process.machine.clock, interval_s=60.0)
@@ -237,7 +237,7 @@ def test_a_clock_that_is_ahead_for_a_while_expires_nothing_early(cluster: QuietC
 
 
 class _BusyClock(ManualClock):
-    """Every look at it takes a tenth of a slice."""
+    """A clock that advances by a tenth of a slice with every reading."""
 
     def monotonic(self) -> float:
         self.advance(SLICE_S / 10)
@@ -265,5 +265,5 @@ def test_many_tables_without_items_neither_wake_groups_nor_hold_the_loop(
     assert asyncio.run(ExpirySweeper(host, _BusyClock(), interval_s=60.0).sweep(PAUSE_S)).deleted == 0
     assert woken == []
     assert set(pauses) == {PAUSE_S}
-    # At least one look at the clock for each table, ten of which are a slice.
+    # Each table reads the clock at least once, and ten readings use up a slice.
     assert len(pauses) >= 500 // 10

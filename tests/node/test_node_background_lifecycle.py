@@ -1,4 +1,6 @@
-"""Tables and indexes coming and going: what partitions must propose, what they say, what is decided."""
+"""Creating and deleting tables and indexes: what partitions propose and report, and what the catalog's leader
+decides.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ KEY = pb.KeyAttribute(name="pk", type=pb.KEY_S)
 
 @dataclass
 class Partition:
-    """What a partition has applied."""
+    """The applied state of a partition."""
 
     dropped_tables: set[int] = field(default_factory=set)
     begun: set[int] = field(default_factory=set)
@@ -49,7 +51,7 @@ def catalog_of(
 ) -> pb.Catalog:
     table = pb.Table(table_id=TABLE, name="t", region="r", state=state, partition_key=KEY)
     for index_id, index_state in indexes:
-        # The last one is the hidden one: it lives and goes like the others.
+        # SECOND is the hidden index of collection sizes. It has the same lifecycle as the others.
         kind = pb.INDEX_COLLECTION_SIZES if index_id == SECOND else pb.INDEX_GLOBAL
         table.indexes.add(index_id=index_id, name=f"i{index_id}", kind=kind, state=index_state, partition_keys=[KEY])
     return pb.Catalog(
@@ -141,7 +143,7 @@ def test_only_tables_that_wait_for_something_are_looked_at() -> None:
 def told(
     book: ReportBook, catalog: pb.Catalog, partitions: dict[int, Partition], *, at: float = 0.0, version: int = 5
 ) -> None:
-    """One node reports for all these partitions."""
+    """Record a report from n1 that covers all the given partitions."""
     report = data_pb2.NodeReport(node_id="n1", catalog_version=version)
     for number, partition in partitions.items():
         add_progress(report, unsettled_tables(catalog), number, partition)
@@ -245,12 +247,12 @@ def test_what_is_new_is_not_active_before_everything_alive_serves_it(what: str) 
     told(book, catalog, dict.fromkeys(PARTITIONS, done))
     book.take(data_pb2.NodeReport(node_id="n2", catalog_version=4), 0.0)
     assert bool(decided(catalog, book)) == (what == "a table"), "a node that leads nothing need not know a new table"
-    # Said by a node that serves it, of a router that does not.
+    # The node has the new catalog, but reports a router that does not.
     behind = data_pb2.NodeReport(node_id="n2", catalog_version=5)
     behind.routers.add(router_id="r1", catalog_version=4)
     book.take(behind, 0.0)
     assert decided(catalog, book) == []
-    # What is silent for long enough is not waited for; what the partitions said stays true.
+    # A process that has been silent for long enough is no longer waited for. The partitions' reports remain valid.
     told(book, catalog, {}, at=REPORT_TIMEOUT_S + 1)
     assert len(decided(catalog, book, now=REPORT_TIMEOUT_S + 1)) == 1
 

@@ -1,5 +1,7 @@
-"""Writes with a client's request id, sent through several routers in any order: each happens once, and its last answer
-holds."""
+"""Writes with a client's request id, sent through several routers in any order.
+
+Each write is applied at most once, and the response to its last attempt stays true.
+"""
 
 from __future__ import annotations
 
@@ -83,7 +85,7 @@ def test_the_first_sending_may_come_after_the_second(cluster: QuietCluster, paus
 def test_a_failed_condition_that_the_client_was_told_holds_against_the_first_sending(
     cluster: QuietCluster, leaders: int
 ) -> None:
-    """The condition holds by the time that the slow router's sending is judged: it must not take effect any more."""
+    """The condition is true by the time the first attempt is evaluated, but the write must no longer take effect."""
     _, fast = routers(cluster)
     write = put(cluster, "mine", "attribute_exists(v)")
     (second,) = fast.submit(again(write))
@@ -105,7 +107,7 @@ def test_a_failed_condition_that_the_client_was_told_holds_against_the_first_sen
 def test_without_the_remembered_verdict_the_answer_would_not_hold(
     monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster
 ) -> None:
-    """What the test above would see: it can fail."""
+    """Shows that the previous test can fail."""
     monkeypatch.setattr("node.leader.handlers.FINAL_STATUSES", frozenset())
     slow, fast = routers(cluster)
     write = put(cluster, "mine", "attribute_exists(v)")
@@ -119,7 +121,7 @@ def test_without_the_remembered_verdict_the_answer_would_not_hold(
 
 
 def test_a_verdict_on_a_repeat_leaves_the_item_as_it_is_for_those_behind_it(cluster: QuietCluster) -> None:
-    """The refused write is in the log as a write of the item: later ones of the same turn see what was there."""
+    """The rejected write is logged as a write of the item, but later writes in the same turn must see the old value."""
     one, other = routers(cluster)
     one.submit(put(cluster, "5"))
     refused = again(put(cluster, "9", "attribute_not_exists(v)"))
@@ -157,7 +159,7 @@ def test_a_sending_that_comes_when_its_write_may_be_forgotten_is_refused(
 def test_a_write_dated_ahead_of_the_leaders_clock_is_stamped_later_than_that(
     monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster
 ) -> None:
-    """Another node's clock is ahead, and a router told its time: the entry must be found among what was forgotten."""
+    """The router got its time from a node with a fast clock. The eviction time must still cover the write."""
     monkeypatch.setattr(requests, "REQUESTS_MAX", 8)
     one, other = routers(cluster)
     write = increment(cluster)

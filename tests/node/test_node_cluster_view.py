@@ -1,4 +1,4 @@
-"""Where hashes lie by a node's catalog, and how much feeds may take of a link."""
+"""How a node's catalog maps hashes to partitions and replicas, and how much of a link index feeds may use."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LOW, HIGH = bytes(16), b"\xff" * 16
 
 
 def catalog(version: int, *owners: int, delay_ms: int = 0) -> catalog_pb2.Catalog:
-    """A catalog whose ring is cut into equal slices of `owners`; partition 0 is the catalog's own."""
+    """Return a catalog whose ring is divided equally among `owners`. Partition 0 holds the catalog itself."""
     made = catalog_pb2.Catalog(version=version, index_delay_ms=delay_ms)
     made.partitions.add(id=0)
     for owner, first_hash in reversed(list(zip(owners, initial_boundaries(len(owners)), strict=True))):

@@ -1,4 +1,4 @@
-"""TransactGetItems in one round: it shows all of a transaction or nothing of it, or leaves the read to two rounds."""
+"""TransactGetItems in one round: the read sees all or none of a transaction, or falls back to two rounds."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def bench() -> Transactions:
 
 
 def read(bench: Transactions) -> list[str | None] | None:
-    """X and Y; None: two rounds are needed."""
+    """Return the values of X and Y, or None if the read needs two rounds."""
     actions = [
         data_pb2.Operation(id=place, partition=partition_of(key), table_id=TABLE_ID, key=item_key(key))
         for place, key in enumerate((X, Y))

@@ -1,4 +1,4 @@
-"""Recovery from disks that forgot synced writes, combined with moves, splits and point-in-time recovery."""
+"""Recovery from disks that lost synced writes, combined with moves, splits and point-in-time recovery."""
 
 import pytest
 from moving_support import GROUP, TABLE_ID, Asker, MovingCluster
@@ -47,7 +47,7 @@ def marked(node_id, store, **nonce):
 
 
 def cut_disks(cluster, *node_ids):
-    """Copies of the disks as they are now, marked as a node marks a store that has lost its end."""
+    """Return copies of the disks as they are now, each marked as having lost its log tail."""
     cluster.run(0.5)
     copies = {node_id: marked(node_id, cluster.machines[node_id].store.crash()) for node_id in node_ids}
     return {node_id: marked(node_id, store, cut_nonce=77) for node_id, store in copies.items()}
@@ -189,7 +189,7 @@ def test_a_group_continues_if_a_new_leader_loses_its_disk_after_it_has_reached_o
 
 
 def cut_now(cluster, *node_ids):
-    """Marked as cut, although they lack nothing."""
+    """Return copies of the disks that are marked as having a lost tail, although they keep all synced writes."""
     copies = {node_id: marked(node_id, cluster.machines[node_id].store.crash()) for node_id in node_ids}
     return {node_id: marked(node_id, store, cut_nonce=77) for node_id, store in copies.items()}
 
@@ -257,7 +257,7 @@ def test_the_voters_of_a_forgotten_move_do_not_count_in_an_ordinary_election(clu
     cluster.hand_to("n1")
     cluster.move(*FIRST_NODES)
     cluster.until(lambda: cluster.host("n2").group(GROUP).membership.voters == FIRST_NODES, "n4 is removed")
-    cluster._report = lambda host: None  # the catalog does not hear of it
+    cluster._report = lambda host: None  # the change is never reported to the catalog
     cluster.isolate("n2")
     cluster.isolate("n4")
     assert cluster.write(LOW, "acknowledged")

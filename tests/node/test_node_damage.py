@@ -1,4 +1,4 @@
-"""Damage of a real RocksDB: what is noticed, when, and what is left for the next start."""
+"""Damage to a real RocksDB store: what is detected, when, and what is recorded for the next start."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ pytestmark = pytest.mark.integration
 SMALL = {"memtable_bytes": 1 << 20, "block_cache_bytes": 1 << 20}
 BATCHES = 12_000
 UNFLUSHED_BATCHES = 1_500
-# In the first record of a manifest, behind the header (checksum, length, type: 7 bytes). Anywhere else it may be the
-# length that is hurt: RocksDB takes a record that seems to reach beyond the end for one that was being written.
+# An offset in the first record of a manifest, after the 7-byte header (checksum, length, type). Another offset might
+# hit a length, and RocksDB treats a record that extends past the end of the file as an unfinished write.
 IN_A_RECORD = 10
 
 
@@ -48,7 +48,7 @@ def write(store: RocksStore, first: int, count: int, rng: random.Random) -> None
 
 @pytest.fixture(scope="module")
 def killed(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A store as kill -9 leaves it: table files, a log behind them, everything synced but the last ten batches."""
+    """A store as kill -9 leaves it: table files and one log file, with all but the last ten batches synced."""
     folder = tmp_path_factory.mktemp("damage") / "killed"
     rng = random.Random(1)
     # Each session writes too little to start a flush, so the files do not depend on timing: closing writes one table
@@ -117,7 +117,7 @@ def test_damage_that_is_noticed_when_the_store_is_opened(folder: Path, hurt: Cal
 
 
 def make_unreadable(path: Path) -> None:
-    """Let a read of the file fail as one of a bad sector does: EIO."""
+    """Make reads of the file fail with EIO, as a bad sector does."""
     path.unlink()
     path.symlink_to("/proc/self/mem")
 
@@ -134,7 +134,7 @@ def make_unreadable(path: Path) -> None:
     ],
 )
 def test_what_the_disk_cannot_read_is_damage(folder: Path, unreadable: Callable[[Path], Path]) -> None:
-    """RocksDB says "IO error", not "Corruption": the node ended at each start for ever, and nobody rebuilt it."""
+    """RocksDB reports "IO error", not "Corruption". The node used to exit at every start, and was never rebuilt."""
     make_unreadable(unreadable(folder))
     with pytest.raises(StoreDamaged, match=os.strerror(errno.EIO)):
         RocksStore(folder, **SMALL)
@@ -147,7 +147,7 @@ def test_a_manifest_that_is_gone_is_damage(folder: Path) -> None:
 
 
 def test_a_store_is_whole_however_few_files_may_be_open(folder: Path) -> None:
-    """A table that cannot be opened for want of a descriptor is as good as before; its words are RocksDB's."""
+    """A table file that cannot be opened for lack of descriptors is intact, whatever RocksDB's error message says."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     refusals: list[str] = []
     for more in range(1, 200):
@@ -253,7 +253,9 @@ def test_a_mark_that_cannot_be_read_is_no_damage(tmp_path: Path) -> None:
 def test_damage_is_what_a_node_ends_with_also_when_its_store_cannot_be_closed(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """RocksDB's close can fail at the same bad block, under load: that error hid the damage, and nobody rebuilt."""
+    """Under load, closing RocksDB can fail on the same bad block. That error used to hide the damage from the
+    rebuild.
+    """
     closed = RocksStore.close
 
     def close(self: RocksStore) -> None:

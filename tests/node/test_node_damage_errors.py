@@ -1,4 +1,4 @@
-"""What RocksDB's texts say: which of its errors are damage."""
+"""Which of RocksDB's error messages indicate damage."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_what_cannot_be_had_any_more_is_damage(text: str) -> None:
         "IO error: While lock file: /d/LOCK: Resource temporarily unavailable",
         "IO error: While pread offset 0 len 4096: /d/000011.sst: Cannot allocate memory",
         "IO error: Stale file handle",
-        # What was written before is as it was; what this sync should cover was acknowledged to nobody.
+        # Earlier writes are unharmed, and the writes that this sync should have covered were never acknowledged.
         "IO error: While fdatasync: /d/000010.log: Input/output error",
         "IO error: While appending to file: /d/000010.log: Input/output error",
         "Invalid argument: Column families not opened: outbox",

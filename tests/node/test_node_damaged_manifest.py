@@ -76,7 +76,7 @@ def test_a_damaged_record_length_loses_no_rows_that_a_restart_recovered(tmp_path
 
 def test_a_damaged_record_is_not_blamed_on_the_log(tmp_path):
     folder = killed_store(tmp_path, 0)
-    # A record that says that logs were flushed which were not, with a wrong checksum.
+    # A record with a wrong checksum, which falsely states that the logs were flushed.
     record = bytes([2, 100, 4, 100])
     with manifest(folder).open("ab") as file:
         file.write(HEADER.pack(1, len(record), 1) + record)

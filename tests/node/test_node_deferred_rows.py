@@ -1,4 +1,4 @@
-"""Deferred rows of a recording: readers get what a recording of whole rows gives them."""
+"""A recording with deferred rows gives readers the same rows as a recording that stores them immediately."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class Replica:
 def mutation(draw: random.Random) -> dict[str, Any]:
     item, rows = draw.randbytes(draw.choice([1, 80, 80, 80, 40_000])), {"keys": [b"a", b"b"], "items": [bytes(90), b""]}
     write = draw.choice([{"item": item}, {"item": item}, {"deleted": True}, {"rows": rows}, {"merge": {"rows": rows}}])
-    # Few request ids, so that some writes are repeats and have no effect.
+    # Use few request ids, so that some writes are duplicates and have no effect.
     common = {"key": draw.randbytes(2), "request_id": b"%016d" % draw.randrange(600)}
     return {"table_id": draw.choice([TABLE, TABLE, TABLE, OTHER_TABLE]), **common, **write}
 

@@ -1,4 +1,4 @@
-"""Which messages may leave: those whose batch a finished sync covers, in the order they were held."""
+"""A held message is released once a completed sync covers its batch. Messages keep their order."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ pytestmark = pytest.mark.unit
 
 
 def run(steps: str) -> list[str]:
-    """Play steps: `j` journal changed, `w` batch written, `s` sync starts, `e` sync ends, else the name of a message.
+    """Run the steps, and return the messages released by each step that released any (`-` for a sync that did not).
 
-    A message leaves at once when nothing must be held. Returns what left at each step that let something go.
+    `j` changes the journal, `w` writes the batch, `s` starts a sync and `e` ends it. Any other letter is a message,
+    which is sent immediately unless it must be held.
     """
     durability: Durability[str] = Durability()
     left: list[str] = []

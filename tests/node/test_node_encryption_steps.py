@@ -1,4 +1,4 @@
-"""The catalog's leader takes a table through its encryption, and waits for everyone who has to be waited for."""
+"""The catalog's leader takes a table through the steps of encryption, and waits for the required nodes at each step."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Leader:
         return self.state.catalog.encryption
 
     def decide(self, nodes=NODES, *, after_s=0.0, served_version=1 << 30, lacking=(), stale=(), **said):
-        """Apply what the leader proposes when these nodes have reported this. Returns the entries."""
+        """Apply and return the entries that the leader proposes after `nodes` have reported the fields in `said`."""
         self.now += after_s
         reports = [data_pb2.NodeReport(node_id=node, **({} if node in lacking else said)) for node in nodes]
         catalog = self.state.catalog

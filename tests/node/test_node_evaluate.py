@@ -1,4 +1,4 @@
-"""One write against one item: what is stored and what is answered."""
+"""Evaluating one write against one item: what is stored and what is returned."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def delete(flags: int = 0, **expressions: object) -> data_pb2.Operation:
 
 
 def update(text: str | None, flags: int = 0, **expressions: object) -> data_pb2.Operation:
-    """An UPDATE; `:one` in its text is 1."""
+    """Return an UPDATE operation. The placeholder `:one` is bound to 1."""
     if text is not None:
         values = {**(expressions.pop("values", None) or {}), **(ONE if ":one" in text else {})}  # type: ignore[dict-item]
         expressions = {"update": text, **expressions, **({"values": values} if values else {})}

@@ -1,4 +1,4 @@
-"""Plain reads right after a write, on three real hosts in virtual time: what followers hear, when, and what waits."""
+"""Eventually consistent reads right after a write, on three real hosts in virtual time."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ from wire import catalog_pb2, data_pb2, log_pb2
 pytestmark = pytest.mark.unit
 
 BY_VALUE = INITIAL_INDEXES[2]
-# A few hops and turns: far less than the next heartbeat.
+# Enough for a few hops and turns, and far less than a heartbeat interval.
 TURNAROUND_S = 0.004
 
 
 @pytest.fixture
 def cluster() -> QuietCluster:
-    """With a router in everybody's AZ, and its first write done."""
+    """A cluster with a router connected to every node, and one committed write."""
     cluster = QuietCluster()
     for machine in cluster.machines.values():
         assert machine.process is not None
@@ -42,14 +42,14 @@ def cluster() -> QuietCluster:
 
 
 def write(cluster: QuietCluster, writer: FakeRouter, key: str, value: str = "v") -> None:
-    """Put an item and wait for the answer."""
+    """Put an item and wait for the response."""
     (number,) = writer.submit(put(item(key, v=value)))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: number in writer.statuses)
     assert writer.statuses[number] == data_pb2.OK
 
 
 def get(cluster: QuietCluster, reader: FakeRouter, key: str) -> bytes:
-    """What a plain read finds."""
+    """Return the item from an eventually consistent read."""
     (number,) = reader.submit(operation(data_pb2.GET_EVENTUAL, key))
     cluster.world.run_until(cluster.world.now + 1.0, lambda: number in reader.statuses)
     return reader.result(number).item
@@ -100,12 +100,12 @@ def test_without_a_majority_a_read_shows_what_is_here(cluster: QuietCluster) -> 
     cluster.network.heal_all()
 
 
-# Less than a feed takes, and more than a turn.
+# Shorter than a feed's round trip, and longer than a turn.
 BETWEEN_WRITES_S = 0.003
 
 
 def entries(cluster: QuietCluster, partition: int, start: bytes) -> int:
-    """How many entries a plain query of the index finds now."""
+    """Return the number of entries that an eventually consistent query of the index finds."""
     reader = cluster.fake_router(cluster.leader(partition))
     query = data_pb2.Operation(
         kind=data_pb2.RANGE_EVENTUAL,
@@ -201,7 +201,7 @@ def test_the_word_of_a_commit_wants_no_answer() -> None:
     assert (lone.replica.applied_index, lone.sent) == (2, [])
 
 
-# --- late on purpose ----------------------------------------
+# --- delayed replicas ----------------------------------------
 
 
 def delayed_catalog(version: int, delay_ms: int) -> catalog_pb2.Catalog:

@@ -1,4 +1,6 @@
-"""Expensive requests on three hosts in virtual time: a thread evaluates them, and no turn of the loop does much."""
+"""Expensive requests are evaluated in a thread, so they never block the event loop. Uses three hosts in virtual
+time.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +50,7 @@ def scan(expressions, limit=0):
 
 
 class Bench:
-    """The leader of partition 1 with some items; its thread is slow."""
+    """The leader of partition 1, with some items and a slow evaluation thread."""
 
     def __init__(self, *items, indexes=()):
         self.cluster = QuietCluster()
@@ -62,7 +64,9 @@ class Bench:
         self.leader.machine.compute_s = THREAD_S
 
     def through_thread(self, asked, steps=1):
-        """The result of an operation that takes so many steps in the thread, while the loop answers reads."""
+        """Return the result of an operation that takes `steps` jobs in the thread, and assert that reads continue
+        meanwhile.
+        """
         number, read = self.fake_router.submit(asked, operation(data_pb2.GET_STRONG, "absent"))
         self.cluster.run(steps * THREAD_S - 0.1)
         assert self.fake_router.statuses[read] == OK

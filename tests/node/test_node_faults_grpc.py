@@ -1,4 +1,4 @@
-"""Fault injection over real sockets: who may ask for it, and what streams and single calls then go through."""
+"""Fault injection over real sockets: authentication, and the effect of faults on streams and unary calls."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def run(scenario: Callable[[], Awaitable[None]]) -> None:
 
 @dataclass
 class Events:
-    """What a node's host hears from its peers."""
+    """Records the messages and link events that a host receives."""
 
     indexes: list[int] = field(default_factory=list)
     told: list[str] = field(default_factory=list)
@@ -73,14 +73,14 @@ class Events:
 
 
 async def echo_router(frames: AsyncIterator[data_pb2.RouterFrame], _context: Any) -> AsyncIterator[data_pb2.NodeFrame]:
-    """A node's side of a router stream that answers every frame."""
+    """The node's side of a router stream. It responds to every frame with an empty one."""
     async for _ in frames:
         yield data_pb2.NodeFrame()
 
 
 @dataclass
 class Pair:
-    """Node n1 dials node n2; n2 also serves routers. Both can be told to break things."""
+    """Two nodes with fault injectors. n1 dials n2, and n2 also serves routers."""
 
     n1: FaultInjector
     n2: FaultInjector
@@ -197,7 +197,7 @@ def test_a_cut_is_silence_then_both_ends_learn_of_it_and_nobody_connects_until_i
             await nodes.heard_by_n1.until(lambda: not nodes.link.is_up)
             assert time.monotonic() - began_at > KEEPALIVE_S - 0.8, "not before keepalive"
             await nodes.heard_by_n2.until(lambda: nodes.heard_by_n2.told == ["lost n1"])
-            # Longer than a hello waits: an attempt to connect has failed meanwhile.
+            # This is longer than the handshake timeout, so at least one reconnect has failed.
             await asyncio.sleep(2.5)
             assert not nodes.link.is_up
             injector.clear()
@@ -367,7 +367,7 @@ def test_a_client_that_was_kept_reaches_a_node_that_was_started_again() -> None:
         server, address = await start("127.0.0.1:0")
         with FaultClient(address, TOKEN) as client:
             await asyncio.to_thread(client.describe)
-            # A process that is killed says no goodbye.
+            # A killed process does not close its connections gracefully.
             for connection in server._connections:
                 connection.transport.abort()
             await server.stop(grace=None)
@@ -475,7 +475,7 @@ def test_a_stall_and_skewed_clocks() -> None:
             [machine_rule(for_s=0.2, stall_ms=5, clock_offset_ms=3_600_000, clock_drift_ppm=500_000)], keep=False
         )
         assert_wall_clock_offset(injector, 3600)
-        # Without a turn of the loop, in which the rule could end; each reading between two of the true clock.
+        # Do not yield to the loop, where the rule could expire. Each reading is bracketed by two of the real clock.
         earliest, before, began = time.monotonic(), injector.clock.monotonic(), time.monotonic()
         block_thread(0.05)
         ended, after, latest = time.monotonic(), injector.clock.monotonic(), time.monotonic()

@@ -1,4 +1,4 @@
-"""Fault rules: what is accepted, what they do together, and that every one of them ends."""
+"""Fault rules: their validation, their combined effects and their expiry."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_a_new_plan_replaces_the_old_one_unless_it_is_to_be_kept() -> None:
     new = made.set([machine_rule(id="b", for_s=1, sync_fails=True)], keep=True, now=100.0)
     assert [rule.id for rule in new] == ["b"]
     assert [active.rule.id for active in made.active()] == ["a", "b"]
-    # A rule that is set again lasts longer, but does once only what it does once.
+    # Setting a rule again extends it, but does not repeat its one-time effect.
     assert made.set([machine_rule(id="b", for_s=9, sync_fails=True)], keep=False, now=100.0) == []
     assert [(active.rule.id, active.ends_at) for active in made.active()] == [("b", 109.0)]
     made.clear(["nobody"])

@@ -1,4 +1,4 @@
-"""A process that stops itself goes on by itself, and one that kills itself leaves nothing to wait for."""
+"""A process that pauses itself resumes automatically, and a killed process leaves no child behind."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.integration
 
 ROOT = Path(__file__).parents[2]
 WAIT_S = 30
-# Says a word whenever it is asked to, and does what a fault does.
+# Runs one command per input line: it injects a fault, or prints a line to show that it is running.
 PROGRAM = """
 import sys
 from node.faults.process import kill_process, pause_process

@@ -1,4 +1,4 @@
-"""What a leader sends of its outbox, to whom and when; and what leaves the outbox."""
+"""The index feeder: which outbox records a leader sends, to which node and when, and when it trims them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def feeder(leader: str | None = "n2") -> Feeder:
 
 
 def send(one: Feeder, waiting: Outbox, now: float, newest_ms: int | None = None) -> list[tuple[str, list[int]]]:
-    """What is sent at `now`."""
+    """Send the batches that are due at `now`, and return the node and the sequence numbers of each."""
     batches = one.due(waiting, now, newest_ms)
     for batch in batches:
         one.sent(batch.target, batch.node, batch.sequences[-1], now)
@@ -76,7 +76,7 @@ def test_a_few_new_records_leave_at_once_with_those_that_have_no_answer() -> Non
 
 
 def test_what_did_not_fit_into_a_batch_waits_for_the_answer() -> None:
-    # Seed 6 once sent the first of them in every turn, until the target's log had 1,450 copies before a commit.
+    # Seed 6 once resent the first record in every turn, until the target's log had 1,450 uncommitted copies.
     one, waiting = feeder(), outbox(3, 5)
     (batch,) = one.due(waiting, 0.0, None)
     one.sent(batch.target, batch.node, 3, 0.0)
@@ -268,6 +268,6 @@ def test_records_of_a_clock_that_was_hours_ahead_wait_the_delay_and_not_hours() 
     later = outbox(1, 2, 3, written_ms=1_700_000_000_000 + 4 * 3_600_000)
     assert send(one, later, 5.31, newest_ms=wall_ms + 10) == [("n2", [1, 2])]
     one.accepted(1, "n2", 2, 5.32)
-    # What came later begins to wait when it is the first.
+    # The delay of a later record starts when it reaches the head of the outbox.
     assert send(one, later, 5.4, newest_ms=wall_ms + 100) == []
     assert send(one, later, 5.71, newest_ms=wall_ms + 410) == [("n2", [3])]

@@ -1,4 +1,4 @@
-"""When a store flushes: in its zone's slot, and never together with the other replicas of its partitions."""
+"""A store flushes in its zone's time slot, so that the replicas of a partition never flush together."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ZONES = {"az-a", "az-b", "az-c"}
 
 
 def flushes(slots: FlushSlots, bytes_per_s: int, from_ms: int, seconds: int) -> Iterator[int]:
-    """When a store flushes that is written to at an even rate, in milliseconds."""
+    """Yield the times in milliseconds at which a store flushes under a constant write rate."""
     unflushed_bytes = 0
     for now_ms in range(from_ms, from_ms + seconds * 1000, 20):
         unflushed_bytes += bytes_per_s // 50
@@ -36,7 +36,7 @@ def flushes(slots: FlushSlots, bytes_per_s: int, from_ms: int, seconds: int) -> 
 def test_no_two_zones_flush_at_once_though_they_are_written_to_alike(mib_per_s: int) -> None:
     moments = []
     for number, zone in enumerate(sorted(ZONES)):
-        # Nodes that started one after the other.
+        # The nodes start seven seconds apart.
         slots = slots_of_zone(zone, ZONES, 64 * MIB)
         moments += [(moment, zone) for moment in flushes(slots, mib_per_s * MIB, number * 7_000, 600)]
     moments.sort()
@@ -66,7 +66,7 @@ def test_a_small_store_flushes_long_before_its_memtable_is_full(tmp_path: Path) 
 
 
 def test_log_files_do_not_wait_for_families_that_are_hardly_written_to(tmp_path: Path) -> None:
-    """A family keeps each log file since its own last flush: 16 MB of items took a gigabyte."""
+    """A family retains every log file since its own last flush. This once made 16 MB of items take a gigabyte."""
     largest = 0
     with closing(RocksStore(tmp_path, memtable_bytes=MIB, block_cache_bytes=MIB)) as store:
         for number in range(80):
@@ -80,7 +80,7 @@ def test_log_files_do_not_wait_for_families_that_are_hardly_written_to(tmp_path:
 
 
 def flush_log_entries(store: RocksStore, flush_count: int) -> Iterator[int]:
-    """A MiB of a log is written for each flush; yields how many files wait for a compaction when RocksDB rests."""
+    """Write one MiB of log entries per flush, and yield the number of level-0 files each time RocksDB is idle."""
     for first in range(0, 10 * flush_count, 10):
         for number in range(first, first + 10):
             store.put(Family.LOG, b"%08d" % number, bytes(MIB // 10))

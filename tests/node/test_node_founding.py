@@ -1,4 +1,4 @@
-"""The ids of the founders' first data directories: who gets one, and what happens when two nodes disagree."""
+"""The ids of the founders' first data directories: when a node gets one, and what happens if two nodes disagree."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Every kind of operation has its meaning, and every write somebody who judges it."""
+"""Every kind of operation has an entry in KIND_PROPERTIES, and every evaluated kind has a handler."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.unit
 
 
 def test_every_kind_that_is_sent_has_a_meaning() -> None:
-    # A CHECK is an action of a transaction and never sent by itself.
+    # A CHECK is only ever sent as an action of a transaction.
     never_sent = {data_pb2.OPERATION_KIND_UNSPECIFIED, data_pb2.CHECK}
     assert set(KIND_PROPERTIES) == set(data_pb2.OperationKind.values()) - never_sent
 

@@ -1,4 +1,4 @@
-"""A quiescent node: what its groups say, and that nothing is lost or late because they say it together."""
+"""The groups of a quiescent node share heartbeats, without delaying commits or the detection of failures."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ TIMES = ReplicationSettings()
 
 @pytest.fixture
 def cluster() -> QuietCluster:
-    """At rest for a while."""
+    """A cluster that has been idle for three seconds."""
     cluster = QuietCluster()
     cluster.run(3.0)
     return cluster
 
 
 def said(cluster: QuietCluster, seconds: float, monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[bool, str]]:
-    """The messages of a while: whether of all groups, and of which kind."""
+    """Run for `seconds`, and count the messages by whether they are shared by all groups and by kind."""
     found: Counter[tuple[bool, str]] = Counter()
     with monkeypatch.context() as patch:
         send = cluster.checks.message_sent
@@ -58,7 +58,7 @@ def write(cluster: QuietCluster, value: str, group_id: int = GROUP) -> None:
     cluster.fake_router(cluster.leader(group_id)).submit(operation)
 
 
-# --- what it costs ----------------------------------------
+# --- cost ----------------------------------------
 
 
 def test_groups_in_quiescence_have_one_heartbeat_and_take_no_turn(
@@ -67,7 +67,7 @@ def test_groups_in_quiescence_have_one_heartbeat_and_take_no_turn(
     turns = {node_id: cluster.machines[node_id].metrics.turns for node_id in NODES}
     found = said(cluster, 10.0, monkeypatch)
     assert {of_all for of_all, _ in found} == {True}, found
-    # To every other node at most, whatever the number of groups.
+    # At most one message per round for each ordered pair of nodes, regardless of the number of groups.
     rounds = 10.0 / (TIMES.election_timeout_min_s / 3.2) + 1
     assert found[True, "HEARTBEATS"] <= rounds * len(NODES) * (len(NODES) - 1)
     assert {node_id: cluster.machines[node_id].metrics.turns for node_id in NODES} == turns
@@ -105,7 +105,7 @@ def test_the_end_of_a_rest_brings_the_timer_back_at_once(cluster: QuietCluster) 
     assert not planned, "the call that was planned before counts no more"
 
 
-# --- what must stay ----------------------------------------
+# --- guarantees ----------------------------------------
 
 
 def test_nobody_stands_for_election_while_leaders_live(cluster: QuietCluster) -> None:
@@ -139,7 +139,7 @@ def test_followers_hear_of_a_commit_after_a_rest_as_soon_as_of_any(cluster: Quie
 
 
 def test_a_follower_in_quiescence_is_loyal_to_its_leader(cluster: QuietCluster) -> None:
-    """Its groups do not know yet what was heard: they are told before a candidate is."""
+    """The node must pass the shared heartbeats on to its groups before it delivers a vote request."""
     follower = cluster.follower(GROUP)
     group = follower.host.group(GROUP)
     candidate = next(node_id for node_id in NODES if node_id not in (follower.node_id, group.leader_id))
@@ -151,11 +151,11 @@ def test_a_follower_in_quiescence_is_loyal_to_its_leader(cluster: QuietCluster) 
 
 @pytest.mark.slow
 def test_a_write_right_after_load_and_a_moment_of_rest_costs_no_leadership() -> None:
-    """What the other nodes last said of shared heartbeats is from before the load: it is no news of today."""
+    """The last responses to shared heartbeats are from before the load, and must not override newer responses."""
     cluster = QuietCluster()
     host = cluster.leader(GROUP).host
     led, now = host.led_groups(), cluster.machines[cluster.leader(GROUP).node_id].clock.monotonic
-    # Every group hears of the last commit with a heartbeat, and rests, before the next round of shared ones.
+    # Time the load so that every group sends its last commit index and goes quiet before the next shared round.
     round_s = TIMES.election_timeout_min_s / 3.2
     grid_s = 16 * round_s
     load_ends_at = (now() // grid_s + 1) * grid_s + 4 * round_s - TIMES.heartbeat_s - 0.04
@@ -180,7 +180,7 @@ def test_a_write_right_after_load_and_a_moment_of_rest_costs_no_leadership() -> 
 
 @pytest.fixture
 def follower() -> Lone:
-    """Follows n2 in term 3, with two entries, all committed."""
+    """A follower of n2 in term 3, with two committed entries."""
     lone = Lone()
     lone.append(3, 1, 0, [3, 3], commit=3)
     lone.sync()

@@ -1,4 +1,4 @@
-"""The gauges of a node: read when somebody scrapes, and on the loop only."""
+"""A node's gauges are read at each scrape, and only on the event loop."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whose data a folder holds, and in which format."""
+"""The identity of a data folder: its cluster, its node and its storage format."""
 
 from __future__ import annotations
 
@@ -126,7 +126,7 @@ def test_every_format_that_a_level_stores_can_be_read() -> None:
     assert set(STORAGE_FORMATS.values()) <= set(READABLE_FORMATS)
 
 
-# ---------------------------------------------------------------------------------------------- after a cut log
+# ---------------------------------------------------------------------------------------------- after a lost tail
 def test_a_store_that_forgot_its_end_keeps_the_rest_and_is_marked_anew(store: MemoryStore) -> None:
     put_membership(store, 0, Membership(("n1", "n2", "n3")))
     store.write_batch()

@@ -1,4 +1,4 @@
-"""What one write does to the indexes of its table, as a table of cases; and a property: effects add up to the rows."""
+"""The effects of one write on the indexes of its table, and a property test that effects add up to the index rows."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ TARGET = 3
 
 
 def item(**attributes: object) -> Item:
-    """An item of the table: `l=1` a number, `x="t"` a string."""
+    """Return an item of the table. `l=1` adds a number attribute, and `x="t"` adds a string."""
     made: Item = dict(KEY)
-    # In one order: an entry is not written anew because its attributes came in another one.
+    # Sort the attributes, because an entry is not rewritten when only their order changes.
     for name, value in sorted(attributes.items()):
         made[name] = {"S": value} if isinstance(value, str) else {"N": str(value)}
     return made

@@ -1,4 +1,4 @@
-"""How a node divides its time between megabytes for indexes and everything else."""
+"""How a node divides its time between large index backlogs and other writes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Index records of one replica: definitions, rows, outbox, feeds, backfill; restart, snapshot and drop of each."""
+"""The index state of one replica (definitions, rows, outbox, feeds and backfill) across restarts, snapshots and
+drops.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +75,7 @@ BEGIN_BOTH = (begin(LOCAL, catalog_pb2.INDEX_LOCAL), begin(GLOBAL, catalog_pb2.I
 
 
 class Replica:
-    """A state over a store; entries are applied one a turn, from index 2 on, stamped with 1000 ms and more."""
+    """A partition state that applies one entry per turn. The first entry has index 2 and a time of 1000 ms."""
 
     def __init__(self, *entries: log_pb2.LogEntry) -> None:
         self.store = MemoryStore()
@@ -100,7 +102,7 @@ class Replica:
         return replica
 
     def copied(self) -> Replica:
-        """Another replica with a snapshot of this one, installed over something else."""
+        """Return another replica that has replaced its own state with a snapshot of this one."""
         replica = Replica(*BEGIN_BOTH, write(b"old", 5))
         installer = replica.state.begin_install()
         for key, value in self.state.snapshot():
@@ -117,7 +119,7 @@ class Replica:
         return self.state.get(keyspace.item_key(table_id, key))
 
     def summary(self) -> tuple[object, ...]:
-        """Everything that is kept of indexes."""
+        """Return all index state, for comparison."""
         state = self.state
         return (
             state.indexes,

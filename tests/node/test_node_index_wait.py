@@ -1,4 +1,4 @@
-"""Writes that are answered when their entries are in the global indexes, on three real hosts in virtual time."""
+"""Writes whose response waits until the global indexes have their entries, on three real hosts in virtual time."""
 
 from __future__ import annotations
 

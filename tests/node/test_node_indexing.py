@@ -1,4 +1,4 @@
-"""Indexes on three real hosts in virtual time: what writes answer, how feeds arrive, backfill, faults, expiry."""
+"""Indexes on three real hosts in virtual time: write responses, feeds, backfills, faults and expiry."""
 
 from __future__ import annotations
 
@@ -329,7 +329,7 @@ def test_a_backfill_under_writes_misses_nothing_and_brings_nothing_back(
     cluster.run(0.2)
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.5
-    # Under way when the index begins, and so without a change for it.
+    # These writes are in flight when the index starts, so they carry no changes for it.
     fake_router.submit(*(put(item(f"j{number:02}", v="under way")) for number in range(10)), delete("k00"))
     for group_id in GROUPS:
         host = cluster.leader(group_id).host

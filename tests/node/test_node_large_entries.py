@@ -1,4 +1,4 @@
-"""Indexes whose changes are large or many: what a partition takes, holds and puts into one entry, in virtual time."""
+"""Limits on large or numerous index changes: admission, memory and the size of log entries, in virtual time."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def fake_router(cluster: QuietCluster) -> FakeRouter:
 
 
 def many_by_value(count: int) -> list[catalog_pb2.Index]:
-    """Global indexes by `v` that hold all of an item."""
+    """Return `count` global indexes on `v` that project all attributes."""
     key = catalog_pb2.KeyAttribute(name="v", type=catalog_pb2.KEY_S)
     return [
         catalog_pb2.Index(

@@ -1,4 +1,4 @@
-"""Items that reads watch: whether they have changed since they were read."""
+"""The watches with which a transactional read detects that an item has changed since it was read."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ pytestmark = pytest.mark.unit
 
 
 def test_a_late_copy_of_a_read_does_not_watch_anew() -> None:
-    # Its router has what was there before the write, and would take the second watch for a proof of that.
+    # The router has the value from before the write, and a renewed watch would wrongly validate that value.
     locks = Locks()
     seen = locks.watch(b"read", [b"x"], 100)
-    assert not locks.announce_write(b"x")  # a write asks
+    assert not locks.announce_write(b"x")  # a write invalidates the watch
     locks.watch(b"read", [b"x"], 101)
     assert not locks.end_watch(b"read", seen)
     assert not locks.guards

@@ -1,4 +1,4 @@
-"""When the catalog's leader declares a node lost or forgets it, and what a node remembers of its peers."""
+"""When the catalog's leader declares a node lost or removes it, and what a node persists about its peers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node lives within its memory: the plan of its parts, and what large requests make it hold, in virtual time."""
+"""A node stays within its memory limit: the memory plan, and the memory held for large requests, in virtual time."""
 
 from __future__ import annotations
 

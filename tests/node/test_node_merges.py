@@ -1,4 +1,6 @@
-"""One partition of a global table on virtual time: which writes win, what is sent on, and which versions are kept."""
+"""One partition of a global table in virtual time: which writes win, which are replicated, and which versions are
+kept.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +34,7 @@ pytestmark = pytest.mark.unit
 PARTITION, OUTBOX, OWN, OTHER = 1, 99, 5, 7
 KEY = key_in(PARTITION)
 MINUTE = 60_000 << 16
-# Key, value (None deletes), time.
+# The key, the value (None for a delete) and the time.
 Write = tuple[str, str | None, int]
 
 

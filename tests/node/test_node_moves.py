@@ -1,4 +1,4 @@
-"""What the leader of a partition does next to have its replicas where the catalog wants them; what a node holds."""
+"""The steps by which a leader moves its replicas to the catalog's placement, and which replicas a node keeps."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a leader answers and when: three real hosts in virtual time, with one thing made to happen at one moment."""
+"""What a partition's leader responds and when, on three real hosts in virtual time with precisely timed events."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def test_a_decision_about_a_write_under_way_waits_for_it_though_the_log_ends_wit
     assert leader.statuses == {write: OK, refused: data_pb2.CONDITION_FAILED}
 
 
-# ---------------------------------------------------------------------------------------------- the plain path
+# ---------------------------------------------------------------------------------------------- the normal path
 def test_a_write_is_answered_and_a_strong_read_sees_it(cluster: QuietCluster, leader: FakeRouter) -> None:
     (write,) = leader.submit(put("a"))
     cluster.run(0.1)
@@ -238,7 +238,7 @@ def test_with_two_nodes_dead_strong_operations_fail_and_eventual_reads_answer(
     assert from_item(leader.result(eventual).item) == "a"
 
 
-# ---------------------------------------------------------------------------------------------- handing over
+# ---------------------------------------------------------------------------------------------- transfers
 def test_a_hand_over_moves_leadership_and_loses_nothing(cluster: QuietCluster, leader: FakeRouter) -> None:
     old = cluster.leader(GROUP)
     target = cluster.follower(GROUP).node_id

@@ -1,4 +1,4 @@
-"""Writes on their way into the log: the queue knows whether any waits, and an entry knows its request ids."""
+"""The queue of writes that wait to be proposed, and the lookup of request ids in a proposal."""
 
 from __future__ import annotations
 

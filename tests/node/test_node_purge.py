@@ -40,7 +40,7 @@ def test_no_file_keeps_what_was_deleted(tmp_path, recycled):
     rows = [(family, group, number) for family in FAMILIES for group in (1, 2, 9, 12) for number in range(100)]
     for flushes in (True, True, True, False):
         for family, group, number in rows:
-            # Each log file gets longer than what the purge itself writes.
+            # Make each log file longer than what the purge itself writes.
             store.put(family, key(group, b"SECRET", number), b"SECRET" * 550)
         store.write_batch()
         if flushes:
@@ -72,7 +72,7 @@ def test_no_file_keeps_what_was_deleted(tmp_path, recycled):
     assert not scans
     store.sync()
     assert kinds_with_secret(folder) == set()
-    # As after kill -9.
+    # Copying the open store simulates kill -9.
     shutil.copytree(folder, tmp_path / "copy")
     store.close()
     reopened = RocksStore(tmp_path / "copy")

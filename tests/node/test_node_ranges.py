@@ -1,4 +1,6 @@
-"""Pages of Query and Scan on a node: what a reader evaluates, how reads share the loop, what a replica answers."""
+"""Pages of Query and Scan on a node: what a page contains, how reads share the event loop, and which replicas serve
+them.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +42,7 @@ UNITS = 1 << 30
 
 
 class Shelf:
-    """One replica's state with rows put straight into its store."""
+    """The state of one replica, with rows written directly to its store."""
 
     def __init__(self, store: Store) -> None:
         self.store = store
@@ -50,7 +52,7 @@ class Shelf:
         self._put(keyspace.item_key(table_id, key), encode_record(item))
 
     def point(self, entry_key: bytes, item_key: bytes, size: int) -> None:
-        """An entry of the local index."""
+        """Add an entry to the local index."""
         self._put(keyspace.item_key(INDEX, entry_key), size.to_bytes(4, "big") + item_key)
 
     def _put(self, logical_key: bytes, value: bytes) -> None:
@@ -124,7 +126,7 @@ def ten(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 
 
 def with_ten_rows(shelf: Shelf) -> Shelf:
-    """Ten rows of one size, with neighbours in other tables."""
+    """Add ten rows of equal size, and one row to each of the neighbouring tables."""
     for number in range(10):
         shelf.put(key_of(number), numbered(number))
     shelf.put(b"", {"k": {"S": "next table"}}, table_id=TABLE + 1)
@@ -224,7 +226,7 @@ HELD = ["k", "v"]
 
 @pytest.fixture
 def indexed(shelf: Shelf) -> Shelf:
-    """Six items, indexed in reverse order; entries hold k and v, 100 bytes by their own account."""
+    """Six items, indexed in reverse order. Each entry projects k and v, and has a recorded size of 100 bytes."""
     for number in range(6):
         shelf.put(key_of(number), numbered(number, more={"S": "m" * 5000}))
         shelf.point(key_of(9 - number), key_of(number), 100)
@@ -285,7 +287,7 @@ def test_an_entry_without_its_item_is_a_fault_not_an_answer(shelf: Shelf) -> Non
 # ---------------------------------------------------------------------------------------------- between slices
 def test_a_page_goes_on_in_a_state_that_was_installed_meanwhile(shelf: Shelf) -> None:
     ten = with_ten_rows(shelf)
-    """An item that was changed is read once, old or new; the index entry and its item are never of two states."""
+    """A changed item is read once, in its old or new version. An index entry and its item come from the same state."""
     for number in range(10):
         ten.point(key_of(number), key_of(number), 10)
     rows, entries = (
@@ -324,7 +326,7 @@ ROWS = st.dictionaries(st.binary(min_size=1, max_size=2), st.integers(0, 40), ma
 
 
 def expected_page(rows: dict[bytes, int], asked: dict[str, Any], filtered: bool) -> Page:
-    """The same by the simplest means."""
+    """Compute the page with a simple reference implementation."""
     chosen = sorted(key for key in rows if asked["start"] <= key and (not asked["end"] or key < asked["end"]))
     if asked["backward"]:
         chosen.reverse()
@@ -401,9 +403,9 @@ def test_pages_one_after_the_other_hold_every_row_once(
 
 # ---------------------------------------------------------------------------------------------- sharing the loop
 class Slices:
-    """RangeSlices with callbacks that run when the test says so, and a session that keeps what it is told.
+    """RangeSlices with callbacks that the test runs explicitly, and a session that collects the responses.
 
-    Time stands still but for the item reads of an index, each of which takes `read_s`.
+    The clock advances only when an item is read through an index, by `read_s` each time.
     """
 
     def __init__(self, rows: int, read_s: float = 0.0) -> None:
@@ -444,7 +446,7 @@ class Slices:
         return self._next_id
 
     def run_all(self) -> int:
-        """Run callbacks until none is wanted; how many there were."""
+        """Run callbacks until none is scheduled, and return their number."""
         runs = 0
         while self.callbacks:
             assert self.callbacks == 1, "never more than one is under way"
@@ -454,7 +456,7 @@ class Slices:
         return runs
 
     def answers(self) -> dict[int, data_pb2.Result]:
-        """What was answered since the last call, in order."""
+        """Return the responses since the last call, in order."""
         results: dict[int, data_pb2.Result] = {}
         while (frame := self.session.take_frame()).results:
             results |= {result.id: result for result in frame.results}
@@ -580,7 +582,7 @@ def test_a_read_that_nobody_waits_for_any_more_is_given_up(monkeypatch: pytest.M
 
 
 def test_a_filter_cannot_keep_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Three items of 400 KB, and a filter that asks each a hundred and fifty times for an element of its list."""
+    """Uses three items of 400 KB, and a filter that searches the list of each item 150 times."""
     slices = Slices(0)
     document: Item = {"k": {"S": "x"}, "l": {"L": [{"M": {}} for _ in range(97_000)]}}
     for number in range(3):

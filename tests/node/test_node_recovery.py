@@ -1,4 +1,4 @@
-"""A leader that finishes what a router has left: whom it believes, and when it looks."""
+"""A leader completes the transactions that a router abandoned: which responses it accepts, and when it checks."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ROW = UnfinishedTransaction(log_pb2.TransactionRow(vote=VOTE).SerializeToString(
 
 
 class Bench:
-    """The recovery of partition 1, with one transaction that it has said yes to."""
+    """The transaction recovery of partition 1, which has voted yes on one transaction."""
 
     def __init__(self, *, is_committed: bool = True) -> None:
         self.sent: list[tuple[int, PartitionMessage]] = []
@@ -44,7 +44,7 @@ class Bench:
         self.recovery.batch_written(0.0)
 
     def asked(self) -> list[tuple[int, int]]:
-        """Kinds and partitions of what was sent since the last look."""
+        """Return the kind and the partition of each operation sent since the last call."""
         sent, self.sent = self.sent, []
         return [(data_pb2.Operation.FromString(message.body).kind, partition) for partition, message in sent]
 
@@ -56,7 +56,7 @@ class Bench:
 
 
 def test_answers_to_an_earlier_leadership_are_no_votes() -> None:
-    # It had asked under the same numbers, about other transactions: half of this one could be committed.
+    # An earlier term used the same sequence numbers for other transactions, so only half of this one could commit.
     bench = Bench()
     bench.recovery.batch_written(1.0)
     assert bench.asked() == [(data_pb2.TRANSACTION_ASK, 1), (data_pb2.TRANSACTION_ASK, 2)]
@@ -70,7 +70,7 @@ def test_answers_to_an_earlier_leadership_are_no_votes() -> None:
 
 
 def test_a_vote_that_is_committed_late_is_looked_at_again() -> None:
-    # Its router is gone by then, and nobody else would ever free the items.
+    # The router is gone by then, so nothing else would ever release the locks.
     bench = Bench(is_committed=False)
     bench.recovery.batch_written(OPEN_S_MAX + 0.1)
     assert bench.asked() == []

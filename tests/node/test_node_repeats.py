@@ -1,4 +1,4 @@
-"""A write that is sent again because its answer was lost: it happens once, and its answer is the first one's."""
+"""A write that is retried after a lost response is applied once, and the retry gets the original response."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def test_a_write_that_committed_before_its_leader_died_is_answered_by_the_next(
 def test_without_the_memory_the_write_would_happen_twice(
     monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster, leader: FakeRouter, lost: str
 ) -> None:
-    """What the tests here would see: they can fail."""
+    """Shows that the other tests in this file can fail."""
     if lost == "never kept":
         monkeypatch.setattr(RequestMemory, "remember", lambda *_: None)
     else:
@@ -103,7 +103,8 @@ def test_without_the_memory_the_write_would_happen_twice(
     leader.submit(sent)
     cluster.run(0.2)
     for machine in cluster.machines.values():
-        # What was written survives: nothing is applied again, so that only what is read at start is known.
+        # Without a power loss no entry is applied again, so a replica has only the request ids that it loads at
+        # startup.
         machine.crash(power_loss=False, restart_after_s=0.1)
     cluster.run(1.5)
     successor = cluster.fake_router(cluster.settle(GROUP))
@@ -219,7 +220,7 @@ def test_a_condition_that_failed_is_judged_again(cluster: QuietCluster, leader: 
     assert value(cluster) == "b"
 
 
-# ---------------------------------------------------------------------------------------------- what comes late
+# ---------------------------------------------------------------------------------------------- late requests
 @pytest.mark.parametrize("off", [-1, 1], ids=["an earlier leadership", "a later one"])
 def test_a_write_that_is_meant_for_another_leadership_is_refused(
     cluster: QuietCluster, leader: FakeRouter, off: int
@@ -282,7 +283,7 @@ def test_a_repeat_of_a_forgotten_time_is_not_done_again_and_a_newer_one_is_judge
 
 
 def rows(**values: str | None) -> data_pb2.Operation:
-    """Puts, and deletes of those without a value, under keys of this group."""
+    """Return one operation that writes several rows. A value of None deletes the row."""
     keys = [key.encode() for key in values]
     items = [b"" if value is None else to_item(key, value) for key, value in values.items()]
     return operation(data_pb2.WRITE_ROWS, key=b"", item=data_pb2.Rows(keys=keys, items=items).SerializeToString())
@@ -301,7 +302,7 @@ def test_rows_that_share_a_write_are_written_and_deleted_in_the_order_of_arrival
     leader.submit(rows(g1r0="a", g1r1="a"))
     sent = leader.submit(rows(g1r0=None, g1r1="b", g1r2="b"), put_if("attribute_not_exists", "c"))
     cluster.run(0.1)
-    # The condition sees what is under way: a row that is deleted.
+    # The condition sees the delete that is still in flight.
     assert [leader.statuses[number] for number in sent] == [OK, OK]
     assert values_of(cluster, "g1r0", "g1r1", "g1r2") == ["c", "b", "b"]
 

@@ -1,4 +1,4 @@
-"""Replicas that come and go while real hosts serve: opened by a leader, deleted when the catalog has moved on."""
+"""Replicas that move while real hosts serve requests: a leader opens them, and a newer catalog deletes them."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def wait_on(cluster: MovingCluster, *nodes: str) -> None:
 
 
 def left_on(store: MemoryStore) -> list[bytes]:
-    """Keys of the group's state and log."""
+    """Return the keys of the group's state and log that are in the store."""
     start, end = keyspace.group_range(GROUP)
     return [key for family in (Family.DATA, Family.OUTBOX, Family.LOG) for key, _ in store.scan(family, start, end)]
 
@@ -152,7 +152,7 @@ def test_a_message_opens_nothing_that_the_catalog_does_not_want(cluster: MovingC
 
 
 def test_a_message_that_comes_too_late_leaves_no_replica_behind(cluster: MovingCluster) -> None:
-    """The node's catalog is as late as the message: it still wants the replica."""
+    """The node's catalog is as stale as the message, so it still places the replica here."""
     host, old = cluster.host("n4"), catalog_pb2.Catalog()
     cluster.move("n1", "n2", "n4")
     old.CopyFrom(cluster.catalog.catalog)
@@ -217,7 +217,7 @@ def test_a_crash_leaves_the_whole_replica_or_the_tombstone(cluster: MovingCluste
     cluster.move("n1", "n2", "n4")
     machine = cluster.machines["n3"]
     cluster.until(lambda: GROUP not in cluster.host("n3").replicas, "it leaves")
-    # The batch that it left in is the last one written.
+    # The batch that deletes the replica is the last one written.
     batches = machine.store.unsynced_batches
     assert batches
     survived = machine.store.crash(batches - 1 + kept)
@@ -277,7 +277,7 @@ def test_a_leader_steps_only_by_a_catalog_that_was_confirmed_since_it_leads(clus
 
 
 def test_a_mark_of_a_lost_disk_outlives_the_replica(cluster: MovingCluster) -> None:
-    """What it forgot it has forgotten for good: when it comes again it is rebuilt before it counts."""
+    """The lost state never returns, so a replica that moves back must be rebuilt before it counts."""
     fill(cluster)
     cluster.move("n1", "n2", "n4")
     wait_on(cluster, "n1", "n2", "n4")
@@ -328,7 +328,7 @@ def test_no_acknowledged_write_is_lost_whatever_dies_during_moves(seed: int) -> 
     record = cluster.record()
     wait_on(cluster, *(record.target_replicas or record.replicas))
     for key, value in acknowledged.items():
-        # Only a later write that was not acknowledged may be there instead.
+        # A later write with an unknown outcome may have replaced the value.
         assert int(cluster.read(key)) >= int(value), key
 
 

@@ -1,4 +1,4 @@
-"""What a partition remembers of applied request ids: by the log alone, over restarts and snapshots, for its window."""
+"""A partition remembers applied request ids for a time window. They depend only on the log, and survive restarts."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_an_entry_that_answers_what_is_not_remembered_is_applied_all_the_same() 
 
 
 class Replica:
-    """A state that applies entries one after the other, each in a batch of its own."""
+    """A partition state that applies each entry in its own batch."""
 
     def __init__(self, store: MemoryStore | None = None) -> None:
         self.store = store if store is not None else MemoryStore()

@@ -30,7 +30,9 @@ TABLES = (1, 2, 3, 4)
 
 
 class Node:
-    """All partitions of a ring on one encrypting store. It also stands in for the node's births."""
+    """All partitions of a ring on one encrypted store. Also acts as the `births` hook that opens the children of
+    splits.
+    """
 
     def __init__(self, *, shares):
         self.shares = shares

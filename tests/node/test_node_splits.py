@@ -1,4 +1,6 @@
-"""A split on real hosts: the child's replicas start, elect a leader and keep their rows, whatever the parent's do."""
+"""Splits on real hosts: the child's replicas start, elect a leader and keep their rows, whatever happens to the
+parent.
+"""
 
 from __future__ import annotations
 
@@ -164,7 +166,7 @@ def test_a_parent_that_leaves_a_node_and_returns_spares_the_rows_of_its_child(cl
         cluster.run(1.0)
         assert (copies_of(cluster, "n3", b"low"), copies_of(cluster, "n3", b"high")) == (low_copies, 1)
         assert ask(cluster, cluster.host("n3"), CHILD, data_pb2.GET_EVENTUAL, HIGH).item == b"high"
-        # It got the parent's log, with the split in it, but was never a member of the child.
+        # n4 received the parent's log, including the split, but was never a member of the child.
         assert CHILD not in cluster.host("n4").replicas
         assert copies_of(cluster, "n4", b"high") == 0
 
@@ -173,7 +175,7 @@ def test_a_parent_stays_on_its_nodes_until_a_majority_has_the_rows_of_its_child(
     post = cluster.post
 
     def post_all_but_the_child(sender, target, frame):
-        """Stands for a snapshot of the child that takes longer than the parent's move."""
+        """Simulate a snapshot of the child that takes longer than the parent's move."""
         if replication_pb2.PeerFrame.FromString(frame).messages[0].group != CHILD:
             post(sender, target, frame)
 

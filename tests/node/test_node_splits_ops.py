@@ -1,4 +1,4 @@
-"""What surrounds a split follows it: metrics, memory, sweeps, and `trizone inspect` on the stores that it leaves."""
+"""The effect of a split on metrics, memory limits, TTL sweeps and `trizone inspect`."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def cluster():
 
 
 def split(cluster):
-    """The catalog does not learn of the child."""
+    """Split the partition without recording the child in the catalog."""
     plan = catalog_pb2.SplitPartition(partition=GROUP, first_hash=CUT, count_max=64)
     cluster.catalog.apply(catalog_pb2.CatalogCommand(split_partition=plan))
     start_splits(cluster.host("n1"), cluster.catalog.catalog, cluster.clock.monotonic())

@@ -1,4 +1,4 @@
-"""A move that makes no progress holds up no other, and a slow one is left alone."""
+"""A stalled move does not block other moves, and a slow move is not treated as stalled."""
 
 from __future__ import annotations
 
@@ -178,7 +178,7 @@ def test_nothing_is_marked_or_skipped_while_older_nodes_may_report_no_progress()
 
 
 class WatchedCluster(MovingCluster):
-    """Real hosts whose reports go to a planner with a patience of one second."""
+    """Real hosts whose reports go to a planner with a stall timeout of one second."""
 
     def __init__(self, replication: ReplicationSettings = SHORT_LOG) -> None:
         super().__init__(replication=replication)

@@ -1,4 +1,4 @@
-"""One replica's state: apply, the fence of dropped tables, and snapshots put in place at once."""
+"""The state of one replica: applying entries, fencing dropped tables, and installing snapshots atomically."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def entry(hybrid_time: int, *mutations: tuple[int, bytes, bytes | None], drop: i
 
 
 def turn(state: PartitionState, store: MemoryStore) -> None:
-    """What node.hosting.turn_scheduler does at the end of a turn."""
+    """End a turn, as node.hosting.turn_scheduler does."""
     state.flush()
     store.write_batch()
     state.batch_written()
@@ -147,7 +147,7 @@ def test_the_fence_survives_a_restart_and_a_snapshot() -> None:
 
 # ---------------------------------------------------------------------------------------------- snapshots
 def installed(store: MemoryStore, source: PartitionState, index: int) -> PartitionState:
-    """A state into which a snapshot of `source` at `index` was installed, its batch written."""
+    """Return a state that has installed and written a snapshot of `source` at `index`."""
     state = open_state(store)
     installer = state.begin_install()
     for key, value in source.snapshot():
@@ -274,7 +274,7 @@ def test_a_deleted_replica_leaves_nothing_of_its_own_and_everything_of_others() 
     other.apply(2, entry(5, (7, b"k", b"other")))
     turn(other, store)
     state = applied(store, entry(5, (7, b"k", b"1")))
-    # A snapshot is being staged, partly in this very batch.
+    # A snapshot is being staged, and part of it is in the same batch as the deletion.
     installer = state.begin_install()
     installer.put(keyspace.item_key(7, b"staged"), b"2")
     store.write_batch()

@@ -1,4 +1,4 @@
-"""RocksDB's gauges: what a real store says of itself."""
+"""The gauges of a real RocksDB store."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FAMILIES = {family.name.lower() for family in Family}
 
 
 def gauges(store: RocksStore) -> dict[str, dict[tuple[str, ...], float]]:
-    """Value by the values of its labels, by name."""
+    """Return the samples of each gauge by its name, keyed by their label values."""
     return {
         family.name: {tuple(sample.labels.values()): sample.value for sample in family.samples}
         for family in StoreCollector(store).collect()

@@ -1,4 +1,4 @@
-"""The contract of replication.ports.Store, kept by RocksDB and by its memory twin alike."""
+"""The contract of replication.ports.Store, tested against both RocksDB and the in-memory store."""
 
 from __future__ import annotations
 
@@ -189,7 +189,7 @@ def test_both_stores_hold_the_same_after_the_same_operations(
         rocks.close()
 
 
-# ---------------------------------------------------------------------------------------------- what survives
+# ---------------------------------------------------------------------------------------------- durability
 def test_rocks_finds_written_batches_after_it_was_opened_again(tmp_path: Path) -> None:
     store = open_rocks(tmp_path)
     write(store, (b"written", b"1"))
@@ -204,7 +204,7 @@ def test_rocks_finds_written_batches_after_it_was_opened_again(tmp_path: Path) -
 
 
 def cached_after_flushes(folder: Path, family: Family) -> int:
-    """Bytes in the block cache once 3 MiB that nobody has read went through a memtable of 1 MiB."""
+    """Return the size of the block cache after writing 3 MiB through a memtable of 1 MiB, without any reads."""
     store = RocksStore(folder, memtable_bytes=1 << 20, block_cache_bytes=32 << 20)
     source = random.Random(1)
     for number in range(3 * 1024):

@@ -1,4 +1,4 @@
-"""A partition's streams without a cluster: what apply records, what readers get, what upkeep proposes."""
+"""A partition's streams without a cluster: what is recorded, what readers get, and what StreamUpkeep proposes."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Partition:
         self.store = store or MemoryStore()
         self.state = PartitionState(self.store, 1, HybridClock(ManualClock()))
         self.now_ms = 1_700_000_000_000
-        # By how much the wall clock of the leader is wrong.
+        # The offset of the leader's wall clock from the true time.
         self.ahead_ms = 0
 
     def monotonic(self) -> float:
@@ -312,7 +312,7 @@ def test_deletes_of_large_items_are_spread_over_entries_and_fullness_ends_with_t
 
 @pytest.fixture
 def recorded() -> Partition:
-    """With one item, and then a stream for the archive."""
+    """A partition with one item, and an archive stream that was opened after the item was written."""
     made = Partition()
     made.put(record(1))
     made.command(open={"table_id": TABLE, "view": {"for_archive": True}})

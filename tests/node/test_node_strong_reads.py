@@ -1,4 +1,4 @@
-"""Strong reads of many partitions at once: what they cost their nodes, and when they must not be answered."""
+"""Strong reads of many partitions at once: their cost in messages and turns, and when they must not be served."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_reads_of_all_partitions_share_one_question_and_one_answer(
     questions = {one: count for one, count in sent.items() if one[1].startswith("READ_ROUNDS")}
     assert questions == {(LEADER, "READ_ROUNDS"): 1, ("n2", "READ_ROUNDS_CONFIRMED"): 1}
     assert {node_id: cluster.machines[node_id].metrics.turns - turns[node_id] for node_id in NODES} == {
-        LEADER: 2,  # to ask, and to answer
+        LEADER: 2,  # one to send the round, and one to respond
         "n2": 0,
         "n3": 0,
     }
@@ -108,7 +108,7 @@ def test_a_leader_that_is_cut_off_answers_no_read(cluster: QuietCluster, fake_ro
 def test_a_read_whose_question_was_lost_is_answered_after_the_next_heartbeat(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
-    """The follower that is asked stands still: the other one confirms."""
+    """The follower that gets the first request is silent, so the other follower confirms the round."""
     cluster.silence("n2")
     numbers = fake_router.submit(*gets(*GROUPS))
     cluster.run(0.05)

@@ -1,4 +1,4 @@
-"""How long a sync has kept a node waiting: a process that stood still meanwhile has not waited."""
+"""Measuring how long a sync takes. Time during which the process was paused does not count."""
 
 from __future__ import annotations
 

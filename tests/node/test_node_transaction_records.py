@@ -1,4 +1,4 @@
-"""What a partition keeps of transactions: rows, tokens, how they are forgotten; a restart changes nothing."""
+"""The stored transaction rows and tokens of a partition: their lifetime, and that a restart does not change them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MINUTE_MS = 60_000
 
 
 class Partition:
-    """The records of partition 1, applied one entry after the other."""
+    """The transaction records of partition 1, applied one entry at a time."""
 
     def __init__(self) -> None:
         self.store = MemoryStore()
@@ -31,7 +31,7 @@ class Partition:
         self.now_ms = 1_000_000
 
     def apply(self, **record: object) -> list[str]:
-        """Take one record; returns the items that it writes."""
+        """Apply one record, and return the items that it writes."""
         writes = self.records.apply(PREFIX, log_pb2.Mutation(**record), self.now_ms << 16)
         self.store.write_batch()
         return [write.item.decode() for write, _ in writes]
@@ -57,7 +57,7 @@ class Partition:
         return answer.vote if answer is not None else None
 
     def restart(self) -> None:
-        """Begin anew from what is stored."""
+        """Reload the records from the store."""
         self.records = TransactionRecords(self.store, 1, Lineage(self.store, PREFIX))
         start, end = PREFIX + keyspace.TRANSACTIONS, PREFIX + keyspace.TRANSACTIONS + b"\xff" * 20
         stored = self.store.scan(Family.OUTBOX, start, end)
@@ -101,7 +101,7 @@ def test_a_committed_row_is_kept_until_all_partitions_have_applied_it() -> None:
     partition.now_ms += 2 * WINDOW_MS
     partition.vote(name(3, partition.now_ms), NO)
     assert partition.says(name(1)) is None
-    # It leaves its time behind: a late request for it must not be voted on.
+    # The time of the dropped row is kept, so that a late request for it gets no new vote.
     assert partition.records.forgotten_time > 1_000_000 << 16
 
 

@@ -1,4 +1,4 @@
-"""What a node tells people of transactions: those that hold items, how they ended, and where somebody met a lock."""
+"""A node's transaction report: open transactions, their outcomes, and the items with lock conflicts."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def put(key: str) -> data_pb2.Operation:
 
 
 def vote(*keys: str) -> data_pb2.Operation:
-    """One partition is asked for its vote; the other one is not, as if the router had died between the two."""
+    """Return a vote request for only one of the two partitions, as if the router died before it sent the other."""
     request = data_pb2.Transaction(id=TRANSACTION, partitions=GROUPS, actions=[put(key) for key in keys])
     return data_pb2.Operation(
         partition=1, kind=data_pb2.TRANSACT, key=TRANSACTION, item=request.SerializeToString(), issued_at=0

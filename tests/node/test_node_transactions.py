@@ -1,4 +1,4 @@
-"""What partitions do with transactions: they vote once, keep the items, and end alike, whoever dies."""
+"""Transactions on partitions: each votes once, locks its items, and reaches the same outcome despite crashes."""
 
 from __future__ import annotations
 
@@ -42,14 +42,14 @@ def test_what_a_router_left_before_all_votes_is_called_off_for_good(bench: Trans
     assert bench.vote(name, 1, both("new")).vote == YES
     bench.cluster.run(2.0)
     assert bench.write(X, "free") == data_pb2.OK
-    # The request that was on its way all the time.
+    # The request to the second partition arrives late.
     assert bench.vote(name, 2, both("new")).vote == NO
     assert (bench.value(X), bench.value(Y)) == ("free", None)
     assert bench.unfinished() == 0
 
 
 def test_rows_are_closed_by_leaders_whose_wall_clocks_were_set_back(bench: Transactions) -> None:
-    # By their age the rows would be young for hours, and kept in memory so long.
+    # By the wall clock the rows would seem recent for hours, and would stay in memory that long.
     name = transaction_id()
     bench.commit(name, bench.votes(name, both("new")))
     assert bench.unfinished() == 6
@@ -74,7 +74,7 @@ def test_a_partition_votes_once_and_keeps_its_items_until_the_end(bench: Transac
     assert bench.value(X) is None
     bench.commit(name, votes)
     assert (bench.value(X), bench.write(X, "single"), bench.value(Y)) == ("new", data_pb2.OK, "new")
-    # The no stands, though the items are free by now.
+    # The no vote is final, although the items are unlocked by now.
     assert bench.vote(other, 1, both("other")).vote == NO
 
 
@@ -120,7 +120,8 @@ def test_the_next_leaders_know_what_is_locked_and_end_it(bench: Transactions, po
     votes = bench.votes(name, both("new"))
     for machine in cluster.machines.values():
         machine.crash(power_loss=power_loss, restart_after_s=0.01)
-    # Before they are ready to lead nobody judges, and soon after that they would ask each other.
+    # Write as soon as a leader is ready. Earlier nothing is evaluated, and soon afterwards the leaders resolve the
+    # transaction.
     fake_router = None
     while fake_router is None:
         cluster.run(0.01)
@@ -146,7 +147,7 @@ def test_a_snapshot_brings_votes_and_tokens() -> None:
         bench.write(OTHER, f"later{number}")
     name = transaction_id()
     votes = bench.votes(name, both("new"))
-    # It comes back as the others go, while the items are locked.
+    # The follower returns while the items are locked.
     away.start()
     cluster.settle(1)
     assert cluster.checks.snapshots > 0

@@ -1,4 +1,4 @@
-"""What a batch of writes costs a node: its turns, and the messages between leader and followers."""
+"""What a batch of writes costs a node, in turns and in messages between the leader and its followers."""
 
 from __future__ import annotations
 
@@ -24,14 +24,13 @@ LEADER = "n1"
 
 
 class Listener(Checks):
-    """Counts what the nodes say to each other."""
+    """Counts the Raft messages between nodes by kind."""
 
     def __init__(self, checks: Checks) -> None:
         self.__dict__ = checks.__dict__
         self.said: Counter[Kind] = Counter()
 
     def message_sent(self, source, target: str, group_id: int, message: PeerMessage) -> None:
-        """Count it."""
         super().message_sent(source, target, group_id, message)
         if isinstance(message, Message):
             self.said[message.kind] += 1
@@ -58,7 +57,7 @@ def led_by_one(level: int) -> tuple[QuietCluster, Listener]:
 
 
 def write(cluster: QuietCluster, value: str) -> None:
-    """One write in every group, sent together, until all are answered."""
+    """Send one write to every group at once, and assert that all succeed."""
     fake_router = cluster.fake_router(cluster.process(LEADER))
     puts = [
         data_pb2.Operation(
@@ -92,7 +91,7 @@ def test_nodes_of_an_older_cluster_are_sent_what_they_know() -> None:
 
 
 def test_a_batch_of_writes_takes_a_leader_few_turns() -> None:
-    """One to propose, one to commit, and those in which a sync begins; none of them for nothing."""
+    """The leader needs one turn to propose, one to commit, and at most one more to start a sync."""
     cluster, _ = led_by_one(SHARED_APPENDS_LEVEL)
     metrics = cluster.machines[LEADER].metrics
     before = metrics.turns
@@ -116,7 +115,7 @@ def test_answers_that_wait_for_a_sync_say_nothing_of_a_replica_that_went_meanwhi
 
 
 def test_what_other_nodes_are_told_leaves_before_the_answer_to_a_write() -> None:
-    """Else a client's next read overtakes the commit, or the change of an index, on its way to another node."""
+    """Otherwise a client's next read could reach another node before the commit notice or the index change does."""
     cluster, _ = led_by_one(SHARED_APPENDS_LEVEL)
     links, events = cluster.process(LEADER), []
     host, state = links.host, links.host.replicas[1].state

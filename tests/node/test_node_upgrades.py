@@ -1,4 +1,4 @@
-"""When the level of a cluster may rise: nobody may be left who cannot read it."""
+"""The level of a cluster may rise only when every process supports the new level."""
 
 from __future__ import annotations
 

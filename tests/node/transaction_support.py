@@ -1,4 +1,4 @@
-"""Transactions as routers send them, for tests of nodes on virtual time."""
+"""Helpers that send transactions as a router does, for tests of nodes in virtual time."""
 
 from __future__ import annotations
 
@@ -18,28 +18,26 @@ SOON_S = 0.2
 
 
 def transaction_id(begun: int = 1 << 16) -> bytes:
-    """One that nobody has used."""
+    """Return an unused transaction id."""
     return new_id(begun, next(ID_NUMBERS).to_bytes(8, "big"))
 
 
 def item_key(key: str) -> bytes:
-    """Where the item of a register lies."""
     return TABLE_KEY.item_key_of_key(key_item(key))
 
 
 def partition_of(key: str) -> int:
-    """Which partition has it."""
     return RING.locate(item_key(key)[:HASH_BYTES])
 
 
 def key_in(partition: int, number: int = 0) -> str:
-    """A key of a partition."""
+    """Return a key that belongs to the partition."""
     keys = (f"g{group}r{number}" for group in range(100))
     return next(key for key in keys if partition_of(key) == partition)
 
 
 def put(key: str, value: str, condition: str = "") -> data_pb2.Operation:
-    """An action, or a write by itself."""
+    """Return a PUT, for use as a transaction action or as a single write."""
     made = data_pb2.Operation(
         kind=data_pb2.PUT, partition=partition_of(key), table_id=TABLE_ID, key=item_key(key), item=to_item(key, value)
     )
@@ -49,13 +47,13 @@ def put(key: str, value: str, condition: str = "") -> data_pb2.Operation:
 
 
 class Transactions:
-    """What a router would ask the leaders of a quiet cluster, one thing at a time."""
+    """Sends a router's transaction requests to the leaders of a quiet cluster, one at a time."""
 
     def __init__(self, cluster: QuietCluster) -> None:
         self.cluster = cluster
 
     def submit(self, partition: int, operation: data_pb2.Operation) -> data_pb2.Result:
-        """The answer of the partition's leader."""
+        """Send the operation to the partition's leader, and return the result."""
         fake_router: FakeRouter = self.cluster.fake_router(self.cluster.settle(partition))
         operation.partition = partition
         (number,) = fake_router.submit(operation)
@@ -70,7 +68,7 @@ class Transactions:
         partitions: Iterable[int] = GROUPS,
         token: data_pb2.TokenClaim | None = None,
     ) -> data_pb2.TransactionAnswer:
-        """Ask for the vote of one partition on its own actions."""
+        """Request the vote of one partition on its share of the actions."""
         own = [action for action in actions if action.partition == partition]
         request = data_pb2.Transaction(id=name, partitions=partitions, actions=own, token=token)
         asked = data_pb2.Operation(kind=data_pb2.TRANSACT, key=name, item=request.SerializeToString())
@@ -79,32 +77,32 @@ class Transactions:
         return data_pb2.TransactionAnswer.FromString(result.item)
 
     def votes(self, name: bytes, actions: Iterable[data_pb2.Operation]) -> dict[int, data_pb2.TransactionAnswer]:
-        """Ask all partitions."""
+        """Request the votes of all partitions."""
         actions = list(actions)
         return {partition: self.vote(name, partition, actions) for partition in GROUPS}
 
     def end(self, name: bytes, partition: int, time: int) -> int:
-        """Tell one partition how it ends; returns the status."""
+        """Commit the transaction in one partition at `time`, or cancel it if `time` is 0. Returns the status."""
         operation = data_pb2.Operation(kind=data_pb2.TRANSACTION_END, key=name, issued_at=time)
         return self.submit(partition, operation).status
 
     def commit(self, name: bytes, votes: Mapping[int, data_pb2.TransactionAnswer]) -> None:
-        """Let all partitions apply it."""
+        """Commit the transaction in all partitions that voted."""
         time = commit_time(votes, list(votes))
         assert time
         for partition in votes:
             assert self.end(name, partition, time) == data_pb2.OK
 
     def value(self, key: str) -> str | None:
-        """What a strong read shows."""
+        """Return the value from a strong read."""
         read = data_pb2.Operation(kind=data_pb2.GET_STRONG, table_id=TABLE_ID, key=item_key(key))
         return from_item(self.submit(partition_of(key), read).item)
 
     def write(self, key: str, value: str) -> int:
-        """A single write; returns its status."""
+        """Put an item outside a transaction, and return the status."""
         return self.submit(partition_of(key), put(key, value)).status
 
     def unfinished(self) -> int:
-        """Rows on all replicas that somebody may still ask for."""
+        """Return the number of unfinished transaction rows, summed over all running replicas."""
         running = [machine.process for machine in self.cluster.machines.values() if machine.process is not None]
         return sum(len(state.transactions.unfinished) for one in running for state in one.data_states().values())

@@ -1,4 +1,6 @@
-"""What a follower does with an append, sentence by sentence of Raft section 5.3, and a model check of the whole."""
+"""How a follower handles an append: each rule of section 5.3 of the Raft paper, and property tests of the rules
+together.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ def entries_of(after: int, terms: list[int]) -> list[LogEntry]:
     return [(b"p%d" % (after + 1 + i), after + 1 + i, term) for i, term in enumerate(terms)]
 
 
-# base 1 (term 0), then 2 and 3 of term 1, 4 and 5 of term 2
+# The base is entry 1 (term 0). Entries 2 and 3 have term 1, and entries 4 and 5 have term 2.
 LOG = log_of(1, [0, 1, 1, 2, 2])
 
 
@@ -130,7 +132,7 @@ def test_following_verdicts_never_harms_the_log(case: tuple[list[LogEntry], list
         for entry in after:
             if entry[1] <= matched:
                 assert leader[entry[1] - 1][2] == entry[2], "what is acknowledged equals the leader's log"
-    # Entries that equalled the leader's before are there after.
+    # Every entry that matched the leader's log is still there.
     kept = {entry[1]: entry[2] for entry in after}
     for _, index, term in follower:
         if index <= len(leader) and leader[index - 1][2] == term:
@@ -140,7 +142,7 @@ def test_following_verdicts_never_harms_the_log(case: tuple[list[LogEntry], list
 
 @given(leader_and_follower())
 def test_rejections_lead_to_a_match(case: tuple[list[LogEntry], list[LogEntry], int, int, int]) -> None:
-    """A leader that goes on at the hint finds the common prefix in at most one round for each index."""
+    """A leader that retries at the hint finds the common prefix in at most one round per index."""
     leader, follower, commit, start, _ = case
     index = leader[start - 1][1]
     for _round in range(len(leader) + 1):

@@ -23,7 +23,7 @@ STEP_S = 0.01
 
 
 def write(cluster: QuietCluster, group_id: int) -> None:
-    """A write under way, so that a log may end earlier than another when the silence falls."""
+    """Start a write, so that the logs may differ in length when the leader fails."""
     put = data_pb2.Operation(kind=data_pb2.PUT, partition=group_id, table_id=1, key=b"k", item=b'{"n":{"N":"1"}}')
     cluster.fake_router(cluster.leader(group_id)).submit(put)
 
@@ -59,10 +59,10 @@ def test_a_silent_leader_is_replaced_within_the_maximum_time_out_every_time() ->
     while len(found) < LOSSES:
         found += without_leader_s(cluster, randomness)
     found.sort()
-    # A split vote alone costs more than the maximum.
+    # A single split vote would exceed the maximum timeout.
     assert found[-1] < SETTINGS.election_timeout_max_s, found[-5:]
     assert found[len(found) // 2] < SETTINGS.election_timeout_min_s * 1.4, found[len(found) // 2]
-    # Quiet groups hear of their leader in rounds, which are further apart than heartbeats.
+    # Quiescent groups get shared heartbeats, which are further apart than ordinary ones.
     round_s = SETTINGS.election_timeout_min_s / ROUNDS_PER_ELECTION_TIMEOUT
     assert found[0] > SETTINGS.election_timeout_min_s - round_s - STEP_S, "the silence was heard"
 
@@ -163,11 +163,11 @@ def test_a_leader_is_found_where_votes_take_longer_than_an_election_time_out(see
     lost.machine.crash(power_loss=False)
 
     def led_term() -> int:
-        """The term of a ready leader; 0: there is none."""
+        """Return the term of the ready leader, or 0 if there is none."""
         processes = [machine.process for machine in cluster.machines.values() if machine.process is not None]
         return max(process.host.group(1).term * process.host.group(1).is_ready_leader for process in processes)
 
-    # One that wins late, when the next candidate has begun, does not count.
+    # A leader that wins after the next campaign has started is deposed at once, and does not count.
     ends_at, lasting = cluster.world.now + 30.0, 0
     while cluster.world.now < ends_at and not lasting:
         term = led_term()

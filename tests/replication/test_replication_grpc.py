@@ -1,4 +1,4 @@
-"""The peer transport over real sockets: who may connect, in what order messages arrive, who is told of its end."""
+"""The peer transport over real sockets: the handshake, the order of messages, and the events when a stream ends."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ CLUSTER = "c1"
 
 
 class Events:
-    """What a node's host hears, with a way to wait for it."""
+    """Records the messages and link events that a host receives, and lets a test wait for them."""
 
     def __init__(self) -> None:
         self.messages: list[tuple[str, int, Message]] = []
@@ -52,14 +52,14 @@ class Events:
         self._note()
 
     async def until(self, holds: Callable[[], bool]) -> None:
-        """Wait for events until `holds`."""
+        """Wait until `holds` returns true."""
         async with asyncio.timeout(WAIT_S):
             while not holds():
                 self._changed.clear()
                 await self._changed.wait()
 
 
-# Every test runs against both.
+# Every test runs against both server implementations.
 _server_kind = "http2"
 
 
@@ -77,13 +77,13 @@ class Acceptor:
     events: Events
     address: str
     broken: list[BaseException] = field(default_factory=list)
-    # Messages of kinds that only a newer program knows.
+    # One element for each received message of an unknown kind.
     unknown: list[None] = field(default_factory=list)
 
 
 @asynccontextmanager
 async def accepting(port: int = 0, events: Events | None = None, level: int = 0) -> AsyncIterator[Acceptor]:
-    """Run n2's side, of a cluster at `level`; peers n1 and n3 may connect."""
+    """Run the server of n2 in a cluster at `level`. It accepts the peers n1 and n3."""
     events = events or Events()
     broken: list[BaseException] = []
     unknown: list[None] = []
@@ -302,7 +302,7 @@ def test_a_newer_connection_fences_the_older_one() -> None:
             await node.events.until(lambda: len(node.events.messages) == 1)
             assert (await say_hello(new, epoch=6)).accepted
             await old.write(frame(2))
-            # The old stream is closed instead of being read: its message is gone for good.
+            # The old stream is closed without being read, so its message is lost.
             assert await old.read() is grpc.aio.EOF
             await new.write(frame(3))
             await node.events.until(lambda: len(node.events.messages) == 2)

@@ -1,4 +1,4 @@
-"""The log of one group over the shared batch: what is durable is never overstated, and a crash loses only a suffix."""
+"""The journal of one group: it never overstates what is durable, and a crash loses only a suffix."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ VOTERS = ("n1", "n2", "n3")
 
 
 class Changes:
-    """A host that notes whose journal changed."""
+    """A host that records the groups whose journals changed."""
 
     def __init__(self) -> None:
         self.changed: list[int] = []
@@ -299,9 +299,9 @@ def test_a_log_that_does_not_begin_after_its_base_is_refused() -> None:
         open_journal(store)
 
 
-# ---------------------------------------------------------------------------------------------- all together
+# ---------------------------------------------------------------------------------------------- model test
 class JournalMachine(RuleBasedStateMachine):
-    """Random work, syncs that overlap it, and power loss: what was called durable is still there, as it was."""
+    """Random operations, concurrent syncs and power losses. Every entry that was reported as durable must survive."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -311,7 +311,7 @@ class JournalMachine(RuleBasedStateMachine):
         self.syncing: tuple[int, int] | None = None
 
     def changed(self) -> None:
-        """The host's order: write, and begin a sync unless one runs."""
+        """Write the batch and start a sync unless one is running, as the host does."""
         self.store.write_batch()
         if self.syncing is None:
             self.syncing = (self.store.unsynced_batches, self.journal.sync_starts())

@@ -1,4 +1,4 @@
-"""Who belongs to a group: changes of one node at a time, which count from the moment they are in a log."""
+"""Membership changes: one node at a time, each in effect as soon as it is in the log."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def entry(membership: Membership) -> bytes:
     return MEMBERSHIP_TYPE + to_entry(membership)
 
 
-# ---------------------------------------------------------------------------------------------- what may follow what
+# ---------------------------------------------------------------------------------------------- valid changes
 @pytest.mark.parametrize(
     ("before", "change", "after"),
     [
@@ -82,7 +82,7 @@ def open_journal(store: MemoryStore, first_voters: tuple[str, ...] = FIRST.voter
 
 
 def grown(store: MemoryStore) -> GroupJournal:
-    """Entries 2 to 6; 3 adds a learner, 5 makes it a voter."""
+    """Return a journal with entries 2 to 6. Entry 3 adds a learner, and entry 5 promotes it."""
     journal = open_journal(store)
     for index, command in enumerate((b"\x00a", entry(WITH_LEARNER), b"\x00b", entry(OF_FOUR), b"\x00c"), 2):
         journal.add(command, index, 1)
@@ -173,7 +173,9 @@ def test_a_retired_replica_leaves_its_vote_and_nothing_else() -> None:
 
 
 def came_back(last_term: int, last_index: int, membership: Membership = FIRST) -> Lone:
-    """n1 as it comes back to a group in which its log once ended with that entry; it has entry 2 of term 3 again."""
+    """Return n1 after it rejoins a group in which its log once ended at that position. It has only entry 2 of term
+    3.
+    """
     lone = Lone()
     lone.store = MemoryStore()
     retire(lone.store, 1, (last_term, last_index))
@@ -197,7 +199,7 @@ def came_back(last_term: int, last_index: int, membership: Membership = FIRST) -
     ],
 )
 def test_who_comes_back_votes_for_no_log_that_lacks_what_it_had(log_term: int, index: int, votes: bool) -> None:
-    """Seed 3219 of 229325b with moves: a stale voter and one that had left and come back made up a majority of old."""
+    """Seed 3219 of 229325b with moves: a stale voter and a returning replica formed a majority with outdated logs."""
     lone = came_back(3, 9)
     lone.receive(Kind.PRE_VOTE_REQUEST, 4, "n3", index=index, log_term=log_term)
     assert len(lone.take_sent(Kind.PRE_VOTE_GRANTED)) == votes
@@ -225,7 +227,7 @@ def test_what_was_had_is_not_forgotten_by_leaving_twice() -> None:
 
 # ---------------------------------------------------------------------------------------------- a leader's changes
 def change(lone: Lone, what: MembershipChange) -> list[ProposalOutcome]:
-    """Begin a change; the list fills with its outcome."""
+    """Start a change, and return the list that will receive its outcome."""
     outcomes: list[ProposalOutcome] = []
     assert lone.replica.change_membership(what, lambda outcome, _: outcomes.append(outcome)) is None
     lone.tick()
@@ -240,14 +242,14 @@ def refused(lone: Lone, what: MembershipChange) -> Refusal | None:
 
 
 def has_all(lone: Lone, *followers: str) -> None:
-    """These followers have the whole log."""
+    """Acknowledge the whole log from each of the followers."""
     for follower in followers:
         lone.receive(Kind.APPEND_OK, lone.replica.term, follower, index=lone.replica.journal.last_index)
     lone.tick()
 
 
 def with_learner(lone: Lone) -> None:
-    """n1 leads, n4 is a learner that has everything, and all of that is committed."""
+    """Make n1 the leader, and commit the addition of n4 as a caught-up learner."""
     lone.elect()
     lone.replica.peer_connected("n4")
     assert change(lone, add("n4")) == []
@@ -355,7 +357,7 @@ def test_a_learner_that_is_behind_is_not_made_a_voter(lone: Lone) -> None:
 
 
 def test_a_learner_is_not_made_a_voter_before_it_knows_that_it_is_one(lone: Lone) -> None:
-    """Simulation, seed 401360 of 3d5e0b0."""
+    """Found by simulation, seed 401360 of 3d5e0b0."""
     lone.elect()
     lone.replica.peer_connected("n4")
     change(lone, add("n4"))
@@ -482,7 +484,7 @@ def test_a_snapshot_says_who_the_members_are(lone: Lone) -> None:
     assert (lone.replica.membership, lone.replica.members.peers) == (membership, ["n2", "n4"])
 
 
-# ---------------------------------------------------------------------------------------------- who is told nothing
+# ---------------------------------------------------------------------------------------------- dismissal
 def test_a_leader_tells_who_is_no_member_and_cannot_become_one_by_what_is_under_way(lone: Lone) -> None:
     with_learner(lone)
 
@@ -519,7 +521,7 @@ def test_a_follower_dismisses_nobody(lone: Lone) -> None:
 def test_a_replica_believes_that_it_is_no_member_of_a_newer_log_only(
     lone: Lone, term: int, index: int, is_believed: bool
 ) -> None:
-    """Seed 401360 of 3d5e0b0: a learner whose promotion was lost went, and its group waited for its vote for ever."""
+    """Seed 401360 of 3d5e0b0: a learner that missed its promotion left, and the group waited forever for its vote."""
     say_members(lone, 3, 1, 0, Membership(("n2", "n3"), ("n1",)), "n2")
     lone.replica.members.query_membership(["n2", "n3"])
     assert len(lone.take_sent(Kind.MEMBER_QUERY)) == 2
@@ -529,9 +531,9 @@ def test_a_replica_believes_that_it_is_no_member_of_a_newer_log_only(
     assert not lone.replica.members.is_dismissed, "it is a member again"
 
 
-# ---------------------------------------------------------------------------------------------- beside a rebuild
+# ---------------------------------------------------------------------------------------------- during a rebuild
 def test_a_rebuild_waits_for_the_word_of_who_is_being_removed(lone: Lone) -> None:
-    """n3 may have been voted for by what n2 forgot, and counts that vote until its removal is committed."""
+    """n2 may have voted for n3 before it lost its disk, and n3 can use that vote until its removal is committed."""
     with_learner(lone)
     change(lone, promote("n4"))
     lone.sync()

@@ -1,4 +1,4 @@
-"""Messages survive the wire, and damage is noticed."""
+"""Messages survive encoding and decoding, and corruption is detected."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def test_an_unknown_kind_is_told_from_a_corrupt_message(kind: int) -> None:
 
 
 def test_kinds_keep_their_numbers() -> None:
-    """They are the wire format: nodes of two versions must agree on them."""
+    """The numbers are part of the wire format, so nodes of different versions must agree on them."""
     assert {kind.name: int(kind) for kind in Kind} == {
         "APPEND": 1,
         "HEARTBEAT": 2,

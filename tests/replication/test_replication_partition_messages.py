@@ -1,4 +1,4 @@
-"""What partitions say to each other travels beside Raft's messages, as it did when it was a part of them."""
+"""Messages between partitions share the transport with Raft's messages, and keep their released wire format."""
 
 from __future__ import annotations
 

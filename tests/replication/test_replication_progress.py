@@ -1,4 +1,4 @@
-"""Flow control to one follower: probe until the logs meet, then a window."""
+"""Flow control for one follower: the leader probes until the logs match, and then streams within a window."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""One replica in isolation: each guard around the engine, told by the messages that pass it."""
+"""One replica in isolation: each safeguard around the engine, tested through the messages that it sends and
+receives.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +50,7 @@ def test_another_engine_is_refused(name: str, value: str) -> None:
 
 
 def test_a_state_ahead_of_its_log_is_damage(lone: Lone) -> None:
-    """As an invariant that broke it ended the node at each start, and nobody rebuilt it."""
+    """This used to raise a broken invariant, so the node exited at every start and was never rebuilt."""
     machine = ListMachine()
     machine.applied_index = 9
     with pytest.raises(JournalCorrupt, match=r"applied index 9 is outside the log 1\.\.1"):
@@ -57,7 +59,7 @@ def test_a_state_ahead_of_its_log_is_damage(lone: Lone) -> None:
 
 # ---------------------------------------------------------------------------------------------- commit
 def outcomes_of(lone: Lone, payload: bytes = b"write") -> list[tuple[ProposalOutcome, object]]:
-    """Propose once; the list fills with what its callback gets."""
+    """Propose one entry, and return the list that will receive its outcome and result."""
     given: list[tuple[ProposalOutcome, object]] = []
     assert lone.replica.propose(payload, lambda outcome, result: given.append((outcome, result))) is not None
     lone.tick()
@@ -86,7 +88,7 @@ def test_a_leader_counts_its_own_copy_only_when_it_is_synced(lone: Lone) -> None
 
 @pytest.mark.parametrize("back", [1, 2])
 def test_an_acknowledgement_of_an_earlier_term_counts_for_nothing(lone: Lone, back: int) -> None:
-    """It speaks of a log that may have been cut since: only its term stamp tells."""
+    """The follower's log may have been overwritten since, and only the term of the acknowledgement reveals that."""
     lone.append(3, 1, 0, [3])
     term = lone.elect()
     given = outcomes_of(lone)
@@ -298,7 +300,7 @@ def test_a_restarted_replica_votes_only_after_a_silence(lone: Lone) -> None:
     assert (lone.sent, lone.replica.term) == ([], 0)
 
 
-# ---------------------------------------------------------------------------------------------- handing over
+# ---------------------------------------------------------------------------------------------- transfers
 def test_leadership_is_offered_only_to_a_follower_that_has_everything(lone: Lone) -> None:
     lone.elect()
     outcomes_of(lone)
@@ -338,8 +340,10 @@ def test_other_invitations_are_ignored(lone: Lone, sender: str, term: int, accep
 
 # ---------------------------------------------------------------------------------------------- a busy node
 def asked_on_a_busy_node(lone: Lone) -> set[str]:
-    """Propose on a busy node, in the middle of other writes: who gets the entry at once."""
-    lone.replica.tick()  # a heartbeat that is due would take the entry along
+    """Propose on a busy node right after another write, and return the followers that are sent the entry
+    immediately.
+    """
+    lone.replica.tick()  # otherwise a due heartbeat would carry the entry
     for _ in range(2):
         assert lone.replica.propose(b"write", lambda *_: None) is not None
         lone.sent.clear()
@@ -348,7 +352,7 @@ def asked_on_a_busy_node(lone: Lone) -> set[str]:
 
 
 def answer_all(lone: Lone, term: int) -> None:
-    """Both followers have the whole log."""
+    """Acknowledge the whole log from every follower."""
     for peer in lone.peers:
         lone.receive(Kind.APPEND_OK, term, peer, index=lone.replica.journal.last_index)
 
@@ -436,7 +440,9 @@ def test_a_follower_that_lacks_much_is_not_held_back(lone: Lone, entries: int, s
 
 
 def test_entries_of_batches_are_held_back_until_they_fill_an_append(lone: Lone) -> None:
-    """All items of BatchWriteItem under one partition key make one large entry: each woke the third replica, too."""
+    """A BatchWriteItem with one partition key makes one large entry, and each such entry used to wake the third
+    replica.
+    """
     answer_all(lone, lone.elect())
     asked_on_a_busy_node(lone)
     at_once = []
@@ -551,7 +557,9 @@ def test_a_snapshot_of_what_is_committed_here_is_refused_with_the_commit_index(l
 
 
 def leave_behind(lone: Lone, follower: str) -> None:
-    """n1 leads, and what `follower` misses is not in the log any more; `sent` begins when it says so."""
+    """Make n1 the leader, and truncate entries that `follower` lacks. `lone.sent` starts at that follower's
+    rejection.
+    """
     lone.elect()
     for number in range(30):
         outcomes_of(lone, b"write%d" % number)
@@ -574,7 +582,7 @@ def test_a_follower_behind_the_log_gets_a_heartbeat_and_then_a_snapshot(lone: Lo
 
 
 def test_a_follower_that_waits_for_a_snapshot_is_not_talked_to_at_every_turn(lone: Lone) -> None:
-    """Seed 304778 of 6f947ae: each answer to a heartbeat was the reason for another heartbeat."""
+    """Seed 304778 of 6f947ae: each response to a heartbeat triggered another heartbeat."""
     leave_behind(lone, "n3")
     lone.sent.clear()
     for _ in range(10):

@@ -65,7 +65,7 @@ def test_a_later_round_confirms_earlier_reads_too(reads: Reads) -> None:
 
 
 def test_an_answer_that_is_repeated_decides_when_fewer_are_needed_by_then(reads: Reads) -> None:
-    # Of four voters two followers are needed; one voter left, and the other follower is silent.
+    # Four voters need two followers to confirm. Then one voter is removed, and the other follower stays silent.
     reads.add("a", 4)
     reads.barriers.start_round()
     reads.acknowledge("n2", 1, needed=2)

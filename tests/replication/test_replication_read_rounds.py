@@ -1,4 +1,4 @@
-"""Read rounds of many groups in one message: whom it asks, who is confirmed by the answer, and above all who is not."""
+"""Read rounds of many groups in one message: who receives it, and which reads a response does and does not confirm."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from wire import replication_pb2
 
 pytestmark = pytest.mark.unit
 
-# As the node sends it: group, term, number of the round.
+# The wire format of a round: group, term and round number.
 ROUND = struct.Struct("<IQQ")
 Sent = list[tuple[str, int, Message]]
 
 
 class Rounds:
-    """The shared rounds of node n1, whose groups are `lones`: each in isolation, with a log and a term of its own."""
+    """The shared read rounds of node n1. Each group in `lones` is isolated, with its own log and term."""
 
     def __init__(self, lones: Mapping[int, Lone], other_clocks: frozenset[str] = frozenset()) -> None:
         self.lones = lones
@@ -41,7 +41,7 @@ class Rounds:
         )
 
     def read(self, *group_ids: int) -> None:
-        """A strong read in each of these groups, and the end of a turn."""
+        """Start a strong read in each of the groups, and end the turn."""
         for group_id in group_ids:
             self.lones[group_id].replica.read_barrier(self.reads[group_id].append)
         self.turn(*group_ids)
@@ -50,12 +50,14 @@ class Rounds:
         self.shared.begin(group_ids, next(iter(self.lones.values())).clock.monotonic())
 
     def confirm(self, sender: str, chunk: bytes) -> list[int]:
-        """`sender` answers with these groups; those in which other reads wait."""
+        """Deliver a confirmation from `sender`, and return the groups in which reads are still waiting."""
         message = Message(Kind.READ_ROUNDS_CONFIRMED, 0, chunk=chunk)
         return self.shared.on_response(sender, message, next(iter(self.lones.values())).clock.monotonic())
 
     def take(self) -> dict[str, Message]:
-        """What was sent to each node, over the wire; there is one message at most, and it is of all groups."""
+        """Return the message sent to each node, encoded and decoded. Each node may get only one, shared by all
+        groups.
+        """
         taken: dict[str, Message] = {}
         for target, group_id, message in self.sent:
             assert group_id == ALL_GROUPS
@@ -68,7 +70,7 @@ class Rounds:
 
 
 def followers_of(leader: str, terms: Mapping[int, int]) -> Rounds:
-    """Replicas that follow `leader`, each group in its term."""
+    """Return replicas that follow `leader`. `terms` gives the term of each group."""
     lones = {group_id: Lone() for group_id in terms}
     for group_id, term in terms.items():
         lones[group_id].append(term, 1, 0, [term], sender=leader)
@@ -83,7 +85,7 @@ def leaders(*group_ids: int, peers: int = 2) -> Rounds:
     return Rounds(lones)
 
 
-# ---------------------------------------------------------------------------------------------- asking
+# ---------------------------------------------------------------------------------------------- requests
 def test_one_message_asks_for_all_groups_and_one_answer_confirms_them() -> None:
     leading, following = leaders(1, 2, 3), followers_of("n1", {1: 1, 2: 1, 3: 1})
     leading.read(1, 2, 3)
@@ -107,7 +109,7 @@ def test_groups_without_reads_are_not_asked_about() -> None:
 def test_a_round_without_an_answer_goes_to_every_voter_a_heartbeats_time_later() -> None:
     leading = leaders(1)
     replica = leading.lones[1].replica
-    # As a quiet group's, which shares its heartbeats: the next may be far away.
+    # Simulate a quiescent group, whose heartbeats are shared, so that its own next heartbeat is far away.
     quiet = leading.lones[1].clock.monotonic() + 100 * SETTINGS.heartbeat_s
     replica.leader.replicator.postpone_heartbeat(quiet)
     assert replica.next_event_at() == quiet
@@ -183,10 +185,10 @@ def test_a_leader_a_candidate_and_a_replica_without_memory_confirm_nobody() -> N
         )
 
 
-# ---------------------------------------------------------------------------------------------- what an answer proves
+# ---------------------------------------------------------------------------------------------- responses
 @pytest.fixture
 def asked() -> tuple[Rounds, str, bytes]:
-    """A leader of groups 1 and 2 with a read in each; whom it asked, and what."""
+    """A leader of groups 1 and 2 with a read in each, and the target and the chunk of its request."""
     leading = leaders(1, 2)
     leading.read(1, 2)
     ((target, question),) = leading.take().items()
@@ -259,7 +261,7 @@ def test_with_leases_no_round_is_needed() -> None:
 def leased(
     *, answer_takes_s: float = 0.0, is_granted: bool = True, other_clocks: frozenset[str] = frozenset()
 ) -> Rounds:
-    """A leader whose first read was confirmed, by a follower that grants leases or by one that knows none."""
+    """Return a leader whose first read was confirmed. Without `is_granted`, the follower does not support leases."""
     lone = Lone(settings=dataclasses.replace(SETTINGS, short_lease=True))
     leading, following = Rounds({1: lone}, other_clocks), followers_of("n1", {1: lone.elect()})
     leading.read(1)
@@ -308,7 +310,7 @@ def test_a_short_lease_ends_with_a_transfer() -> None:
 
 
 def promised(quiet_s: float) -> Lone:
-    """A follower of n2 that grants a lease after it has heard nothing for `quiet_s`."""
+    """Return a follower of n2 that has granted a lease after `quiet_s` without any message."""
     following = followers_of("n2", {1: 1})
     following.lones[1].clock.advance(quiet_s)
     following.shared.on_request("n2", Message(Kind.READ_ROUNDS, 0, sent_at=1.0, chunk=ROUND.pack(1, 1, 1)))

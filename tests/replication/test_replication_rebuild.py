@@ -1,4 +1,4 @@
-"""A replica that lost its disk, and the leader it asks: each step of docs/decisions/0012 by the messages that pass."""
+"""A replica that lost its disk, and its leader: each step of docs/decisions/0012, tested through their messages."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def marked_store(nonce: int = NONCE) -> MemoryStore:
 
 @pytest.fixture
 def lost() -> Lone:
-    """A replica without memory, long after its start."""
+    """A replica that lost its disk, five seconds after it started."""
     lone = Lone(store=marked_store())
     lone.clock.advance(5.0)
     return lone
@@ -48,7 +48,7 @@ def test_a_mark_of_another_version_is_refused() -> None:
         GroupJournal(store, Lone(), 1, (), lambda _: None)
 
 
-# ---------------------------------------------------------------------------------------------- without memory
+# ---------------------------------------------------------------------------------------------- while rebuilding
 @pytest.mark.parametrize(
     ("kind", "fields"),
     [
@@ -103,7 +103,7 @@ def test_everything_it_says_of_its_log_is_marked(lost: Lone) -> None:
 
 
 def test_a_vote_for_the_candidacy_of_a_lost_life_elects_nobody(lost: Lone) -> None:
-    """The voter judged a log that is gone."""
+    """The voter based its vote on a log that no longer exists."""
     lost.append(3, 1, 0, [3])
     grant(lost, 3, index=2, commit=1)
     lost.tick(SETTINGS.election_timeout_max_s * 1.1)
@@ -122,7 +122,7 @@ def test_a_vote_names_the_candidacy_it_is_for() -> None:
     assert [(vote.term, vote.candidacy) for vote in lone.take_sent(Kind.VOTE_GRANTED)] == [(4, 99)]
 
 
-# ---------------------------------------------------------------------------------------------- asking
+# ---------------------------------------------------------------------------------------------- requests and grants
 def asked(lone: Lone) -> list[tuple[int, int]]:
     return [(message.term, message.nonce) for message in lone.take_sent(Kind.REBUILD_REQUEST)]
 
@@ -180,7 +180,7 @@ def test_the_mark_goes_in_the_same_batch_as_what_makes_it_true() -> None:
 
 
 def test_in_the_term_of_its_rebuild_it_votes_for_nobody_but_its_leader(lost: Lone) -> None:
-    """Its lost life may have voted for the leader in this term, and a vote is given once."""
+    """The replica may have voted for the leader in this term before it lost its disk, and it must not vote twice."""
     lost.append(3, 1, 0, [3])
     grant(lost, 3, index=2, commit=1)
     assert not is_marked(lost)
@@ -209,7 +209,7 @@ def test_other_grants_are_worth_nothing(lost: Lone, term: int, nonce: int, sende
 
 
 def test_a_grant_ends_with_its_term(lost: Lone) -> None:
-    """The next leader's log may end before the index: what reaches it then may be another entry."""
+    """The next leader's log may end before the granted index, so a different entry may later get that index."""
     lost.append(3, 1, 0, [3])
     grant(lost, 3, index=3, commit=1)
     lost.append(4, 2, 3, [4], sender="n3")
@@ -246,7 +246,7 @@ def ask(leader: Lone, *, peer: str = "n2", nonce: int = NONCE) -> None:
 
 
 def checks(leader: Lone) -> dict[str, int]:
-    """Who is asked for a confirmation, in which round."""
+    """Return the round number of the rebuild check that was sent to each member."""
     return {target: message.check_round for target, message, _ in leader.sent if message.kind is Kind.REBUILD_CHECK}
 
 

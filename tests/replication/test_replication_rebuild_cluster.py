@@ -1,4 +1,4 @@
-"""A lost disk on three real nodes in virtual time: what the others and the routers see until the replica is whole."""
+"""A lost disk on three real nodes in virtual time: what the other nodes and the routers see during the rebuild."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
 TABLE = 1
 GROUP = 1
-# Longer than any election, shorter than what tests with a time-out of their own wait for.
+# Longer than any election, and shorter than the timeouts of the tests.
 WHILE_S = 4.0
 
 
 @pytest.fixture
 def cluster() -> QuietCluster:
-    # A log this short is cut soon: a lost replica needs a snapshot and some entries behind it.
+    # Such a short log is soon truncated, so a rebuild needs a snapshot and the entries after it.
     return QuietCluster(replication=ReplicationSettings(log_entries_kept=8, snapshot_chunk_bytes=600))
 
 
 def write(cluster: QuietCluster, first: int, count: int) -> list[int]:
-    """Put items one after the other through the leader; returns the statuses."""
+    """Put items one at a time through the leader, and return their statuses."""
     fake_router = cluster.fake_router(cluster.leader(GROUP))
     numbers: list[int] = []
     for number in range(first, first + count):
@@ -79,7 +79,7 @@ def test_a_lost_disk_is_rebuilt_and_counts_again(cluster: QuietCluster, count: i
         cluster.settle(group_id)
     assert items_of(victim) == items_of(others[0])
     assert len(items_of(victim)) == count
-    # It counts: with another machine gone for good, the two that are left commit.
+    # The rebuilt replica counts again: with another node down, the remaining two can commit.
     cluster.settle(GROUP)
     other = next(machine for machine in others if machine.process is not cluster.leader(GROUP))
     other.crash(power_loss=True, restart_after_s=60.0)
@@ -105,7 +105,7 @@ def test_while_another_member_is_away_it_waits_and_does_no_work(cluster: QuietCl
 
 
 def test_two_lost_disks_wait_for_ever_and_say_so(cluster: QuietCluster) -> None:
-    """What both had and the third had not is gone: going on by itself could deny an acknowledged write."""
+    """Entries that only those two replicas had are gone, so an automatic recovery could lose an acknowledged write."""
     write(cluster, 0, 5)
     victims = [machine for machine in cluster.machines.values() if machine is not cluster.leader(GROUP).machine]
     for victim in victims:
@@ -119,7 +119,7 @@ def test_a_leader_that_dies_between_question_and_answer_is_replaced(cluster: Qui
     write(cluster, 0, 60)
     leader = cluster.leader(GROUP).machine
     lost, other = [machine for machine in cluster.machines.values() if machine is not leader]
-    # The leader cannot ask the third member, so no grant comes.
+    # The leader cannot reach the third voter for a confirmation, so it grants nothing.
     cluster.network.cut(leader.node_id, other.node_id, 0.5)
     lost.lose_disk(restart_after_s=0.01)
     cluster.run(0.3)

@@ -1,4 +1,4 @@
-"""Replicas that forgot the end of what they had synced, on three real nodes in virtual time."""
+"""Recovery of replicas that lost the synced tails of their logs, on three real nodes in virtual time."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.simulation, pytest.mark.fast]
 
 TABLE = 1
 GROUP = 1
-# Longer than it takes to know that no leader comes, to ask all and to copy the state.
+# Long enough for the pre-votes to fail, and for the log survey and the snapshots that follow.
 WHILE_S = 15.0
 
 
@@ -70,7 +70,7 @@ def cluster() -> QuietCluster:
 
 
 def put(cluster: QuietCluster, first: int, count: int) -> None:
-    """Put items one after the other through the leader; all are acknowledged."""
+    """Put items one at a time through the leader, and assert that each is acknowledged."""
     fake_router = cluster.fake_router(cluster.leader(GROUP))
     for number in range(first, first + count):
         (asked,) = fake_router.submit(
@@ -89,7 +89,7 @@ def items_on(cluster: QuietCluster, node_id: str) -> set[int]:
 
 
 def disks(cluster: QuietCluster) -> dict[str, MemoryStore]:
-    """What is on them now."""
+    """Return a copy of the synced contents of each node's disk."""
     return {node_id: machine.store.crash() for node_id, machine in cluster.machines.items()}
 
 
@@ -98,7 +98,7 @@ def empty() -> MemoryStore:
 
 
 def forget(store: MemoryStore, held: Set[int] = frozenset(), nonce: int = 77) -> MemoryStore:
-    """As a node marks a store whose log ends before what was synced."""
+    """Mark the store as having a lost tail, as a node does when its log ends before the last sync."""
     mark_lost_tail(store, GROUPS, held or stored_groups(store), nonce)
     store.write_batch()
     store.sync()
@@ -106,7 +106,7 @@ def forget(store: MemoryStore, held: Set[int] = frozenset(), nonce: int = 77) ->
 
 
 def lose(_store: MemoryStore) -> None:
-    """In place of a store, None stands for an empty disk and --rebuild."""
+    """Return None, which `start_with` treats as an empty disk and --rebuild."""
 
 
 def start_with(cluster: QuietCluster, node_id: str, store: MemoryStore | None) -> None:
@@ -116,7 +116,7 @@ def start_with(cluster: QuietCluster, node_id: str, store: MemoryStore | None) -
 
 
 def power_cut(cluster: QuietCluster, found: Mapping[str, MemoryStore | None]) -> None:
-    """All lose power; those in `found` start again with what is there."""
+    """Cut the power of all nodes, and restart those in `found` with the given stores."""
     for machine in cluster.machines.values():
         machine.crash(power_loss=True, restart_after_s=1e9)
     cluster.run(1.0)
@@ -167,7 +167,7 @@ def test_one_that_forgot_is_rebuilt_by_a_majority_that_did_not(cluster: QuietClu
         assert items_on(cluster, node_id) == set(range(10))
         assert not group.journal.is_rebuilding
         assert group.journal.missing_since_ms == 0
-        # Elected as ever, not by all.
+        # An ordinary election took place. A recovery would have skipped many terms.
         assert group.term < term + 100
 
 
@@ -220,7 +220,7 @@ def test_the_third_ends_the_wait_when_it_comes(cluster: QuietCluster) -> None:
 
 
 def test_a_leader_elected_by_all_that_dies_at_once_is_followed_by_another(cluster: QuietCluster) -> None:
-    """Every moment of the way back may be the last of some process."""
+    """A process may crash at any step of a recovery."""
     put(cluster, 0, 5)
     now = disks(cluster)
     power_cut(cluster, {})
@@ -297,7 +297,7 @@ def test_a_candidate_that_is_no_voter_by_its_own_log_gives_up_a_recovery_when_it
 
 
 def disturb(cluster, randomness):
-    """One fault: a crash, a cut or silent link, or a slow disk."""
+    """Inject one random fault: a crash, a cut link, an isolated node or a slow disk."""
     one, other = randomness.sample(NODES, 2)
     seconds = randomness.uniform(0.1, 3.0)
     match randomness.randrange(4):

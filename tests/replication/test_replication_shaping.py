@@ -1,4 +1,6 @@
-"""What a fault rule does to the frames of one stream: later, slower, not at all, but never out of order."""
+"""The effect of fault rules on the frames of one stream: they are delayed, throttled or blocked, but never
+reordered.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +18,13 @@ CUT = LinkEffects(cut=True)
 
 
 def drawn(*values: float):
-    """Draws these numbers, then 0.999."""
+    """Return a fake random source that yields `values` and then always 0.999."""
     left = list(values)
     return lambda: left.pop(0) if left else 0.999
 
 
 def passed(shaper: Shaper[int], now: float) -> list[int]:
-    """Everything that may pass at `now`."""
+    """Pop and return all frames that are due at `now`."""
     frames = []
     while (frame := shaper.pop(now)) is not None:
         frames.append(frame)
@@ -127,7 +129,7 @@ def random_effects(rng: random.Random) -> LinkEffects:
 
 @pytest.mark.parametrize("seed", range(examples(200)))
 def test_order_is_kept_under_every_sequence_of_rules(seed: int) -> None:
-    """Invariant 3, and nothing may stay behind once all is healed."""
+    """Frames stay in order without gaps, and none remains queued once all rules are removed."""
     rng = random.Random(seed)
     shaper: Shaper[int] = Shaper(0.0, random_effects(rng))
     now, sent, received = 0.0, 0, list[int]()

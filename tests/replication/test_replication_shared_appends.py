@@ -1,4 +1,4 @@
-"""Appends of many groups in one message: what is taken in passing, what is judged, and what is never said too early."""
+"""Appends of many groups in one message: which take the fast path, and that no acknowledgement precedes its sync."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def over_the_wire(message: Message) -> Message:
 
 
 class Node:
-    """The shared appends of n1, whose groups are in isolation, each with a log and a term of its own."""
+    """The shared appends of node n1. Each group is isolated, with its own log and term."""
 
     def __init__(self) -> None:
         self.lones = {group_id: Lone() for group_id in GROUPS}
@@ -48,7 +48,7 @@ class Node:
             replica.share_appends(self.shared.add)
 
     def lead(self) -> None:
-        """Win all groups, whose followers then have everything."""
+        """Become the leader of all groups, with all followers caught up."""
         for lone in self.lones.values():
             lone.elect()
             for peer in lone.peers:
@@ -56,7 +56,7 @@ class Node:
             lone.sent.clear()
 
     def propose(self, *group_ids: int, payload: bytes = b"write") -> dict[str, Message]:
-        """One write in each of these groups, and a turn; what left for each node."""
+        """Propose one write in each of the groups, end the turn, and return the message sent to each node."""
         for group_id in group_ids:
             replica = self.lones[group_id].replica
             replica.propose(payload, lambda _outcome, _result: None)
@@ -86,7 +86,7 @@ def follower() -> Node:
 
 
 def appends(leader: Node, follower: Node) -> Message:
-    """What a leader of the groups of `follower`, with equal logs, sends for one write in each."""
+    """Align the logs of `leader` and `follower`, and return the shared append for one write in each group."""
     for group_id, lone in leader.lones.items():
         replica = lone.replica
         lone.append(group_id + 2, 1, 0, [group_id + 2])
@@ -123,7 +123,7 @@ def test_followers_take_the_entries_and_answer_once_when_they_are_synced() -> No
     assert follower.sent == []
     ((target, answer),) = follower.held
     assert (target, answer.kind, answer.sent_at) == ("n2", Kind.APPENDS_OK, message.sent_at)
-    # The other way round: the leader commits by it.
+    # The leader commits when it receives that response.
     for lone in leader.lones.values():
         lone.sync()
     assert leader.shared.arrived("n2", over_the_wire(answer)) == [1, 2, 3]
@@ -195,6 +195,6 @@ def test_nothing_is_said_of_a_replica_that_is_gone() -> None:
 def test_what_does_not_say_the_same_of_each_group_ends_the_stream(
     kind: Kind, chunk: bytes, payloads: list[bytes]
 ) -> None:
-    """Found in a group it would end the process."""
+    """If such a record reached a group, it would stop the process."""
     with pytest.raises(CorruptMessage, match="incomplete record for a group"):
         over_the_wire(Message(kind, 0, chunk=chunk, payloads=payloads))

@@ -1,4 +1,4 @@
-"""Snapshots: cut into chunks, sent in a window, staged in order, put in place once."""
+"""Snapshots are split into chunks, sent within a window, staged in order and installed once."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Pair = tuple[bytes, bytes]
 
 
 class Staged:
-    """An installer that shows what it was told."""
+    """An installer that records the pairs that it receives."""
 
     def __init__(self, machine: Machine) -> None:
         self.pairs: list[Pair] = []
@@ -122,7 +122,7 @@ def test_every_chunk_names_the_state_and_only_the_last_is_marked() -> None:
 
 
 def install(receiver: SnapshotReceiver, chunks: list[Message], source: str = "n1") -> list[bool]:
-    """Give chunks to a receiver and commit when it is whole; returns the flags of the acknowledgements."""
+    """Stage the chunks, and commit the snapshot once it is complete. Returns whether each chunk was accepted."""
     flags = []
     for chunk in chunks:
         answer, installer = receiver.stage(source, chunk)

@@ -44,7 +44,7 @@ class ReferenceReplica(RaftReplica):
 
 
 class Pair:
-    """Two replicas of one kind each that are told the same."""
+    """An optimised replica and a reference replica that receive the same inputs."""
 
     def __init__(self, seed: int) -> None:
         self.randomness = random.Random(seed)
@@ -64,7 +64,7 @@ class Pair:
         self.proposed = 0
 
     def _share(self, follower: str, head: bytes, payload: bytes) -> None:
-        """An entry that left with those of other groups, as the message that it stands for."""
+        """Record a shared append as the equivalent ordinary append."""
         ((_, term, index, log_term, commit_index),) = SHARED_APPEND.iter_unpack(head)
         append = Message(Kind.APPEND, term, index=index, log_term=log_term, commit_index=commit_index)
         append.entries, append.sent_at = [(payload, index + 1, term)], self.ones[0].clock.now_s
@@ -77,7 +77,7 @@ class Pair:
             self.taken += 1
 
     def step(self) -> None:
-        """One random thing that may happen to a replica; later in a run it more often leads."""
+        """Apply one random event that fits the replica's role."""
         replica = self.ones[0].replica
         often, seldom = [self.tick, self.sync], [self.link]
         if replica.is_leader:
@@ -89,18 +89,16 @@ class Pair:
         self.randomness.choice(often * 4 + seldom)()
 
     def tick(self) -> None:
-        """A turn after a while."""
+        """Advance the clock by a random time, and run a turn."""
         seconds = self.randomness.choice((0.0, 0.001, 0.03, SETTINGS.heartbeat_s * 1.1))
         for one in self.ones:
             one.tick(seconds)
 
     def sync(self) -> None:
-        """Everything written is durable."""
         for one in self.ones:
             one.sync()
 
     def propose(self) -> None:
-        """A few writes."""
         for _ in range(self.randomness.randint(1, 3)):
             self.proposed += 1
             for one, ended in zip(self.ones, self.ended, strict=True):
@@ -110,37 +108,38 @@ class Pair:
                 )
 
     def acknowledge(self) -> None:
-        """A follower has the log up to somewhere; it may have lost its disk, or speak of a term that is over."""
+        """Deliver an acknowledgement of a random index. Some are from a rebuilding follower or from the previous
+        term.
+        """
         replica, draw = self.ones[0].replica, self.randomness
         term = replica.term - (draw.random() < 0.1)
         self.receive(Message(Kind.APPEND_OK, term, index=self.somewhere(), is_rebuilding=draw.random() < 0.05))
 
     def reject(self) -> None:
-        """A follower lacks an entry."""
         index = self.somewhere()
         self.receive(
             Message(Kind.APPEND_REJECTED, self.ones[0].replica.term, index=index, retry_index=max(1, index - 1))
         )
 
     def somewhere(self) -> int:
-        """An index that is in the log."""
+        """Return a random index of the log."""
         journal = self.ones[0].replica.journal
         return self.randomness.randint(journal.first_index, journal.last_index)
 
     def change_members(self) -> None:
-        """One more learner, one more voter or one voter less."""
+        """Try to add, promote or remove a random member."""
         change = MembershipChange(self.randomness.choice(list(ChangeKind)), self.randomness.choice(("n2", "n4", "n5")))
         for one in self.ones:
             one.replica.change_membership(change, lambda _outcome, _result: None)
 
     def link(self) -> None:
-        """The stream to a peer comes or goes."""
+        """Connect or disconnect a random peer."""
         peer, is_up = self.randomness.choice(self.ones[0].peers), self.randomness.random() < 0.6
         for one in self.ones:
             (one.replica.peer_connected if is_up else one.replica.peer_disconnected)(peer)
 
     def install(self) -> None:
-        """The leader sends a snapshot of a newer state, or begins to."""
+        """Deliver the first chunk of a newer snapshot, which may also be its last."""
         replica, draw = self.ones[0].replica, self.randomness
         index = replica.journal.last_index + draw.randint(0, 3)
         if index > replica.commit_index:
@@ -151,7 +150,7 @@ class Pair:
             self.receive(message, replica.leader_id or "n2")
 
     def append(self) -> None:
-        """A leader's append: behind the end of the log or from before it, never against what is committed."""
+        """Deliver an append at or before the end of the log. It never contradicts a committed entry."""
         replica, draw = self.ones[0].replica, self.randomness
         journal = replica.journal
         term = replica.term + (draw.random() < 0.1)
@@ -160,7 +159,7 @@ class Pair:
         if draw.random() < 0.3:
             index = draw.randint(replica.commit_index, journal.last_index)
         number = draw.randint(0, 3)
-        # Where the log goes on already, it is what this leader would have sent, or the tail of a deposed one.
+        # Within a term, existing entries are resent unchanged. The leader of a new term overwrites them.
         kept = journal.entries[index - journal.first_index + 1 :][:number]
         entries: list[LogEntry] = list(kept) if replica.term == term else []
         entries += [(b"\x00a%d" % at, at, term) for at in range(index + len(entries) + 1, index + number + 1)]
@@ -185,7 +184,7 @@ class Pair:
                 self.receive(Message(kind, term, candidacy=self.ones[0].replica.election.candidacy), peer)
 
     def receive(self, message: Message, sender: str = "") -> None:
-        """Both get the message, one of them as it comes with those of other groups if it can."""
+        """Deliver the message to both replicas. The optimised one gets it as a shared message if possible."""
         sender = sender or self.randomness.choice(self.ones[0].peers)
         term, index = message.term, message.index
         if message.kind is Kind.APPEND and len(message.entries) == 1 and message.entries[0][2] == term:
@@ -201,7 +200,7 @@ class Pair:
         self.ones[1].replica.receive(sender, message)
 
     def compare(self) -> None:
-        """What can be seen of the two is equal: what they say, hold, believe and have told those who wait."""
+        """Assert that both replicas have the same sent messages, state, log and proposal outcomes."""
         seen = []
         for one, ended in zip(self.ones, self.ended, strict=True):
             replica = one.replica

@@ -42,7 +42,7 @@ def test_only_the_engine_knows_the_private_names_of_pysyncobj() -> None:
 @pytest.mark.interpreted
 @pytest.mark.parametrize("kind", [Kind.STALE_TERM, Kind.APPEND, Kind.SNAPSHOT_CHUNK, Kind.VOTE_REQUEST])
 def test_a_deposed_leader_is_freed_without_the_garbage_collector(kind: Kind) -> None:
-    """Its snapshots in progress hold scans of the store."""
+    """The snapshots that a leader is sending hold scans of the store open."""
     lone = Lone()
     term = lone.elect()
     parts = [weakref.ref(lone.replica.leader), weakref.ref(lone.replica.leader.replicator.snapshots)]
