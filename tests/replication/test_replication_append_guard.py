@@ -116,7 +116,7 @@ def leader_and_follower(draw: st.DrawFn) -> tuple[list[LogEntry], list[LogEntry]
 
 
 @given(leader_and_follower())
-def test_following_verdicts_never_harms_the_log(case: tuple[list[LogEntry], list[LogEntry], int, int, int]) -> None:
+def test_appends_keep_every_matching_entry(case: tuple[list[LogEntry], list[LogEntry], int, int, int]) -> None:
     leader, follower, commit, start, stop = case
     previous, entries = leader[start - 1], leader[start:stop]
     verdict = check_append(follower, commit, previous[1], previous[2], entries)

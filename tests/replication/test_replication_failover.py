@@ -51,7 +51,7 @@ def without_leader_s(cluster: QuietCluster, randomness: random.Random) -> list[f
     return found
 
 
-def test_a_silent_leader_is_replaced_within_the_maximum_time_out_every_time() -> None:
+def test_a_silent_leader_is_replaced_within_the_maximum_timeout_every_time() -> None:
     seed = 1
     randomness = random.Random(seed)
     cluster = QuietCluster(seed=seed)
@@ -97,7 +97,7 @@ def lone() -> Lone:
 
 
 @pytest.mark.parametrize("group_id", [1, 2])
-def test_those_that_follow_one_leader_do_not_wait_equally_long(group_id: int) -> None:
+def test_followers_of_one_leader_have_staggered_election_timeouts(group_id: int) -> None:
     def waits_s(self_id: str) -> list[float]:
         replica = Lone().make_replica(group_id=group_id, self_id=self_id)
         return [replica.timeouts.sample("n2") for _ in range(50)]
@@ -110,7 +110,7 @@ def test_those_that_follow_one_leader_do_not_wait_equally_long(group_id: int) ->
     assert (first is one) is (group_id == 2), "in every group another node is the first"
 
 
-def test_who_is_refused_a_pre_vote_asks_again_about_a_heartbeat_later_but_not_for_ever(lone: Lone) -> None:
+def test_a_failed_pre_vote_is_retried_quickly_a_limited_number_of_times(lone: Lone) -> None:
     lone.append(3, 1, 0, [3])
     lone.sent.clear()
     lone.tick(SETTINGS.election_timeout_max_s * 1.1)
@@ -122,7 +122,7 @@ def test_who_is_refused_a_pre_vote_asks_again_about_a_heartbeat_later_but_not_fo
     assert lone.sent == []
 
 
-def test_who_is_asked_by_a_candidate_that_cannot_win_stands_soon(lone: Lone) -> None:
+def test_a_pre_vote_request_with_a_shorter_log_triggers_an_early_campaign(lone: Lone) -> None:
     lone.append(3, 1, 0, [3, 3])
     lone.clock.advance(SETTINGS.election_timeout_min_s * 1.01)
     lone.replica.engine.set_election_deadline(lone.clock.monotonic() + SETTINGS.election_timeout_max_s)
@@ -132,7 +132,7 @@ def test_who_is_asked_by_a_candidate_that_cannot_win_stands_soon(lone: Lone) -> 
     assert [message.term for message in lone.take_sent(Kind.PRE_VOTE_REQUEST)] == [4, 4]
 
 
-def test_who_granted_a_pre_vote_lets_the_other_try_first(lone: Lone) -> None:
+def test_granting_a_pre_vote_briefly_delays_the_voters_own_campaign(lone: Lone) -> None:
     lone.append(3, 1, 0, [3])
     lone.clock.advance(SETTINGS.election_timeout_min_s * 1.01)
     lone.replica.engine.set_election_deadline(lone.clock.monotonic() + 0.001)
@@ -155,7 +155,7 @@ def test_a_pre_vote_that_arrives_after_a_vote_for_another_candidate_starts_no_el
 
 
 @pytest.mark.parametrize("seed", range(1, examples(6) + 1))
-def test_a_leader_is_found_where_votes_take_longer_than_an_election_time_out(seed: int) -> None:
+def test_a_leader_is_elected_even_if_votes_take_longer_than_an_election_timeout(seed: int) -> None:
     cluster = QuietCluster(seed=seed)
     for machine in cluster.machines.values():
         machine.knobs = replace(machine.knobs, sync_s=0.8)

@@ -176,7 +176,7 @@ async def say_hello(call: grpc.aio.StreamStreamCall, **changed: object) -> repli
         pytest.param({"epoch": 5}, "epoch 5 is not newer", id="an epoch that was used"),
     ],
 )
-def test_a_hello_that_must_not_be_accepted_is_refused_with_the_reason(changed: dict[str, object], reason: str) -> None:
+def test_an_invalid_hello_is_rejected_with_the_reason(changed: dict[str, object], reason: str) -> None:
     async def scenario() -> None:
         async with accepting() as node, raw_stream(node.address) as first, raw_stream(node.address) as second:
             assert (await say_hello(first)).accepted
@@ -203,7 +203,7 @@ def test_a_refused_link_never_counts_as_connected() -> None:
     run(scenario)
 
 
-def test_a_program_that_cannot_read_the_clusters_level_is_told_so() -> None:
+def test_a_peer_that_does_not_support_the_cluster_level_is_rejected() -> None:
     async def scenario() -> None:
         async with accepting(level=2) as node, raw_stream(node.address) as old, raw_stream(node.address) as new:
             answer = await say_hello(old, level=1)
@@ -214,7 +214,7 @@ def test_a_program_that_cannot_read_the_clusters_level_is_told_so() -> None:
     run(scenario)
 
 
-def test_what_only_a_newer_program_says_is_left_out_and_the_stream_goes_on() -> None:
+def test_an_unknown_message_kind_is_skipped_and_the_stream_continues() -> None:
     async def scenario() -> None:
         async with accepting() as node, raw_stream(node.address) as call:
             assert (await say_hello(call)).accepted
@@ -260,7 +260,7 @@ def test_messages_for_a_link_that_is_down_are_dropped_not_kept() -> None:
     run(scenario)
 
 
-def test_both_ends_are_told_when_the_dialler_dies() -> None:
+def test_both_ends_are_notified_when_the_dialler_dies() -> None:
     async def scenario() -> None:
         async with accepting() as node:
             events = Events()
@@ -272,7 +272,7 @@ def test_both_ends_are_told_when_the_dialler_dies() -> None:
     run(scenario)
 
 
-def test_the_dialler_is_told_when_the_acceptor_dies_and_connects_again_to_the_next_one() -> None:
+def test_the_dialler_notices_that_the_acceptor_died_and_reconnects() -> None:
     async def scenario() -> None:
         events = Events()
         async with accepting() as first:
@@ -312,7 +312,7 @@ def test_a_newer_connection_fences_the_older_one() -> None:
     run(scenario)
 
 
-def test_a_dialler_whose_clock_was_set_back_gets_through() -> None:
+def test_a_dialler_whose_clock_was_set_back_can_connect() -> None:
     async def scenario() -> None:
         async with accepting() as node:
             async with raw_stream(node.address) as earlier:
@@ -325,7 +325,7 @@ def test_a_dialler_whose_clock_was_set_back_gets_through() -> None:
     run(scenario)
 
 
-def test_a_corrupt_chunk_ends_the_stream_and_nothing_else() -> None:
+def test_a_corrupt_chunk_closes_the_stream_without_stopping_the_process() -> None:
     async def scenario() -> None:
         async with accepting() as node, raw_stream(node.address) as call:
             assert (await say_hello(call)).accepted
@@ -338,7 +338,7 @@ def test_a_corrupt_chunk_ends_the_stream_and_nothing_else() -> None:
     run(scenario)
 
 
-def test_a_broken_invariant_while_taking_a_message_reaches_the_process() -> None:
+def test_an_exception_in_a_message_handler_is_reported_to_the_process() -> None:
     class Breaking(Events):
         def message_arrived(self, sender: str, group_id: int, message: Message) -> None:
             raise RuntimeError("two leaders")

@@ -81,7 +81,7 @@ def test_entries_are_read_back_after_a_restart() -> None:
     assert after.term_at(3) == 1
 
 
-def test_what_is_collected_is_in_memory_only_until_the_batch_is_written() -> None:
+def test_an_entry_is_only_in_memory_until_the_batch_is_written() -> None:
     store = MemoryStore()
     journal = filled(store, 1)
     journal.add(b"late", 3, 1)
@@ -89,7 +89,7 @@ def test_what_is_collected_is_in_memory_only_until_the_batch_is_written() -> Non
     assert open_journal(store.crash(store.unsynced_batches)).last_index == 2
 
 
-def test_groups_share_a_store_and_nothing_else() -> None:
+def test_groups_in_one_store_have_separate_logs_terms_and_votes() -> None:
     store = MemoryStore()
     for group_id in (2, 3, 4):
         journal = open_journal(store, group_id)
@@ -102,7 +102,7 @@ def test_groups_share_a_store_and_nothing_else() -> None:
         assert (journal.getCurrentTerm(), journal.getVotedForNodeId()) == (group_id, f"n{group_id}")
 
 
-def test_term_and_vote_are_stored_together_and_told_to_the_host() -> None:
+def test_term_and_vote_are_stored_together_and_the_host_is_notified() -> None:
     store, host = MemoryStore(), Changes()
     journal = GroupJournal(store, host, GROUP, VOTERS, lambda _: None)
     host.changed.clear()
@@ -128,13 +128,13 @@ def test_an_entry_added_during_a_sync_waits_for_the_next() -> None:
     assert journal.durable_index == 5
 
 
-def test_a_cut_lowers_what_is_durable_at_once() -> None:
+def test_deleting_the_tail_lowers_the_durable_index_immediately() -> None:
     journal = filled(MemoryStore(), 6)
     journal.deleteEntriesFrom(3)
     assert (journal.last_index, journal.durable_index) == (3, 3)
 
 
-def test_a_sync_under_way_does_not_cover_what_replaced_a_cut_entry() -> None:
+def test_a_sync_in_flight_does_not_cover_entries_that_were_replaced_since() -> None:
     store = MemoryStore()
     journal = filled(store, 3)
     for index in (5, 6, 7):
@@ -150,7 +150,7 @@ def test_a_sync_under_way_does_not_cover_what_replaced_a_cut_entry() -> None:
     assert journal.durable_index == 7
 
 
-def test_a_cut_before_a_sync_began_does_not_weaken_it() -> None:
+def test_a_sync_covers_entries_that_were_replaced_before_it_started() -> None:
     store = MemoryStore()
     journal = filled(store, 6)
     journal.deleteEntriesFrom(3)
@@ -230,7 +230,7 @@ def test_a_record_of_another_version_is_refused(family: Family, key: bytes, reco
         pytest.param(Family.META, b"b" + struct.pack(">I", GROUP), id="the base"),
     ],
 )
-def test_every_flipped_bit_of_a_record_is_noticed(family: Family, key: bytes) -> None:
+def test_every_flipped_bit_of_a_record_is_detected(family: Family, key: bytes) -> None:
     store = MemoryStore()
     journal = filled(store, 5)
     journal.deleteEntriesTo(1)
@@ -252,7 +252,7 @@ def test_every_flipped_bit_of_a_record_is_noticed(family: Family, key: bytes) ->
             open_journal(store)
 
 
-def test_an_entry_under_another_index_is_noticed() -> None:
+def test_an_entry_stored_under_the_wrong_index_is_detected() -> None:
     store = MemoryStore()
     filled(store, 4)
     store.put(Family.LOG, log_key(3), store.get(Family.LOG, log_key(4)) or b"")
@@ -281,7 +281,7 @@ def test_records_from_before_checksums_are_read_and_new_ones_have_them() -> None
     assert entries(open_journal(store)) == entries(again)
 
 
-def test_a_hole_is_refused() -> None:
+def test_a_log_with_a_gap_is_rejected() -> None:
     store = MemoryStore()
     filled(store, 4)
     store.delete(Family.LOG, log_key(3))

@@ -64,7 +64,7 @@ def entry(membership: Membership) -> bytes:
         pytest.param(first_membership(("n1", "n2")), remove("n1"), Refusal.TOO_FEW, id="nobody decides alone"),
     ],
 )
-def test_a_change(before: Membership, change: MembershipChange, after: Membership | Refusal) -> None:
+def test_changes_are_validated(before: Membership, change: MembershipChange, after: Membership | Refusal) -> None:
     assert before.after(change) == after
 
 
@@ -89,7 +89,7 @@ def grown(store: MemoryStore) -> GroupJournal:
     return journal
 
 
-def test_the_newest_membership_in_the_log_counts() -> None:
+def test_the_newest_membership_in_the_log_is_in_effect() -> None:
     journal = grown(MemoryStore())
     assert journal.membership == OF_FOUR.at(5)
     assert [journal.membership_at(index) for index in (1, 2, 3, 4, 5, 6)] == [
@@ -99,7 +99,7 @@ def test_the_newest_membership_in_the_log_counts() -> None:
     assert journal.memberships_since(6) == [OF_FOUR.at(5)]
 
 
-def test_a_membership_goes_with_its_entry() -> None:
+def test_deleting_a_membership_entry_restores_the_previous_membership() -> None:
     journal = grown(MemoryStore())
     journal.deleteEntriesFrom(5)
     assert journal.membership == OF_FOUR.at(5), "the entry behind it was cut"
@@ -110,7 +110,7 @@ def test_a_membership_goes_with_its_entry() -> None:
 
 
 @pytest.mark.parametrize("position", range(1, 6))
-def test_a_membership_outlives_the_entries_that_are_dropped(position: int) -> None:
+def test_a_membership_survives_log_truncation(position: int) -> None:
     store = MemoryStore()
     journal = grown(store)
     expected = {index: journal.membership_at(index) for index in range(1, 7)}
@@ -121,7 +121,7 @@ def test_a_membership_outlives_the_entries_that_are_dropped(position: int) -> No
         assert all(log.membership_at(index) == expected[index] for index in range(log.first_index, 7))
 
 
-def test_a_snapshot_brings_its_membership() -> None:
+def test_a_snapshot_sets_the_stored_membership() -> None:
     store = MemoryStore()
     journal = grown(store)
     journal.reset(50, 4, Membership(("n4", "n5"), (), 44))
@@ -130,20 +130,20 @@ def test_a_snapshot_brings_its_membership() -> None:
         assert log.membership == Membership(("n4", "n5"), (), 44)
 
 
-def test_behind_a_snapshot_that_fits_the_log_stays_and_its_memberships_too() -> None:
+def test_a_matching_snapshot_keeps_the_later_entries_and_their_memberships() -> None:
     journal = grown(MemoryStore())
     journal.reset(4, 1, WITH_LEARNER.at(3))
     assert [journal.membership_at(index) for index in (4, 5)] == [WITH_LEARNER.at(3), OF_FOUR.at(5)]
 
 
-def test_what_placement_says_is_for_a_group_that_nothing_is_stored_of() -> None:
+def test_the_initial_voters_are_ignored_once_the_group_is_stored() -> None:
     store = MemoryStore()
     open_journal(store, ())
     store.write_batch()
     assert open_journal(store).membership == Membership(), "a replica that a leader brought to life stays its own"
 
 
-def test_an_entry_that_says_nothing_stops_the_start() -> None:
+def test_an_invalid_membership_entry_is_reported_as_corruption() -> None:
     store = MemoryStore()
     journal = open_journal(store)
     with pytest.raises(JournalCorrupt, match="entry 2 has an invalid membership"):
@@ -151,7 +151,7 @@ def test_an_entry_that_says_nothing_stops_the_start() -> None:
 
 
 # ---------------------------------------------------------------------------------------------- leaving a node
-def test_a_retired_replica_leaves_its_vote_and_nothing_else() -> None:
+def test_a_retired_replica_keeps_its_vote_last_position_and_rebuild_mark() -> None:
     store = MemoryStore()
     journal = grown(store)
     journal.setCurrentTerm(7, "n3")
@@ -198,7 +198,7 @@ def came_back(last_term: int, last_index: int, membership: Membership = FIRST) -
         pytest.param(4, 5, True, id="it ends in a later term"),
     ],
 )
-def test_who_comes_back_votes_for_no_log_that_lacks_what_it_had(log_term: int, index: int, votes: bool) -> None:
+def test_a_returning_replica_votes_for_no_log_older_than_its_former_one(log_term: int, index: int, votes: bool) -> None:
     """Seed 3219 of 229325b with moves: a stale voter and a returning replica formed a majority with outdated logs."""
     lone = came_back(3, 9)
     lone.receive(Kind.PRE_VOTE_REQUEST, 4, "n3", index=index, log_term=log_term)
@@ -207,7 +207,7 @@ def test_who_comes_back_votes_for_no_log_that_lacks_what_it_had(log_term: int, i
     assert len(lone.take_sent(Kind.VOTE_GRANTED)) == votes
 
 
-def test_who_comes_back_does_not_stand_before_it_has_what_it_had() -> None:
+def test_a_returning_replica_does_not_campaign_until_it_has_its_former_entries() -> None:
     lone = came_back(3, 9)
     lone.tick(SETTINGS.election_timeout_max_s * 2)
     lone.receive(Kind.TIMEOUT_NOW, 3, "n2")
@@ -218,7 +218,7 @@ def test_who_comes_back_does_not_stand_before_it_has_what_it_had() -> None:
     assert len(lone.take_sent(Kind.PRE_VOTE_REQUEST)) == 2
 
 
-def test_what_was_had_is_not_forgotten_by_leaving_twice() -> None:
+def test_retiring_twice_keeps_the_highest_log_position() -> None:
     lone = came_back(3, 9)
     retire(lone.store, 1, lone.replica.journal.highest_position)
     lone.store.write_batch()
@@ -263,7 +263,7 @@ def lone() -> Lone:
     return Lone()
 
 
-def test_a_learner_gets_the_log_and_counts_for_nothing(lone: Lone) -> None:
+def test_a_learner_gets_the_log_but_does_not_count_towards_a_quorum(lone: Lone) -> None:
     lone.elect()
     lone.replica.peer_connected("n4")
     lone.sent.clear()
@@ -282,7 +282,7 @@ def test_a_learner_gets_the_log_and_counts_for_nothing(lone: Lone) -> None:
     assert lone.replica.status().membership == WITH_LEARNER.at(3)
 
 
-def test_a_leader_that_hears_only_learners_steps_down(lone: Lone) -> None:
+def test_a_leader_steps_down_if_only_learners_respond(lone: Lone) -> None:
     with_learner(lone)
     for _ in range(15):
         lone.receive(Kind.APPEND_REJECTED, lone.replica.term, "n4")
@@ -290,7 +290,7 @@ def test_a_leader_that_hears_only_learners_steps_down(lone: Lone) -> None:
     assert not lone.replica.is_leader
 
 
-def test_a_new_voter_counts_before_it_is_committed(lone: Lone) -> None:
+def test_a_new_voter_counts_before_its_promotion_is_committed(lone: Lone) -> None:
     with_learner(lone)
     outcomes = change(lone, promote("n4"))
     lone.sync()
@@ -301,7 +301,7 @@ def test_a_new_voter_counts_before_it_is_committed(lone: Lone) -> None:
     assert lone.replica.membership.voters == OF_FOUR.voters
 
 
-def test_a_voter_that_goes_counts_no_more_and_what_it_says_is_not_heard(lone: Lone) -> None:
+def test_a_removed_voter_does_not_count_and_its_messages_are_ignored(lone: Lone) -> None:
     with_learner(lone)
     change(lone, promote("n4"))
     lone.sync()
@@ -318,7 +318,7 @@ def test_a_voter_that_goes_counts_no_more_and_what_it_says_is_not_heard(lone: Lo
     assert "n3" not in {target for target, _, _ in lone.sent}
 
 
-def test_one_change_at_a_time(lone: Lone) -> None:
+def test_only_one_membership_change_may_be_pending(lone: Lone) -> None:
     lone.elect()
     change(lone, add("n4"))
     assert refused(lone, add("n5")) is Refusal.CHANGE_PENDING
@@ -327,7 +327,7 @@ def test_one_change_at_a_time(lone: Lone) -> None:
     assert refused(lone, add("n5")) is None
 
 
-def test_a_leader_changes_nothing_before_its_own_term_has_committed(lone: Lone) -> None:
+def test_a_leader_rejects_changes_until_it_has_committed_in_its_term(lone: Lone) -> None:
     lone.tick(SETTINGS.election_timeout_max_s * 1.1)
     for kind in (Kind.PRE_VOTE_GRANTED, Kind.VOTE_GRANTED):
         lone.receive(kind, 1, "n2")
@@ -335,7 +335,7 @@ def test_a_leader_changes_nothing_before_its_own_term_has_committed(lone: Lone) 
     assert refused(lone, add("n4")) is Refusal.NOT_LEADER
 
 
-def test_a_follower_changes_nothing(lone: Lone) -> None:
+def test_a_follower_rejects_membership_changes(lone: Lone) -> None:
     lone.append(3, 1, 0, [3])
     assert refused(lone, add("n4")) is Refusal.NOT_LEADER
 
@@ -345,7 +345,7 @@ def test_a_leader_does_not_remove_itself(lone: Lone) -> None:
     assert refused(lone, remove("n1")) is Refusal.IS_LEADER
 
 
-def test_a_learner_that_is_behind_is_not_made_a_voter(lone: Lone) -> None:
+def test_a_learner_that_is_behind_is_not_promoted(lone: Lone) -> None:
     lone.elect()
     change(lone, add("n4"))
     lone.sync()
@@ -356,7 +356,7 @@ def test_a_learner_that_is_behind_is_not_made_a_voter(lone: Lone) -> None:
     assert refused(lone, promote("n4")) is None
 
 
-def test_a_learner_is_not_made_a_voter_before_it_knows_that_it_is_one(lone: Lone) -> None:
+def test_a_learner_is_not_promoted_before_it_has_the_entry_that_added_it(lone: Lone) -> None:
     """Found by simulation, seed 401360 of 3d5e0b0."""
     lone.elect()
     lone.replica.peer_connected("n4")
@@ -370,7 +370,7 @@ def test_a_learner_is_not_made_a_voter_before_it_knows_that_it_is_one(lone: Lone
     assert refused(lone, promote("n4")) is None
 
 
-def test_no_change_may_leave_a_group_without_a_majority_that_is_heard(lone: Lone) -> None:
+def test_a_change_that_would_leave_no_responsive_majority_is_rejected(lone: Lone) -> None:
     lone.elect()
     lone.clock.advance(SETTINGS.election_timeout_max_s * 0.9)
     has_all(lone, "n2")
@@ -379,7 +379,7 @@ def test_no_change_may_leave_a_group_without_a_majority_that_is_heard(lone: Lone
     assert refused(lone, remove("n3")) is None
 
 
-def test_a_leadership_that_ends_leaves_a_change_unknown(lone: Lone) -> None:
+def test_a_pending_change_has_an_unknown_outcome_after_a_step_down(lone: Lone) -> None:
     lone.elect()
     outcomes = change(lone, add("n4"))
     lone.append(9, 2, lone.replica.journal.term_at(2), [9], sender="n2")
@@ -387,7 +387,7 @@ def test_a_leadership_that_ends_leaves_a_change_unknown(lone: Lone) -> None:
     assert lone.replica.membership == FIRST, "the entry was cut, and the membership with it"
 
 
-def test_progress_begins_anew_for_who_comes_back(lone: Lone) -> None:
+def test_progress_is_reset_for_a_member_that_is_added_again(lone: Lone) -> None:
     with_learner(lone)
     change(lone, remove("n4"))
     lone.sync()
@@ -405,7 +405,7 @@ def say_members(lone: Lone, term: int, index: int, log_term: int, membership: Me
     lone.tick()
 
 
-def test_a_leader_and_a_candidate_are_heard_before_they_are_members(lone: Lone) -> None:
+def test_messages_from_an_unknown_leader_or_candidate_are_accepted(lone: Lone) -> None:
     lone.append(3, 1, 0, [3], sender="n9")
     assert (lone.replica.leader_id, lone.replica.journal.last_index) == ("n9", 2)
     assert lone.replica.follower.confirms("n9", 3)
@@ -414,7 +414,7 @@ def test_a_leader_and_a_candidate_are_heard_before_they_are_members(lone: Lone) 
     assert len(lone.take_sent(Kind.VOTE_GRANTED)) == 1
 
 
-def test_a_follower_counts_by_what_its_log_says_and_takes_it_back(lone: Lone) -> None:
+def test_a_follower_uses_an_uncommitted_membership_until_it_is_overwritten(lone: Lone) -> None:
     say_members(lone, 3, 1, 0, OF_FOUR, "n2")
     assert lone.replica.membership == OF_FOUR.at(2)
     lone.replica.peer_connected("n4")
@@ -427,7 +427,7 @@ def test_a_follower_counts_by_what_its_log_says_and_takes_it_back(lone: Lone) ->
     assert lone.replica.members.peers == ["n2", "n3"]
 
 
-def test_who_is_no_voter_does_not_stand(lone: Lone) -> None:
+def test_a_learner_does_not_campaign(lone: Lone) -> None:
     say_members(lone, 3, 1, 0, Membership(("n2", "n3"), ("n1",)), "n2")
     assert lone.replica.status().role == "learner"
     lone.sent.clear()
@@ -439,7 +439,7 @@ def test_who_is_no_voter_does_not_stand(lone: Lone) -> None:
     assert (lone.replica.term, lone.replica.is_leader) == (3, False)
 
 
-def test_a_replica_that_knows_nobody_waits_for_a_leader() -> None:
+def test_a_replica_without_a_membership_waits_for_a_leader() -> None:
     lone = Lone(peers=0)
     lone.store = MemoryStore()
     GroupJournal(lone.store, lone, 1, (), lambda _: None)
@@ -467,7 +467,7 @@ def test_votes_of_learners_are_not_counted(lone: Lone) -> None:
     assert lone.replica.is_leader
 
 
-def test_a_snapshot_says_who_the_members_are(lone: Lone) -> None:
+def test_a_follower_adopts_the_membership_of_a_snapshot(lone: Lone) -> None:
     lone.append(3, 1, 0, [3])
     (chunk,) = encode_pairs(iter([(b"0", b"state")]), 1000)
     membership = Membership(("n1", "n2", "n4"), (), 30)
@@ -485,7 +485,7 @@ def test_a_snapshot_says_who_the_members_are(lone: Lone) -> None:
 
 
 # ---------------------------------------------------------------------------------------------- dismissal
-def test_a_leader_tells_who_is_no_member_and_cannot_become_one_by_what_is_under_way(lone: Lone) -> None:
+def test_a_leader_dismisses_only_a_node_that_is_in_no_committed_or_pending_membership(lone: Lone) -> None:
     with_learner(lone)
 
     def answers(sender: str) -> list[int]:
@@ -502,7 +502,7 @@ def test_a_leader_tells_who_is_no_member_and_cannot_become_one_by_what_is_under_
     assert answers("n4") == [lone.replica.commit_index]
 
 
-def test_a_follower_dismisses_nobody(lone: Lone) -> None:
+def test_a_follower_does_not_respond_to_a_membership_query(lone: Lone) -> None:
     lone.append(3, 1, 0, [3])
     lone.receive(Kind.MEMBER_QUERY, 1, "n9")
     assert lone.take_sent(Kind.NOT_A_MEMBER) == []
@@ -518,9 +518,7 @@ def test_a_follower_dismisses_nobody(lone: Lone) -> None:
         pytest.param(4, 1, True, id="of a later leader that has not that entry"),
     ],
 )
-def test_a_replica_believes_that_it_is_no_member_of_a_newer_log_only(
-    lone: Lone, term: int, index: int, is_believed: bool
-) -> None:
+def test_a_dismissal_is_accepted_only_from_a_newer_log(lone: Lone, term: int, index: int, is_believed: bool) -> None:
     """Seed 401360 of 3d5e0b0: a learner that missed its promotion left, and the group waited forever for its vote."""
     say_members(lone, 3, 1, 0, Membership(("n2", "n3"), ("n1",)), "n2")
     lone.replica.members.query_membership(["n2", "n3"])
@@ -532,7 +530,7 @@ def test_a_replica_believes_that_it_is_no_member_of_a_newer_log_only(
 
 
 # ---------------------------------------------------------------------------------------------- during a rebuild
-def test_a_rebuild_waits_for_the_word_of_who_is_being_removed(lone: Lone) -> None:
+def test_a_rebuild_also_needs_the_confirmation_of_a_voter_being_removed(lone: Lone) -> None:
     """n2 may have voted for n3 before it lost its disk, and n3 can use that vote until its removal is committed."""
     with_learner(lone)
     change(lone, promote("n4"))

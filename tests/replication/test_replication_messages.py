@@ -74,7 +74,7 @@ def test_a_message_arrives_as_it_was_sent(group: int, message: Message) -> None:
     assert fields(decode(raw)) == fields(message)
 
 
-def test_a_snapshot_does_not_end_without_its_members() -> None:
+def test_a_last_snapshot_chunk_without_a_membership_is_rejected() -> None:
     raw = carried(1, Message(Kind.SNAPSHOT_CHUNK, 3, is_last_chunk=True, chunk=b"c"))
     with pytest.raises(CorruptMessage, match="does not list the members"):
         decode(raw)
@@ -87,7 +87,7 @@ def test_several_messages_share_a_frame_in_order() -> None:
     assert [(raw.group, decode(raw).index) for raw in frame.messages] == [(index, index) for index in range(5)]
 
 
-def test_terms_of_entries_travel_only_when_they_differ_from_the_message() -> None:
+def test_terms_of_entries_are_sent_only_when_they_differ_from_the_message() -> None:
     entries = [(b"a", 4, 7), (b"b", 5, 7)]
     assert not carried(1, Message(Kind.APPEND, 7, index=3, entries=entries)).entry_terms
     assert list(carried(1, Message(Kind.APPEND, 8, index=3, entries=entries)).entry_terms) == [7, 7]
@@ -112,7 +112,7 @@ def test_entries_without_their_terms_are_refused() -> None:
 
 
 @pytest.mark.parametrize("kind", [0, 11, 99, 4_000_000_000])
-def test_an_unknown_kind_is_told_from_a_corrupt_message(kind: int) -> None:
+def test_an_unknown_kind_is_distinguished_from_a_corrupt_message(kind: int) -> None:
     with pytest.raises(UnknownKind):
         decode(replication_pb2.RaftMessage(kind=kind))
 

@@ -32,7 +32,7 @@ def carried(message: PartitionMessage) -> replication_pb2.RaftMessage:
     ],
     ids=["a feed", "accepted", "refused"],
 )
-def test_nodes_of_the_version_before_understand_it(message: PartitionMessage, expected: dict[str, object]) -> None:
+def test_the_released_wire_format_is_kept(message: PartitionMessage, expected: dict[str, object]) -> None:
     raw = carried(message)
     assert raw.SerializeToString() == replication_pb2.RaftMessage(group=5, **expected).SerializeToString()
     read = decode(raw)
@@ -47,5 +47,5 @@ def test_a_damaged_body_is_refused() -> None:
         decode(raw)
 
 
-def test_no_number_means_two_things() -> None:
+def test_partition_and_raft_message_kinds_have_distinct_numbers() -> None:
     assert {int(kind) for kind in PartitionKind}.isdisjoint(int(kind) for kind in Kind)

@@ -29,7 +29,7 @@ def lone() -> Lone:
 
 
 # ---------------------------------------------------------------------------------------------- the engine
-def test_the_installed_engine_is_the_proven_one() -> None:
+def test_the_installed_engine_is_the_pinned_version() -> None:
     check_engine()
 
 
@@ -87,7 +87,7 @@ def test_a_leader_counts_its_own_copy_only_when_it_is_synced(lone: Lone) -> None
 
 
 @pytest.mark.parametrize("back", [1, 2])
-def test_an_acknowledgement_of_an_earlier_term_counts_for_nothing(lone: Lone, back: int) -> None:
+def test_an_acknowledgement_of_an_earlier_term_is_ignored(lone: Lone, back: int) -> None:
     """The follower's log may have been overwritten since, and only the term of the acknowledgement reveals that."""
     lone.append(3, 1, 0, [3])
     term = lone.elect()
@@ -111,7 +111,7 @@ def test_a_leader_of_five_needs_two_followers() -> None:
         assert len(given) == expected
 
 
-def test_a_replica_that_does_not_lead_refuses_proposals_without_calling_back(lone: Lone) -> None:
+def test_a_replica_that_does_not_lead_rejects_proposals_without_calling_back(lone: Lone) -> None:
     given: list[object] = []
     assert lone.replica.propose(b"write", lambda outcome, result: given.append(outcome)) is None
     assert given == []
@@ -129,7 +129,7 @@ def test_a_replica_that_does_not_lead_refuses_proposals_without_calling_back(lon
         pytest.param(Kind.VOTE_REQUEST, {"index": 90, "log_term": 8, "is_transfer": True}, id="a transfer"),
     ],
 )
-def test_whoever_waits_on_a_lost_leadership_is_told_at_once(lone: Lone, kind: Kind, fields: dict[str, object]) -> None:
+def test_stepping_down_fails_pending_proposals_and_reads(lone: Lone, kind: Kind, fields: dict[str, object]) -> None:
     lone.elect()
     given = outcomes_of(lone)
     reads: list[int | None] = []
@@ -141,7 +141,7 @@ def test_whoever_waits_on_a_lost_leadership_is_told_at_once(lone: Lone, kind: Ki
     assert reads == [None]
 
 
-def test_a_leader_that_hears_no_quorum_steps_down(lone: Lone) -> None:
+def test_a_leader_steps_down_if_no_quorum_responds(lone: Lone) -> None:
     lone.elect()
     given = outcomes_of(lone)
     lone.tick(SETTINGS.election_timeout_max_s * 1.01)
@@ -176,14 +176,14 @@ def test_a_follower_commits_no_further_than_it_matches(lone: Lone) -> None:
     assert lone.replica.commit_index == 2, "entries 3 and 4 are not known to be the new leader's"
 
 
-def test_a_delayed_append_cuts_nothing_that_was_acknowledged(lone: Lone) -> None:
+def test_a_delayed_append_does_not_delete_acknowledged_entries(lone: Lone) -> None:
     lone.append(3, 1, 0, [3, 3, 3])
     lone.append(3, 1, 0, [3])
     assert lone.replica.journal.last_index == 4
     assert lone.take_sent(Kind.APPEND_OK)[-1].index == 2
 
 
-def test_a_leader_of_a_past_term_is_told_the_present_one(lone: Lone) -> None:
+def test_a_stale_leader_is_sent_the_current_term(lone: Lone) -> None:
     lone.append(5, 1, 0, [5])
     lone.sent.clear()
     lone.append(3, 1, 0, [3], sender="n3")
@@ -192,20 +192,20 @@ def test_a_leader_of_a_past_term_is_told_the_present_one(lone: Lone) -> None:
     assert lone.replica.leader_id == "n2"
 
 
-def test_answers_of_strangers_are_ignored(lone: Lone) -> None:
+def test_responses_from_non_members_are_ignored(lone: Lone) -> None:
     term = lone.elect()
     lone.receive(Kind.STALE_TERM, term + 5, "n9")
     assert (lone.replica.is_leader, lone.replica.term) == (True, term)
 
 
 # ---------------------------------------------------------------------------------------------- elections
-def test_an_election_begins_with_a_question_that_changes_nothing(lone: Lone) -> None:
+def test_an_election_starts_with_a_pre_vote_that_keeps_the_term(lone: Lone) -> None:
     lone.tick(SETTINGS.election_timeout_max_s * 1.1)
     assert [message.term for message in lone.take_sent(Kind.PRE_VOTE_REQUEST)] == [1, 1]
     assert lone.replica.term == 0
 
 
-def test_without_a_majority_of_yes_no_term_is_disturbed() -> None:
+def test_the_term_rises_only_after_a_majority_of_pre_votes() -> None:
     lone = Lone(peers=4)
     lone.tick(SETTINGS.election_timeout_max_s * 1.1)
     lone.receive(Kind.PRE_VOTE_GRANTED, 1, "n2")
@@ -228,14 +228,14 @@ def test_votes_are_counted_by_voter() -> None:
 
 
 @pytest.mark.parametrize("kind", [Kind.VOTE_REQUEST, Kind.PRE_VOTE_REQUEST])
-def test_a_follower_that_hears_its_leader_helps_no_candidate(lone: Lone, kind: Kind) -> None:
+def test_a_follower_with_a_live_leader_ignores_candidates(lone: Lone, kind: Kind) -> None:
     lone.append(3, 1, 0, [3])
     lone.sent.clear()
     lone.receive(kind, 7, "n3", index=90, log_term=6)
     assert (lone.sent, lone.replica.term) == ([], 3)
 
 
-def test_a_follower_helps_once_its_leader_is_silent(lone: Lone) -> None:
+def test_a_follower_votes_once_its_leader_is_silent(lone: Lone) -> None:
     lone.append(3, 1, 0, [3])
     lone.clock.advance(SETTINGS.election_timeout_min_s * 1.01)
     lone.receive(Kind.PRE_VOTE_REQUEST, 4, "n3", index=2, log_term=3)
@@ -245,7 +245,7 @@ def test_a_follower_helps_once_its_leader_is_silent(lone: Lone) -> None:
     assert (vote.kind, vote.term, durable) == (Kind.VOTE_GRANTED, 4, True)
 
 
-def test_a_follower_whose_leader_closed_its_stream_helps_at_once_and_asks_soon(lone: Lone) -> None:
+def test_losing_the_leaders_stream_allows_pre_votes_before_the_timeout(lone: Lone) -> None:
     lone.append(3, 1, 0, [3])
     lone.replica.peer_lost("n2")
     lone.tick(0.16)
@@ -255,7 +255,7 @@ def test_a_follower_whose_leader_closed_its_stream_helps_at_once_and_asks_soon(l
 
 
 @pytest.mark.parametrize("group_id", [1, 2])
-def test_those_that_lose_a_leader_together_do_not_stand_together(group_id: int) -> None:
+def test_followers_that_lose_the_leaders_stream_campaign_at_staggered_times(group_id: int) -> None:
     def delays_s(self_id: str) -> list[float]:
         replica = Lone().make_replica(ListMachine(), group_id, self_id)
         return [replica.timeouts.after_link_loss("n2") for _ in range(50)]
@@ -278,7 +278,7 @@ def test_a_candidate_with_an_older_log_gets_no_vote(lone: Lone) -> None:
     assert lone.sent == []
 
 
-def test_one_vote_a_term_also_after_a_restart(lone: Lone) -> None:
+def test_a_replica_votes_once_per_term_even_across_a_restart(lone: Lone) -> None:
     lone.clock.advance(5.0)
     lone.receive(Kind.VOTE_REQUEST, 4, "n3", index=1, log_term=0)
     assert len(lone.take_sent(Kind.VOTE_GRANTED)) == 1
@@ -294,14 +294,14 @@ def test_one_vote_a_term_also_after_a_restart(lone: Lone) -> None:
     assert len(again.take_sent(Kind.VOTE_GRANTED)) == 1
 
 
-def test_a_restarted_replica_votes_only_after_a_silence(lone: Lone) -> None:
+def test_a_restarted_replica_does_not_vote_immediately(lone: Lone) -> None:
     lone.sent.clear()
     lone.receive(Kind.VOTE_REQUEST, 4, "n3", index=1, log_term=0)
     assert (lone.sent, lone.replica.term) == ([], 0)
 
 
 # ---------------------------------------------------------------------------------------------- transfers
-def test_leadership_is_offered_only_to_a_follower_that_has_everything(lone: Lone) -> None:
+def test_leadership_is_transferred_only_to_a_caught_up_follower(lone: Lone) -> None:
     lone.elect()
     outcomes_of(lone)
     assert not lone.replica.transfer_leadership("n2")
@@ -314,7 +314,7 @@ def test_leadership_is_offered_only_to_a_follower_that_has_everything(lone: Lone
     assert (target, message.kind) == ("n2", Kind.TIMEOUT_NOW)
 
 
-def test_an_invited_follower_campaigns_at_once_and_says_so(lone: Lone) -> None:
+def test_a_transfer_target_campaigns_immediately_with_the_transfer_flag(lone: Lone) -> None:
     lone.append(3, 1, 0, [3])
     lone.sent.clear()
     lone.receive(Kind.TIMEOUT_NOW, 3)
@@ -330,7 +330,7 @@ def test_an_invited_follower_campaigns_at_once_and_says_so(lone: Lone) -> None:
         pytest.param("n2", 3, False, id="while this node drains"),
     ],
 )
-def test_other_invitations_are_ignored(lone: Lone, sender: str, term: int, accepts: bool) -> None:
+def test_an_invalid_or_unwanted_timeout_now_is_ignored(lone: Lone, sender: str, term: int, accepts: bool) -> None:
     lone.append(3, 1, 0, [3])
     if not accepts:
         lone.replica.election.refuse_transfers()
@@ -363,13 +363,13 @@ def appended_to(lone: Lone, peer: str) -> list[int]:
     return [index for message in appends for _, index, _ in message.entries]
 
 
-def test_on_a_busy_node_only_the_next_follower_in_the_ring_is_asked_at_once(lone: Lone) -> None:
+def test_a_busy_node_sends_new_entries_only_to_the_next_follower_in_the_ring(lone: Lone) -> None:
     term = lone.elect()
     answer_all(lone, term)
     assert asked_on_a_busy_node(lone) == {"n2"}
 
 
-def test_on_a_node_that_is_not_busy_every_follower_is(lone: Lone) -> None:
+def test_a_node_that_is_not_busy_sends_new_entries_to_every_follower(lone: Lone) -> None:
     answer_all(lone, lone.elect())
     for _ in range(3):
         assert lone.replica.propose(b"write", lambda *_: None) is not None
@@ -378,7 +378,7 @@ def test_on_a_node_that_is_not_busy_every_follower_is(lone: Lone) -> None:
         assert {target for target, _, _ in lone.sent} == {"n2", "n3"}
 
 
-def test_where_nodes_share_too_few_cores_only_one_follower_is_ever_asked_at_once() -> None:
+def test_nodes_that_share_cores_send_a_stream_of_entries_to_only_one_follower_at_once() -> None:
     lone = Lone(settings=dataclasses.replace(SETTINGS, shares_cores=True))
     answer_all(lone, lone.elect())
     lone.tick(SETTINGS.heartbeat_s * 1.1)
@@ -389,7 +389,7 @@ def test_where_nodes_share_too_few_cores_only_one_follower_is_ever_asked_at_once
         assert {target for target, _, _ in lone.sent} == peers, "the first entry after a pause goes to all"
 
 
-def test_while_appends_flow_no_heartbeat_is_sent_and_the_third_replica_gets_one_append_a_period(lone: Lone) -> None:
+def test_appends_replace_heartbeats_and_the_deferred_follower_gets_one_per_period(lone: Lone) -> None:
     term = lone.elect()
     answer_all(lone, term)
     sent = []
@@ -407,7 +407,7 @@ def test_while_appends_flow_no_heartbeat_is_sent_and_the_third_replica_gets_one_
     assert phases == [pytest.approx(1 / 3, abs=0.06)] * 10
 
 
-def test_nothing_is_held_back_from_a_hand_over(lone: Lone) -> None:
+def test_no_entry_is_held_back_during_a_transfer(lone: Lone) -> None:
     answer_all(lone, lone.elect())
     assert asked_on_a_busy_node(lone) == {"n2"}
     lone.sent.clear()
@@ -415,7 +415,7 @@ def test_nothing_is_held_back_from_a_hand_over(lone: Lone) -> None:
     assert appended_to(lone, "n3")[-1] == lone.replica.journal.last_index
 
 
-def test_what_is_held_back_leaves_with_the_next_heartbeat_and_not_with_an_answer(lone: Lone) -> None:
+def test_held_back_entries_are_sent_with_the_next_heartbeat_not_on_a_response(lone: Lone) -> None:
     term = lone.elect()
     answer_all(lone, term)
     asked_on_a_busy_node(lone)
@@ -429,7 +429,7 @@ def test_what_is_held_back_leaves_with_the_next_heartbeat_and_not_with_an_answer
 @pytest.mark.parametrize(
     ("entries", "size"), [pytest.param(200, 1, id="many entries"), pytest.param(1, 300_000, id="a large one")]
 )
-def test_a_follower_that_lacks_much_is_not_held_back(lone: Lone, entries: int, size: int) -> None:
+def test_entries_are_not_held_back_from_a_follower_that_is_far_behind(lone: Lone, entries: int, size: int) -> None:
     term = lone.elect()
     answer_all(lone, term)
     asked_on_a_busy_node(lone)
@@ -454,7 +454,7 @@ def test_entries_of_batches_are_held_back_until_they_fill_an_append(lone: Lone) 
     assert at_once == [False] * 4 + [True] + [False] * 3
 
 
-def test_a_follower_that_is_silent_or_behind_is_not_the_one_that_a_commit_needs(lone: Lone) -> None:
+def test_a_silent_or_probed_follower_is_not_chosen_for_the_commit_quorum(lone: Lone) -> None:
     term = lone.elect()
     answer_all(lone, term)
     lone.tick(SETTINGS.heartbeat_s * 2.5)
@@ -466,7 +466,7 @@ def test_a_follower_that_is_silent_or_behind_is_not_the_one_that_a_commit_needs(
     assert "n3" in asked_on_a_busy_node(lone), "n2 is being probed"
 
 
-def test_a_follower_whose_disk_is_slow_is_not_the_one_that_a_commit_needs(lone: Lone) -> None:
+def test_a_follower_with_a_slow_disk_is_not_chosen_for_the_commit_quorum(lone: Lone) -> None:
     term = lone.elect()
     answer_all(lone, term)
     assert asked_on_a_busy_node(lone) == {"n2"}
@@ -478,14 +478,14 @@ def test_a_follower_whose_disk_is_slow_is_not_the_one_that_a_commit_needs(lone: 
     assert asked_on_a_busy_node(lone) == {"n2"}, "n2 has caught up"
 
 
-def test_a_leader_of_five_needs_more_than_one() -> None:
+def test_a_busy_leader_of_five_voters_sends_to_every_follower() -> None:
     lone = Lone(peers=4)
     term = lone.elect()
     answer_all(lone, term)
     assert asked_on_a_busy_node(lone) == set(lone.peers)
 
 
-def test_a_leader_may_commit_when_a_majority_with_itself_has_more(lone: Lone) -> None:
+def test_a_leader_can_advance_once_it_and_a_follower_have_synced_a_new_entry(lone: Lone) -> None:
     term = lone.elect()
     answer_all(lone, term)
     lone.sync()
@@ -538,7 +538,7 @@ def test_a_snapshot_replaces_state_and_log(lone: Lone) -> None:
     assert lone.machine.applied == [b"installed", b"e41"]
 
 
-def test_a_snapshot_of_what_is_committed_here_is_refused_with_the_commit_index(lone: Lone) -> None:
+def test_a_snapshot_that_is_already_committed_is_skipped_and_acknowledged(lone: Lone) -> None:
     lone.append(3, 1, 0, [3, 3], commit=3)
     lone.sent.clear()
     lone.receive(
@@ -581,7 +581,7 @@ def test_a_follower_behind_the_log_gets_a_heartbeat_and_then_a_snapshot(lone: Lo
     assert chunk.index == lone.replica.applied_index
 
 
-def test_a_follower_that_waits_for_a_snapshot_is_not_talked_to_at_every_turn(lone: Lone) -> None:
+def test_a_follower_awaiting_a_snapshot_is_not_sent_a_heartbeat_every_turn(lone: Lone) -> None:
     """Seed 304778 of 6f947ae: each response to a heartbeat triggered another heartbeat."""
     leave_behind(lone, "n3")
     lone.sent.clear()

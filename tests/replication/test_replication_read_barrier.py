@@ -29,7 +29,7 @@ def reads() -> Reads:
     return Reads()
 
 
-def test_no_round_without_a_read(reads: Reads) -> None:
+def test_no_round_starts_without_a_read(reads: Reads) -> None:
     assert reads.barriers.start_round() is None
 
 
@@ -64,7 +64,7 @@ def test_a_later_round_confirms_earlier_reads_too(reads: Reads) -> None:
     assert reads.given == {"a": 4, "b": 5}
 
 
-def test_an_answer_that_is_repeated_decides_when_fewer_are_needed_by_then(reads: Reads) -> None:
+def test_a_repeated_acknowledgement_completes_a_round_after_the_quorum_shrinks(reads: Reads) -> None:
     # Four voters need two followers to confirm. Then one voter is removed, and the other follower stays silent.
     reads.add("a", 4)
     reads.barriers.start_round()
@@ -95,7 +95,7 @@ def test_a_stale_acknowledgement_confirms_nothing(reads: Reads) -> None:
     assert reads.given == {"a": 4}
 
 
-def test_lost_leadership_refuses_every_read_and_its_rounds_confirm_nothing_later(reads: Reads) -> None:
+def test_stepping_down_rejects_all_reads_and_old_rounds_confirm_no_later_read(reads: Reads) -> None:
     reads.add("a", 4)
     reads.barriers.start_round()
     reads.add("b", 5)

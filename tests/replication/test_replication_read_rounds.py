@@ -86,7 +86,7 @@ def leaders(*group_ids: int, peers: int = 2) -> Rounds:
 
 
 # ---------------------------------------------------------------------------------------------- requests
-def test_one_message_asks_for_all_groups_and_one_answer_confirms_them() -> None:
+def test_one_request_and_one_response_confirm_the_reads_of_all_groups() -> None:
     leading, following = leaders(1, 2, 3), followers_of("n1", {1: 1, 2: 1, 3: 1})
     leading.read(1, 2, 3)
     ((target, question),) = leading.take().items()
@@ -97,7 +97,7 @@ def test_one_message_asks_for_all_groups_and_one_answer_confirms_them() -> None:
     assert leading.reads == {group_id: [leading.lones[group_id].replica.commit_index] for group_id in (1, 2, 3)}
 
 
-def test_groups_without_reads_are_not_asked_about() -> None:
+def test_groups_without_reads_are_left_out_of_the_request() -> None:
     leading = leaders(1, 2)
     leading.turn(1, 2)
     assert leading.take() == {}
@@ -106,7 +106,7 @@ def test_groups_without_reads_are_not_asked_about() -> None:
     assert [len(message.chunk) for message in leading.take().values()] == [ROUND.size]
 
 
-def test_a_round_without_an_answer_goes_to_every_voter_a_heartbeats_time_later() -> None:
+def test_an_unconfirmed_round_is_resent_to_all_voters_after_a_heartbeat_period() -> None:
     leading = leaders(1)
     replica = leading.lones[1].replica
     # Simulate a quiescent group, whose heartbeats are shared, so that its own next heartbeat is far away.
@@ -128,7 +128,7 @@ def test_a_round_without_an_answer_goes_to_every_voter_a_heartbeats_time_later()
     assert len(leading.reads[1]) == 1
 
 
-def test_reads_that_came_during_a_round_are_named_when_it_ends() -> None:
+def test_a_response_returns_the_groups_that_need_another_round() -> None:
     leading = leaders(1, 2)
     leading.read(1, 2)
     ((target, question),) = leading.take().items()
@@ -142,7 +142,7 @@ def test_reads_that_came_during_a_round_are_named_when_it_ends() -> None:
     assert [len(reads) for reads in leading.reads.values()] == [1, 2]
 
 
-def test_a_follower_that_confirms_reads_is_asked_again_though_it_answered_no_heartbeat() -> None:
+def test_a_round_goes_to_all_followers_once_none_has_responded_recently() -> None:
     leading = leaders(1)
     lone = leading.lones[1]
     for _ in range(4):
@@ -168,7 +168,7 @@ def test_a_node_confirms_only_the_leaders_that_it_follows_in_their_terms() -> No
     assert following.take() == {}, "it leads one of them, in another term"
 
 
-def test_a_leader_a_candidate_and_a_replica_without_memory_confirm_nobody() -> None:
+def test_leaders_candidates_and_rebuilding_replicas_do_not_confirm_reads() -> None:
     leader, candidate, store = Lone(), Lone(), MemoryStore()
     term = leader.elect()
     candidate.append(term, 1, 0, [term])
@@ -195,13 +195,13 @@ def asked() -> tuple[Rounds, str, bytes]:
     return leading, target, question.chunk
 
 
-def test_a_group_that_the_answer_does_not_name_is_not_confirmed(asked: tuple[Rounds, str, bytes]) -> None:
+def test_a_group_missing_from_the_response_is_not_confirmed(asked: tuple[Rounds, str, bytes]) -> None:
     leading, target, chunk = asked
     assert leading.confirm(target, chunk[ROUND.size :]) == []
     assert (leading.reads[1], len(leading.reads[2])) == ([], 1)
 
 
-def test_the_word_of_an_earlier_round_confirms_no_later_read(asked: tuple[Rounds, str, bytes]) -> None:
+def test_a_response_to_an_earlier_round_confirms_no_later_read(asked: tuple[Rounds, str, bytes]) -> None:
     leading, target, chunk = asked
     leading.confirm(target, chunk)
     leading.read(1)
@@ -210,7 +210,7 @@ def test_the_word_of_an_earlier_round_confirms_no_later_read(asked: tuple[Rounds
     assert len(leading.reads[1]) == 1
 
 
-def test_the_word_of_another_term_confirms_nobody() -> None:
+def test_a_response_from_another_term_confirms_no_read() -> None:
     leading = leaders(1)
     leading.read(1)
     ((target, question),) = leading.take().items()
@@ -220,7 +220,7 @@ def test_the_word_of_another_term_confirms_nobody() -> None:
     assert leading.reads[1] == []
 
 
-def test_a_lost_leadership_is_confirmed_no_more(asked: tuple[Rounds, str, bytes]) -> None:
+def test_a_response_after_a_step_down_confirms_no_read(asked: tuple[Rounds, str, bytes]) -> None:
     leading, target, chunk = asked
     lone = leading.lones[1]
     lone.receive(Kind.STALE_TERM, lone.replica.term + 1)
@@ -228,13 +228,13 @@ def test_a_lost_leadership_is_confirmed_no_more(asked: tuple[Rounds, str, bytes]
     assert leading.reads == {1: [None], 2: [leading.lones[2].replica.commit_index]}
 
 
-def test_whoever_is_no_voter_confirms_nobody(asked: tuple[Rounds, str, bytes]) -> None:
+def test_a_response_from_a_non_voter_confirms_no_read(asked: tuple[Rounds, str, bytes]) -> None:
     leading, _, chunk = asked
     leading.confirm("n9", chunk)
     assert leading.reads == {1: [], 2: []}
 
 
-def test_of_five_voters_two_must_confirm_and_all_are_asked() -> None:
+def test_with_five_voters_all_followers_are_queried_and_two_must_confirm() -> None:
     leading = leaders(1, 2, peers=4)
     leading.read(1, 2)
     questions = leading.take()
@@ -282,7 +282,7 @@ def reads_at_once(leading: Rounds) -> bool:
     return len(leading.reads[1]) > before
 
 
-def test_a_short_lease_spares_rounds_and_ends_before_the_promise() -> None:
+def test_a_short_lease_avoids_rounds_and_expires_early_on_the_leader() -> None:
     leading = leased()
     assert reads_at_once(leading)
     assert leading.take() == {}
@@ -290,11 +290,11 @@ def test_a_short_lease_spares_rounds_and_ends_before_the_promise() -> None:
     assert not reads_at_once(leading)
 
 
-def test_a_short_lease_counts_from_the_question_so_that_a_pause_does_not_lengthen_it() -> None:
+def test_a_short_lease_starts_at_the_request_so_that_a_pause_cannot_extend_it() -> None:
     assert not reads_at_once(leased(answer_takes_s=SHORT_LEASE_S))
 
 
-def test_an_older_program_confirms_reads_and_grants_no_lease() -> None:
+def test_an_older_release_confirms_reads_and_grants_no_lease() -> None:
     assert not reads_at_once(leased(is_granted=False))
 
 
@@ -318,7 +318,7 @@ def promised(quiet_s: float) -> Lone:
 
 
 @pytest.mark.parametrize("knows_the_term", [False, True])
-def test_who_granted_a_lease_votes_only_after_it_though_the_leaders_stream_ends(knows_the_term: bool) -> None:
+def test_a_follower_does_not_vote_during_its_lease_even_if_the_stream_ends(knows_the_term: bool) -> None:
     lone = promised(SETTINGS.heartbeat_s)
     lone.replica.peer_lost("n2")
     if knows_the_term:
@@ -329,7 +329,7 @@ def test_who_granted_a_lease_votes_only_after_it_though_the_leaders_stream_ends(
         assert len(lone.take_sent(Kind.VOTE_GRANTED)) == votes
 
 
-def test_who_granted_a_lease_stands_as_soon_as_it_is_over() -> None:
+def test_a_follower_campaigns_as_soon_as_the_lease_it_granted_expires() -> None:
     lone = promised(SETTINGS.election_timeout_max_s)
     lone.tick(SHORT_LEASE_S * 0.9)
     assert lone.take_sent(Kind.PRE_VOTE_REQUEST) == []

@@ -58,14 +58,14 @@ def test_a_mark_of_another_version_is_refused() -> None:
         pytest.param(Kind.PRE_VOTE_REQUEST, {"index": 90, "log_term": 0}, id="one with an old term"),
     ],
 )
-def test_it_votes_for_nobody_and_adopts_no_candidates_term(lost: Lone, kind: Kind, fields: dict[str, object]) -> None:
+def test_a_rebuilding_replica_ignores_vote_requests(lost: Lone, kind: Kind, fields: dict[str, object]) -> None:
     lost.sent.clear()
     lost.receive(kind, 9, **fields)
     assert (lost.sent, lost.replica.term) == ([], 0)
 
 
 @pytest.mark.parametrize("peers", [0, 2, 4])
-def test_it_never_campaigns_nor_leads_not_even_alone(peers: int) -> None:
+def test_a_rebuilding_replica_never_campaigns_even_as_the_only_voter(peers: int) -> None:
     lost = Lone(peers, store=marked_store())
     for _ in range(10):
         lost.tick(SETTINGS.election_timeout_max_s * 1.1)
@@ -73,7 +73,7 @@ def test_it_never_campaigns_nor_leads_not_even_alone(peers: int) -> None:
     assert (lost.replica.term, lost.replica.is_leader, lost.replica.status().role) == (0, False, "rebuilding")
 
 
-def test_it_refuses_to_be_handed_the_leadership(lost: Lone) -> None:
+def test_a_rebuilding_replica_rejects_a_transfer(lost: Lone) -> None:
     lost.append(3, 1, 0, [3])
     lost.sent.clear()
     lost.receive(Kind.TIMEOUT_NOW, 3)
@@ -81,7 +81,7 @@ def test_it_refuses_to_be_handed_the_leadership(lost: Lone) -> None:
     assert lost.replica.term == 3
 
 
-def test_it_confirms_neither_a_read_nor_a_leader(lost: Lone) -> None:
+def test_a_rebuilding_replica_confirms_neither_a_read_nor_a_leader(lost: Lone) -> None:
     lost.append(3, 1, 0, [3])
     lost.sent.clear()
     assert lost.replica.leader_id == "n2"
@@ -90,7 +90,7 @@ def test_it_confirms_neither_a_read_nor_a_leader(lost: Lone) -> None:
     assert lost.sent == []
 
 
-def test_everything_it_says_of_its_log_is_marked(lost: Lone) -> None:
+def test_every_append_response_of_a_rebuilding_replica_is_flagged(lost: Lone) -> None:
     lost.sent.clear()
     lost.receive(Kind.HEARTBEAT, 3)
     lost.append(3, 9, 3, [3])
@@ -102,7 +102,7 @@ def test_everything_it_says_of_its_log_is_marked(lost: Lone) -> None:
     assert all(answer.is_rebuilding for answer in answers)
 
 
-def test_a_vote_for_the_candidacy_of_a_lost_life_elects_nobody(lost: Lone) -> None:
+def test_a_vote_for_a_candidacy_from_before_the_disk_loss_is_ignored(lost: Lone) -> None:
     """The voter based its vote on a log that no longer exists."""
     lost.append(3, 1, 0, [3])
     grant(lost, 3, index=2, commit=1)
@@ -127,7 +127,7 @@ def asked(lone: Lone) -> list[tuple[int, int]]:
     return [(message.term, message.nonce) for message in lone.take_sent(Kind.REBUILD_REQUEST)]
 
 
-def test_it_asks_the_leader_that_speaks_and_asks_again(lost: Lone) -> None:
+def test_a_rebuild_request_goes_to_the_current_leader_and_is_retried(lost: Lone) -> None:
     lost.append(3, 1, 0, [3])
     assert asked(lost) == [(3, NONCE)]
     lost.append(3, 2, 3, [3])
@@ -148,7 +148,7 @@ def is_marked(lone: Lone) -> bool:
     return read_mark(lone.store, 1) is not None
 
 
-def test_it_is_whole_when_it_has_all_it_may_have_acknowledged_and_shows_what_was_committed(lost: Lone) -> None:
+def test_a_rebuild_ends_once_the_granted_entries_are_stored_and_applied(lost: Lone) -> None:
     lost.append(3, 1, 0, [3, 3])
     grant(lost, 3, index=4, commit=3)
     assert is_marked(lost), "entry 4 is missing"
@@ -164,7 +164,7 @@ def test_it_is_whole_when_it_has_all_it_may_have_acknowledged_and_shows_what_was
     ], "its leader hears at once that it counts again, after the sync"
 
 
-def test_the_mark_goes_in_the_same_batch_as_what_makes_it_true() -> None:
+def test_the_mark_is_cleared_in_the_batch_that_completes_the_rebuild() -> None:
     lone = Lone(store=marked_store())
     lone.append(3, 1, 0, [])
     grant(lone, 3, index=2, commit=1)
@@ -179,7 +179,7 @@ def test_the_mark_goes_in_the_same_batch_as_what_makes_it_true() -> None:
         assert (journal.rebuild_nonce is None) == (journal.last_index == 2) == (journal.getVotedForNodeId() == "n2")
 
 
-def test_in_the_term_of_its_rebuild_it_votes_for_nobody_but_its_leader(lost: Lone) -> None:
+def test_a_rebuilt_replica_does_not_vote_in_the_term_of_its_rebuild(lost: Lone) -> None:
     """The replica may have voted for the leader in this term before it lost its disk, and it must not vote twice."""
     lost.append(3, 1, 0, [3])
     grant(lost, 3, index=2, commit=1)
@@ -201,7 +201,7 @@ def test_in_the_term_of_its_rebuild_it_votes_for_nobody_but_its_leader(lost: Lon
         pytest.param(3, NONCE, "n3", id="not from its leader"),
     ],
 )
-def test_other_grants_are_worth_nothing(lost: Lone, term: int, nonce: int, sender: str) -> None:
+def test_a_grant_with_the_wrong_term_nonce_or_sender_is_ignored(lost: Lone, term: int, nonce: int, sender: str) -> None:
     lost.append(3, 1, 0, [3])
     grant(lost, term, index=2, commit=1, nonce=nonce, sender=sender)
     lost.append(3, 2, 3, [3])
@@ -227,7 +227,7 @@ def test_a_log_that_matched_an_earlier_leader_does_not_count(lost: Lone) -> None
     assert not is_marked(lost)
 
 
-def test_a_restart_in_the_middle_goes_on_in_the_same_life(lost: Lone) -> None:
+def test_a_rebuild_continues_with_the_same_nonce_after_a_restart(lost: Lone) -> None:
     lost.append(3, 1, 0, [3, 3])
     lost.sync()
     again = Lone(store=lost.store.crash())
@@ -267,7 +267,7 @@ def test_a_leader_grants_when_every_other_member_has_confirmed_it() -> None:
     assert grants(leader) == [("n2", NONCE, leader.replica.journal.last_index)]
 
 
-def test_a_request_that_is_repeated_asks_those_that_are_missing_again() -> None:
+def test_a_repeated_request_resends_only_the_unconfirmed_checks() -> None:
     leader = Lone(peers=4)
     term = leader.elect()
     ask(leader)
@@ -278,7 +278,7 @@ def test_a_request_that_is_repeated_asks_those_that_are_missing_again() -> None:
 
 
 @pytest.mark.parametrize(("round_back", "term_back"), [(1, 0), (0, 1)])
-def test_a_confirmation_from_before_the_request_or_of_another_term_is_none(round_back: int, term_back: int) -> None:
+def test_a_confirmation_of_an_earlier_round_or_term_is_ignored(round_back: int, term_back: int) -> None:
     leader = Lone()
     leader.append(3, 1, 0, [3])
     term = leader.elect()
@@ -290,7 +290,7 @@ def test_a_confirmation_from_before_the_request_or_of_another_term_is_none(round
     assert len(grants(leader)) == 1
 
 
-def test_another_loss_of_the_same_disk_is_another_request() -> None:
+def test_a_second_disk_loss_needs_a_new_round_of_checks() -> None:
     leader = Lone()
     term = leader.elect()
     ask(leader)
@@ -303,7 +303,7 @@ def test_another_loss_of_the_same_disk_is_another_request() -> None:
     assert [(peer, nonce) for peer, nonce, _ in grants(leader)] == [("n2", NONCE + 1)]
 
 
-def test_a_grant_that_was_lost_is_given_again_as_it_was() -> None:
+def test_a_repeated_request_gets_the_same_grant() -> None:
     leader = Lone()
     term = leader.elect()
     ask(leader)
@@ -314,7 +314,7 @@ def test_a_grant_that_was_lost_is_given_again_as_it_was() -> None:
     assert grants(leader) == first, "an index that moves would never be reached"
 
 
-def test_a_confirmation_is_worth_nothing_to_a_leader_of_a_later_term() -> None:
+def test_a_confirmation_is_ignored_after_the_leader_is_reelected() -> None:
     leader = Lone()
     term = leader.elect()
     ask(leader)
@@ -326,7 +326,7 @@ def test_a_confirmation_is_worth_nothing_to_a_leader_of_a_later_term() -> None:
     assert grants(leader) == []
 
 
-def test_whoever_does_not_lead_or_is_not_ready_grants_nothing() -> None:
+def test_only_a_ready_leader_handles_rebuild_requests() -> None:
     lone = Lone()
     lone.append(3, 1, 0, [3])
     ask(lone)
@@ -339,7 +339,7 @@ def test_whoever_does_not_lead_or_is_not_ready_grants_nothing() -> None:
     assert (checks(lone), grants(lone)) == ({}, [])
 
 
-def test_what_a_marked_follower_acknowledges_commits_nothing() -> None:
+def test_the_acknowledgement_of_a_rebuilding_follower_commits_nothing() -> None:
     leader = Lone()
     term = leader.elect()
     given: list[ProposalOutcome] = []
@@ -357,7 +357,7 @@ def test_what_a_marked_follower_acknowledges_commits_nothing() -> None:
 
 
 @pytest.mark.parametrize("kind", [Kind.REBUILD_REQUEST, Kind.APPEND_REJECTED])
-def test_what_it_acknowledged_before_counts_no_more(kind: Kind) -> None:
+def test_the_leader_resets_the_match_index_of_a_rebuilding_follower(kind: Kind) -> None:
     leader = Lone()
     term = leader.elect()
     assert leader.replica.is_nearly_caught_up("n2")
@@ -367,7 +367,7 @@ def test_what_it_acknowledged_before_counts_no_more(kind: Kind) -> None:
     assert not leader.replica.transfer_leadership("n2")
 
 
-def test_entries_are_sent_to_it_from_where_it_begins() -> None:
+def test_a_rebuilding_follower_is_sent_entries_from_its_retry_index() -> None:
     leader = Lone()
     term = leader.elect()
     leader.sent.clear()
@@ -378,7 +378,7 @@ def test_entries_are_sent_to_it_from_where_it_begins() -> None:
     assert [(m.index, len(m.entries)) for m in leader.take_sent(Kind.APPEND)] == [(1, 1)]
 
 
-def test_it_does_not_keep_a_leader_in_office() -> None:
+def test_a_rebuilding_follower_does_not_count_for_check_quorum() -> None:
     leader = Lone()
     term = leader.elect()
     for _ in range(30):
@@ -387,7 +387,7 @@ def test_it_does_not_keep_a_leader_in_office() -> None:
     assert not leader.replica.is_leader
 
 
-def test_one_that_refused_to_lead_while_it_was_rebuilt_is_asked_again_later() -> None:
+def test_a_follower_that_rejected_a_transfer_is_eligible_after_its_rebuild() -> None:
     leader = Lone()
     term = leader.elect()
     ask(leader)
@@ -397,7 +397,7 @@ def test_one_that_refused_to_lead_while_it_was_rebuilt_is_asked_again_later() ->
     assert leader.replica.transfer_leadership("n2")
 
 
-def test_a_leader_says_for_whom_it_waits() -> None:
+def test_a_leader_reports_the_confirmations_that_a_rebuild_is_missing() -> None:
     leader = Lone()
     leader.elect()
     requests = leader.replica.leader._rebuilds

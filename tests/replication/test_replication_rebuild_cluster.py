@@ -86,7 +86,7 @@ def test_a_lost_disk_is_rebuilt_and_counts_again(cluster: QuietCluster, count: i
     assert set(write(cluster, 100, 3)) == {data_pb2.OK}
 
 
-def test_while_another_member_is_away_it_waits_and_does_no_work(cluster: QuietCluster) -> None:
+def test_a_rebuild_waits_and_serves_no_reads_while_another_voter_is_down(cluster: QuietCluster) -> None:
     write(cluster, 0, 60)
     leader = cluster.leader(GROUP).machine
     lost, away = [machine for machine in cluster.machines.values() if machine is not leader]
@@ -104,7 +104,7 @@ def test_while_another_member_is_away_it_waits_and_does_no_work(cluster: QuietCl
     assert read(cluster, cluster.process(lost.node_id), data_pb2.GET_EVENTUAL).status == data_pb2.OK
 
 
-def test_two_lost_disks_wait_for_ever_and_say_so(cluster: QuietCluster) -> None:
+def test_two_replicas_that_lost_their_disks_stay_in_the_rebuilding_role(cluster: QuietCluster) -> None:
     """Entries that only those two replicas had are gone, so an automatic recovery could lose an acknowledged write."""
     write(cluster, 0, 5)
     victims = [machine for machine in cluster.machines.values() if machine is not cluster.leader(GROUP).machine]
@@ -115,7 +115,7 @@ def test_two_lost_disks_wait_for_ever_and_say_so(cluster: QuietCluster) -> None:
     assert not any(replica(cluster, machine).is_leader for machine in cluster.machines.values())
 
 
-def test_a_leader_that_dies_between_question_and_answer_is_replaced(cluster: QuietCluster) -> None:
+def test_a_rebuild_completes_if_the_leader_dies_before_granting_it(cluster: QuietCluster) -> None:
     write(cluster, 0, 60)
     leader = cluster.leader(GROUP).machine
     lost, other = [machine for machine in cluster.machines.values() if machine is not leader]
@@ -134,7 +134,7 @@ def test_a_leader_that_dies_between_question_and_answer_is_replaced(cluster: Qui
 
 
 @pytest.mark.parametrize("power_loss", [False, True])
-def test_a_restart_in_the_middle_does_not_end_it_early(cluster: QuietCluster, power_loss: bool) -> None:
+def test_a_restart_does_not_end_a_rebuild_early(cluster: QuietCluster, power_loss: bool) -> None:
     write(cluster, 0, 60)
     leader = cluster.leader(GROUP).machine
     lost, other = [machine for machine in cluster.machines.values() if machine is not leader]
@@ -149,7 +149,7 @@ def test_a_restart_in_the_middle_does_not_end_it_early(cluster: QuietCluster, po
     until_whole(cluster, lost)
 
 
-def test_nobody_hands_it_a_leadership(cluster: QuietCluster) -> None:
+def test_leadership_is_not_transferred_to_a_rebuilding_replica(cluster: QuietCluster) -> None:
     leader = cluster.leader(GROUP).machine
     lost, other = [machine for machine in cluster.machines.values() if machine is not leader]
     cluster.network.cut(leader.node_id, other.node_id, 0.9)

@@ -59,7 +59,7 @@ NEWER = standing(LogCondition.TAIL_LOST, index=11)
         pytest.param({}, None, id="nobody"),
     ],
 )
-def test_who_is_to_be_elected_by_all(said: dict[str, VoterReport], elected: str | None) -> None:
+def test_the_log_survey_selects_the_newest_log_or_no_voter(said: dict[str, VoterReport], elected: str | None) -> None:
     assert successor(said, ("a", "b", "c")) == elected
 
 
@@ -130,7 +130,7 @@ def leaders(cluster: QuietCluster) -> list[str]:
     return [one.node_id for one in running if one.process and one.process.host.group(GROUP).is_ready_leader]
 
 
-def test_what_any_disk_has_is_kept(cluster: QuietCluster) -> None:
+def test_a_recovery_keeps_every_write_that_survived_on_any_disk(cluster: QuietCluster) -> None:
     put(cluster, 0, 5)
     early = disks(cluster)
     put(cluster, 5, 5)
@@ -145,7 +145,7 @@ def test_what_any_disk_has_is_kept(cluster: QuietCluster) -> None:
     put(cluster, 20, 2)
 
 
-def test_a_group_begins_anew_when_nothing_ever_reached_a_disk(cluster: QuietCluster) -> None:
+def test_a_group_restarts_empty_if_nothing_reached_any_disk(cluster: QuietCluster) -> None:
     put(cluster, 0, 5)
     power_cut(cluster, {node_id: forget(empty(), frozenset(GROUPS)) for node_id in NODES})
     assert len(leaders(cluster)) == 1
@@ -154,7 +154,7 @@ def test_a_group_begins_anew_when_nothing_ever_reached_a_disk(cluster: QuietClus
     put(cluster, 20, 2)
 
 
-def test_one_that_forgot_is_rebuilt_by_a_majority_that_did_not(cluster: QuietCluster) -> None:
+def test_an_intact_majority_rebuilds_a_lost_tail_without_a_recovery(cluster: QuietCluster) -> None:
     put(cluster, 0, 5)
     early = disks(cluster)
     put(cluster, 5, 5)
@@ -171,7 +171,7 @@ def test_one_that_forgot_is_rebuilt_by_a_majority_that_did_not(cluster: QuietClu
         assert group.term < term + 100
 
 
-def test_what_the_one_that_remembers_has_is_kept(cluster: QuietCluster) -> None:
+def test_the_only_intact_replica_wins_the_recovery(cluster: QuietCluster) -> None:
     put(cluster, 0, 5)
     early = disks(cluster)
     put(cluster, 5, 5)
@@ -181,7 +181,7 @@ def test_what_the_one_that_remembers_has_is_kept(cluster: QuietCluster) -> None:
     assert {frozenset(items_on(cluster, node_id)) for node_id in NODES} == {frozenset(range(10))}
 
 
-def test_one_of_them_may_have_lost_its_disk(cluster: QuietCluster) -> None:
+def test_a_recovery_tolerates_one_lost_disk(cluster: QuietCluster) -> None:
     put(cluster, 0, 5)
     now = disks(cluster)
     power_cut(cluster, {"n1": lose(now["n1"]), "n2": forget(now["n2"]), "n3": forget(now["n3"])})
@@ -197,7 +197,7 @@ def test_one_of_them_may_have_lost_its_disk(cluster: QuietCluster) -> None:
         pytest.param({"n1": lose, "n2": lose, "n3": MemoryStore.crash}, id="as ever after two lost disks"),
     ],
 )
-def test_a_group_stands_still_rather_than_lose_what_somebody_may_have(
+def test_no_recovery_starts_if_a_voter_is_down_or_two_disks_are_lost(
     cluster: QuietCluster, found: dict[str, Callable[[MemoryStore], MemoryStore | None]]
 ) -> None:
     put(cluster, 0, 5)
@@ -206,7 +206,7 @@ def test_a_group_stands_still_rather_than_lose_what_somebody_may_have(
     assert leaders(cluster) == []
 
 
-def test_the_third_ends_the_wait_when_it_comes(cluster: QuietCluster) -> None:
+def test_a_recovery_starts_when_the_last_voter_returns(cluster: QuietCluster) -> None:
     put(cluster, 0, 5)
     early = disks(cluster)
     put(cluster, 5, 5)
@@ -219,7 +219,7 @@ def test_the_third_ends_the_wait_when_it_comes(cluster: QuietCluster) -> None:
     assert {frozenset(items_on(cluster, node_id)) for node_id in NODES} == {frozenset(range(10))}
 
 
-def test_a_leader_elected_by_all_that_dies_at_once_is_followed_by_another(cluster: QuietCluster) -> None:
+def test_a_recovery_completes_although_its_winners_keep_crashing(cluster: QuietCluster) -> None:
     """A process may crash at any step of a recovery."""
     put(cluster, 0, 5)
     now = disks(cluster)
@@ -259,7 +259,7 @@ def assert_recovered(cluster):
 
 
 @pytest.mark.parametrize("has_won", [False, True], ids=["as a candidate", "as the leader"])
-def test_an_interrupted_election_by_all_is_repeated(cluster, has_won):
+def test_an_interrupted_recovery_election_is_repeated(cluster, has_won):
     start_with_cut_logs(cluster)
     group = cluster.process("n2").host.group(GROUP)
     cluster.world.run_until(
@@ -275,7 +275,7 @@ def test_an_interrupted_election_by_all_is_repeated(cluster, has_won):
     assert_recovered(cluster)
 
 
-def test_the_winner_steps_down_if_its_electors_forget_again_before_they_are_rebuilt(cluster):
+def test_a_recovery_completes_if_the_voters_lose_their_tails_again_before_the_rebuild(cluster):
     start_with_cut_logs(cluster)
     group = cluster.process("n2").host.group(GROUP)
     cluster.world.run_until(cluster.world.now + WHILE_S, lambda: group.engine.role == LEADER)
@@ -285,7 +285,7 @@ def test_the_winner_steps_down_if_its_electors_forget_again_before_they_are_rebu
     assert_recovered(cluster)
 
 
-def test_a_candidate_that_is_no_voter_by_its_own_log_gives_up_a_recovery_when_it_drops_the_catalogs_voters():
+def test_a_recovery_candidate_stops_campaigning_when_it_reverts_to_a_membership_without_it():
     lone = Lone()
     replica = lone.make_replica(group_id=2, self_id="n4")
     replica.peer_connected("n1")

@@ -40,7 +40,7 @@ def test_without_effects_a_frame_passes_at_once() -> None:
     assert shaper.next_at() == math.inf
 
 
-def test_latency_and_jitter_make_it_late_by_as_much() -> None:
+def test_latency_and_jitter_delay_a_frame() -> None:
     shaper: Shaper[int] = Shaper(0.0, LinkEffects(latency_s=0.2, jitter_s=0.1))
     shaper.push(1, 1, 1.0, drawn(0.5))
     assert shaper.next_at() == pytest.approx(1.25)
@@ -56,7 +56,7 @@ def test_a_frame_never_overtakes_one_that_jitter_holds_up() -> None:
     assert passed(shaper, 0.91) == [1, 2]
 
 
-def test_a_lost_frame_waits_for_its_retransmissions_and_holds_up_what_is_behind() -> None:
+def test_a_lost_frame_waits_for_its_retransmissions_and_delays_later_frames() -> None:
     shaper: Shaper[int] = Shaper(0.0, LinkEffects(loss=0.5))
     shaper.push(1, 1, 0.0, drawn(0.1, 0.2, 0.9))  # lost twice: 200 ms, then 400 ms
     shaper.push(2, 1, 0.0, drawn(0.9))
@@ -73,7 +73,7 @@ def test_a_link_that_loses_everything_breaks_as_keepalive_would() -> None:
     assert passed(shaper, 8.0) == [1]
 
 
-def test_a_limited_line_takes_its_time_for_every_byte() -> None:
+def test_a_bandwidth_limit_spaces_frames_by_their_size() -> None:
     shaper: Shaper[int] = Shaper(0.0, LinkEffects(bytes_per_s=1000))
     for frame in (1, 2, 3):
         shaper.push(frame, 500, 0.0, drawn())
@@ -83,7 +83,7 @@ def test_a_limited_line_takes_its_time_for_every_byte() -> None:
     assert passed(shaper, 1.02) == [3]
 
 
-def test_a_backlog_of_a_limited_line_is_gone_when_it_heals() -> None:
+def test_removing_a_bandwidth_limit_releases_the_backlog() -> None:
     shaper: Shaper[int] = Shaper(0.0, LinkEffects(bytes_per_s=1))
     for frame in (1, 2, 3):
         shaper.push(frame, 1000, 0.0, drawn())
@@ -104,7 +104,7 @@ def test_a_cut_that_heals_in_time_loses_nothing() -> None:
     assert passed(shaper, 4.9) == [1, 2]
 
 
-def test_a_cut_breaks_the_stream_by_its_first_moment_whatever_rules_follow() -> None:
+def test_changing_the_rules_does_not_postpone_the_keepalive_timeout_of_a_cut() -> None:
     shaper: Shaper[int] = Shaper(0.0, CUT)
     shaper.change(3.0, LinkEffects(cut=True, latency_s=1.0))
     assert shaper.breaks_at == pytest.approx(KEEPALIVE_S)

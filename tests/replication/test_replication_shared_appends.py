@@ -102,7 +102,7 @@ def appends(leader: Node, follower: Node) -> Message:
     return leader.propose(*GROUPS)["n2"]
 
 
-def test_one_message_for_each_follower_takes_the_entries_of_all_groups(leader: Node) -> None:
+def test_one_message_for_each_follower_carries_the_entries_of_all_groups(leader: Node) -> None:
     left = leader.propose(*GROUPS)
     assert {target: (message.kind, len(message.payloads)) for target, message in left.items()} == {
         "n2": (Kind.APPENDS, 3),
@@ -111,7 +111,7 @@ def test_one_message_for_each_follower_takes_the_entries_of_all_groups(leader: N
     assert [lone.sent for lone in leader.lones.values()] == [[], [], []]
 
 
-def test_followers_take_the_entries_and_answer_once_when_they_are_synced() -> None:
+def test_a_follower_appends_the_entries_and_responds_once_after_the_sync() -> None:
     leader, follower = Node(), Node()
     for group_id, lone in follower.lones.items():
         lone.append(group_id + 2, 1, 0, [group_id + 2])
@@ -132,7 +132,7 @@ def test_followers_take_the_entries_and_answer_once_when_they_are_synced() -> No
         assert lone.machine.applied[-1] == b"write"
 
 
-def test_what_is_not_the_next_entry_is_judged_as_an_append(leader: Node, follower: Node) -> None:
+def test_an_entry_that_does_not_continue_the_log_takes_the_slow_path(leader: Node, follower: Node) -> None:
     message = leader.propose(*GROUPS)["n2"]
     assert follower.shared.arrived("n2", message) == []
     assert follower.held == []
@@ -145,7 +145,7 @@ def test_what_is_not_the_next_entry_is_judged_as_an_append(leader: Node, followe
     ]
 
 
-def test_an_answer_of_an_earlier_term_is_judged(leader: Node) -> None:
+def test_an_acknowledgement_of_an_earlier_term_takes_the_slow_path(leader: Node) -> None:
     leader.propose(1)
     lone = leader.lones[1]
     lone.sync()
@@ -158,7 +158,7 @@ def test_an_answer_of_an_earlier_term_is_judged(leader: Node) -> None:
 
 
 @pytest.mark.parametrize("obstacle", ["two entries", "a large entry", "a probe", "a full window"])
-def test_an_append_of_its_own_for_whoever_needs_one(leader: Node, obstacle: str) -> None:
+def test_an_entry_that_does_not_fit_the_fast_path_is_not_shared(leader: Node, obstacle: str) -> None:
     lone = leader.lones[1]
     if obstacle == "two entries":
         lone.replica.propose(b"first", lambda _outcome, _result: None)
@@ -175,7 +175,7 @@ def test_an_append_of_its_own_for_whoever_needs_one(leader: Node, obstacle: str)
     assert len(lone.take_sent(Kind.APPEND)) == (0 if obstacle == "a full window" else 2)
 
 
-def test_nothing_is_said_of_a_replica_that_is_gone() -> None:
+def test_a_removed_replica_is_dropped_from_a_shared_acknowledgement() -> None:
     chunk = b"".join([SHARED_ACKNOWLEDGEMENT.pack(group_id, 4, 9, False) for group_id in GROUPS])
     left = drop_group(Message(Kind.APPENDS_OK, 0, sent_at=2.5, chunk=chunk), 2)
     assert left.sent_at == 2.5
@@ -192,9 +192,7 @@ def test_nothing_is_said_of_a_replica_that_is_gone() -> None:
         pytest.param(Kind.APPENDS_OK, b"short", [], id="half an answer"),
     ],
 )
-def test_what_does_not_say_the_same_of_each_group_ends_the_stream(
-    kind: Kind, chunk: bytes, payloads: list[bytes]
-) -> None:
+def test_a_message_with_an_incomplete_group_record_is_corrupt(kind: Kind, chunk: bytes, payloads: list[bytes]) -> None:
     """If such a record reached a group, it would stop the process."""
     with pytest.raises(CorruptMessage, match="incomplete record for a group"):
         over_the_wire(Message(kind, 0, chunk=chunk, payloads=payloads))

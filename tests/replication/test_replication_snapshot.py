@@ -104,7 +104,7 @@ def test_an_empty_state_is_one_empty_chunk() -> None:
     assert (only.chunk_number, only.is_last_chunk, only.chunk) == (0, True, b"")
 
 
-def test_no_more_chunks_leave_than_the_window_allows() -> None:
+def test_no_more_chunks_are_sent_than_the_window_allows() -> None:
     source = sender(window=3)
     assert [message.chunk_number for message in source.next_messages(6)] == [0, 1, 2]
     assert source.next_messages(6) == []
@@ -112,7 +112,7 @@ def test_no_more_chunks_leave_than_the_window_allows() -> None:
     assert [message.chunk_number for message in source.next_messages(6)] == [3, 4]
 
 
-def test_every_chunk_names_the_state_and_only_the_last_is_marked() -> None:
+def test_every_chunk_has_the_snapshot_position_and_only_the_last_is_flagged() -> None:
     chunks = all_chunks()
     assert len(chunks) > 5
     assert {(chunk.kind, chunk.term, chunk.index, chunk.log_term) for chunk in chunks} == {
@@ -166,7 +166,7 @@ def test_chunks_out_of_order_change_nothing(chunks: list[Message], flags: list[b
     assert (machine.pairs, machine.applied_index) == ([(b"old", b"state")], 1)
 
 
-def test_another_sender_cannot_continue_what_one_began() -> None:
+def test_another_sender_cannot_continue_a_snapshot() -> None:
     machine = Machine([])
     receiver = SnapshotReceiver(machine)
     install(receiver, CHUNKS[:2], "n1")
@@ -174,7 +174,7 @@ def test_another_sender_cannot_continue_what_one_began() -> None:
     assert machine.applied_index == 1
 
 
-def test_a_snapshot_that_begins_again_drops_what_was_staged() -> None:
+def test_a_restarted_snapshot_discards_the_staged_chunks() -> None:
     machine = Machine([])
     receiver = SnapshotReceiver(machine)
     install(receiver, CHUNKS[:3])
@@ -182,7 +182,7 @@ def test_a_snapshot_that_begins_again_drops_what_was_staged() -> None:
     assert (machine.aborted, machine.installs, machine.pairs) == (1, 2, PAIRS)
 
 
-def test_abort_drops_what_was_staged_once() -> None:
+def test_abort_discards_the_staged_chunks_once() -> None:
     machine = Machine([])
     receiver = SnapshotReceiver(machine)
     install(receiver, CHUNKS[:3])
@@ -211,7 +211,7 @@ def begin(senders: SnapshotSenders, now: float = 0.0) -> None:
     assert len(senders.next_messages("n2", 6)) == 2
 
 
-def test_a_snapshot_under_way_is_not_started_twice(senders: SnapshotSenders) -> None:
+def test_a_snapshot_in_flight_is_not_started_twice(senders: SnapshotSenders) -> None:
     begin(senders)
     assert not senders.request("n2", SNAPSHOT_STALL_S)
     assert senders.start_requested(50, 4, MEMBERS, 0.0) == []
@@ -240,18 +240,18 @@ def test_a_follower_that_restarted_gets_a_new_snapshot_at_the_next_heartbeat(sen
         pytest.param(acknowledgement(0, index=40, is_accepted=False), id="refusing another snapshot"),
     ],
 )
-def test_a_stale_answer_changes_nothing(senders: SnapshotSenders, answer: Message) -> None:
+def test_a_stale_acknowledgement_changes_nothing(senders: SnapshotSenders, answer: Message) -> None:
     begin(senders)
     assert not senders.acknowledged("n2", answer, 0.1)
     assert senders.next_messages("n2", 6) == []
     assert not senders.request("n2", 0.2)
 
 
-def test_an_answer_from_a_follower_without_snapshot_is_ignored(senders: SnapshotSenders) -> None:
+def test_an_acknowledgement_without_a_snapshot_in_flight_is_ignored(senders: SnapshotSenders) -> None:
     assert not senders.acknowledged("n3", acknowledgement(1), 0.0)
 
 
-def test_a_speed_limit_spaces_the_chunks_and_is_no_stall(senders: SnapshotSenders) -> None:
+def test_a_speed_limit_spaces_the_chunks_without_counting_as_a_stall(senders: SnapshotSenders) -> None:
     senders.request("n2", 0.0)
     senders.start_requested(50, 4, MEMBERS, 0.0)
     (first,) = senders.next_messages("n2", 6, 0.0, bytes_per_s=1)

@@ -35,7 +35,7 @@ def test_each_part_assigns_only_its_own_fields() -> None:
     assert not foreign
 
 
-def test_only_the_engine_knows_the_private_names_of_pysyncobj() -> None:
+def test_only_the_engine_uses_the_private_names_of_pysyncobj() -> None:
     assert [path.name for path in SOURCES if "_SyncObj__" in path.read_text(encoding="utf-8")] == ["engine.py"]
 
 
