@@ -153,7 +153,7 @@ def test_the_newer_log_of_an_unfinished_flush_is_not_replayed_without_the_older_
         RocksStore(crashed, allows_truncated_log=True)
 
 
-def test_old_bytes_at_the_end_of_a_recycled_log_are_no_gap(tmp_path):
+def test_old_bytes_at_the_end_of_a_recycled_log_are_not_a_gap(tmp_path):
     folder = killed_during_flush(tmp_path, ("log", "meta"))
     log, last_write = older_log(folder), b"number\x013"
     content = log.read_bytes()

@@ -78,7 +78,7 @@ def test_only_expired_rows_of_the_table_are_found() -> None:
     assert swept(state, ManualClock()) == [[b"a", b"c"]]
 
 
-def test_a_slice_ends_when_its_time_is_over_and_the_next_goes_on_behind_it() -> None:
+def test_a_slice_ends_at_its_deadline_and_the_next_resumes_from_its_cursor() -> None:
     keys = [number.to_bytes(2, "big") for number in range(1000)]
     state = state_with({(7, key): NOW_S + 60 for key in keys} | {(7, keys[900]): NOW_S - 1})
     slices = swept(state, ManualClock(), row_s=SLICE_S)
@@ -86,7 +86,7 @@ def test_a_slice_ends_when_its_time_is_over_and_the_next_goes_on_behind_it() -> 
     assert [key for expired in slices for key in expired] == [keys[900]]
 
 
-def test_a_slice_ends_when_enough_is_to_be_deleted() -> None:
+def test_a_slice_ends_at_the_limit_of_deletions_in_flight() -> None:
     keys = [number.to_bytes(2, "big") for number in range(2 * EXPIRES_IN_FLIGHT_MAX + 5)]
     slices = swept(state_with({(7, key): NOW_S - 1 for key in keys}), ManualClock())
     assert [len(expired) for expired in slices] == [EXPIRES_IN_FLIGHT_MAX, EXPIRES_IN_FLIGHT_MAX, 5]
@@ -108,7 +108,7 @@ TABLES = {
 
 
 @pytest.mark.parametrize(("one", "expected"), TABLES.values(), ids=TABLES.keys())
-def test_tables_that_are_swept(one: catalog_pb2.Table, expected: list[ExpiringTable]) -> None:
+def test_only_active_tables_with_ttl_enabled_are_swept(one: catalog_pb2.Table, expected: list[ExpiringTable]) -> None:
     assert expiring_tables(catalog_pb2.Catalog(tables=[one])) == expected
 
 
@@ -192,14 +192,14 @@ def test_a_partition_that_changes_its_leader_during_a_sweep_is_reported_as_unswe
 
 
 @pytest.mark.parametrize("tables", LATER_SETTINGS.values(), ids=LATER_SETTINGS.keys())
-def test_a_sweep_under_way_stops_when_time_to_live_is(cluster: QuietCluster, tables: list[catalog_pb2.Table]) -> None:
+def test_a_running_sweep_stops_when_ttl_is_turned_off(cluster: QuietCluster, tables: list[catalog_pb2.Table]) -> None:
     leader = cluster.leader(1)
     deleted = whole_sweep(cluster, leader, meanwhile=lambda: cluster.publish(catalog_of(3, tables))).deleted
     assert deleted == EXPIRES_IN_FLIGHT_MAX, "only what was under way"
     assert items_left(leader) == EXPIRED_ITEMS - deleted
 
 
-def test_a_sweep_goes_on_when_another_table_changes(cluster: QuietCluster) -> None:
+def test_a_sweep_continues_when_another_table_changes(cluster: QuietCluster) -> None:
     other = table(catalog_pb2.TABLE_ACTIVE, {})
     other.table_id = 8
     tables = [table(catalog_pb2.TABLE_ACTIVE, ENABLED), other]
@@ -207,7 +207,7 @@ def test_a_sweep_goes_on_when_another_table_changes(cluster: QuietCluster) -> No
     assert whole_sweep(cluster, cluster.leader(1), meanwhile=lambda: cluster.publish(changed)).deleted == EXPIRED_ITEMS
 
 
-def test_a_node_that_has_not_heard_that_time_to_live_is_disabled_goes_on(cluster: QuietCluster) -> None:
+def test_a_node_keeps_sweeping_until_its_catalog_disables_ttl(cluster: QuietCluster) -> None:
     leader, disabled = cluster.leader(1), catalog_of(3, LATER_SETTINGS["disabled"])
 
     def only_others_hear() -> None:
@@ -245,7 +245,7 @@ class _BusyClock(ManualClock):
 
 
 @pytest.mark.interpreted
-def test_many_tables_without_items_neither_wake_groups_nor_hold_the_loop(
+def test_many_tables_without_items_neither_wake_groups_nor_block_the_loop(
     monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster
 ) -> None:
     tables = [table(catalog_pb2.TABLE_ACTIVE, ENABLED) for _ in range(500)]

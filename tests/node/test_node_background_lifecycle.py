@@ -115,7 +115,7 @@ ENTRIES = {
 
 
 @pytest.mark.parametrize(("catalog", "partition", "expected"), ENTRIES.values(), ids=ENTRIES.keys())
-def test_what_a_partition_must_propose(
+def test_a_partition_proposes_only_the_missing_index_starts_and_drops(
     catalog: pb.Catalog, partition: Partition, expected: list[tuple[str, int]]
 ) -> None:
     assert proposed(catalog, partition) == expected
@@ -130,7 +130,7 @@ def test_an_index_begins_with_the_key_of_its_table() -> None:
     assert begin.index == catalog.tables[0].indexes[0]
 
 
-def test_only_tables_that_wait_for_something_are_looked_at() -> None:
+def test_only_tables_with_a_pending_change_are_unsettled() -> None:
     catalog = pb.Catalog()
     for state, indexes in ((pb.TABLE_ACTIVE, SETTLED), (pb.TABLE_ACTIVE, WAITING), (pb.TABLE_DELETING, SETTLED)):
         catalog.tables.append(catalog_of(state, indexes).tables[0])
@@ -234,7 +234,7 @@ def test_the_catalogs_leader_waits_for_every_partition(case: str) -> None:
 
 
 @pytest.mark.parametrize("what", ["a table", "a loaded table", "an index"])
-def test_what_is_new_is_not_active_before_everything_alive_serves_it(what: str) -> None:
+def test_a_new_table_or_index_is_not_active_until_live_processes_serve_it(what: str) -> None:
     is_table = what != "an index"
     catalog = (
         catalog_of(pb.TABLE_CREATING, WAITING)
@@ -267,7 +267,7 @@ def test_the_version_to_wait_for_is_the_one_in_which_an_index_appeared() -> None
     assert decided(later, book) == [("set_index_state", FIRST, pb.INDEX_ACTIVE)]
 
 
-def test_the_book_keeps_nothing_of_what_is_settled() -> None:
+def test_the_report_book_drops_settled_tables_and_indexes() -> None:
     book = ReportBook()
     creating = catalog_of(pb.TABLE_CREATING, WAITING)
     done = dict.fromkeys(PARTITIONS, Partition(begun={*ALL}, backfilled={*ALL}))
@@ -279,7 +279,7 @@ def test_the_book_keeps_nothing_of_what_is_settled() -> None:
     assert [*book.begun, *book.backfilled, *book.dropped, *book.seen_at_version] == []
 
 
-def test_a_loaded_table_is_activated_only_with_all_items_and_whole_indexes() -> None:
+def test_a_loaded_table_is_activated_only_with_all_items_and_complete_indexes() -> None:
     catalog, book, partition = catalog_of(pb.TABLE_CREATING, WAITING), ReportBook(), Partition()
 
     def next_commands() -> list[str]:
@@ -304,7 +304,7 @@ def test_a_deleted_table_keeps_its_rows_for_its_last_backup() -> None:
     assert proposed(catalog, Partition()) == decided(catalog, ReportBook()) == []
 
 
-def test_a_newer_catalog_on_a_router_is_worth_a_report_only_if_this_node_lacks_it() -> None:
+def test_a_newer_catalog_on_a_router_triggers_a_report_only_if_this_node_lacks_it() -> None:
     def said(version: int, **routers: int) -> data_pb2.NodeReport:
         known = [data_pb2.RouterVersion(router_id=name, catalog_version=one) for name, one in routers.items()]
         return data_pb2.NodeReport(node_id="n1", catalog_version=version, routers=known)

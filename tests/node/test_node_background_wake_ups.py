@@ -39,7 +39,7 @@ CHANGES = {
 
 
 @pytest.mark.parametrize(("change", "level", "is_notable"), CHANGES.values(), ids=CHANGES.keys())
-def test_a_follower_wakes_up_only_if_somebody_may_wait_for_it(change: pb.Catalog, level: int, is_notable: bool) -> None:
+def test_a_follower_wakes_only_if_its_report_may_be_needed(change: pb.Catalog, level: int, is_notable: bool) -> None:
     cluster = QuietCluster()
     leaders = {cluster.leader(group).node_id for group in GROUPS}
     process = next(cluster.process(node_id) for node_id in cluster.machines if node_id not in leaders)

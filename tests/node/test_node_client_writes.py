@@ -69,7 +69,7 @@ def value(cluster: QuietCluster) -> str | None:
 
 
 @pytest.mark.parametrize("pause_s", [0.0, 0.2], ids=["under way", "applied"])
-def test_the_first_sending_may_come_after_the_second(cluster: QuietCluster, pause_s: float) -> None:
+def test_a_write_is_applied_once_if_its_retry_arrives_first(cluster: QuietCluster, pause_s: float) -> None:
     slow, fast = routers(cluster)
     write = increment(cluster)
     (second,) = fast.submit(again(write))
@@ -82,9 +82,7 @@ def test_the_first_sending_may_come_after_the_second(cluster: QuietCluster, paus
 
 
 @pytest.mark.parametrize("leaders", [0, 1, 2], ids=["the same leader", "the next leader", "the one after it"])
-def test_a_failed_condition_that_the_client_was_told_holds_against_the_first_sending(
-    cluster: QuietCluster, leaders: int
-) -> None:
+def test_a_failed_condition_of_a_retry_also_rejects_the_late_first_attempt(cluster: QuietCluster, leaders: int) -> None:
     """The condition is true by the time the first attempt is evaluated, but the write must no longer take effect."""
     _, fast = routers(cluster)
     write = put(cluster, "mine", "attribute_exists(v)")
@@ -104,7 +102,7 @@ def test_a_failed_condition_that_the_client_was_told_holds_against_the_first_sen
     assert value(cluster) == "theirs"
 
 
-def test_without_the_remembered_verdict_the_answer_would_not_hold(
+def test_without_the_stored_result_the_late_first_attempt_would_be_applied(
     monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster
 ) -> None:
     """Shows that the previous test can fail."""
@@ -120,7 +118,7 @@ def test_without_the_remembered_verdict_the_answer_would_not_hold(
     assert value(cluster) == "mine"
 
 
-def test_a_verdict_on_a_repeat_leaves_the_item_as_it_is_for_those_behind_it(cluster: QuietCluster) -> None:
+def test_a_rejected_retry_leaves_the_item_unchanged_for_later_writes(cluster: QuietCluster) -> None:
     """The rejected write is logged as a write of the item, but later writes in the same turn must see the old value."""
     one, other = routers(cluster)
     one.submit(put(cluster, "5"))
@@ -139,7 +137,7 @@ def test_a_verdict_on_a_repeat_leaves_the_item_as_it_is_for_those_behind_it(clus
     assert value(cluster) == "6"
 
 
-def test_a_sending_that_comes_when_its_write_may_be_forgotten_is_refused(
+def test_an_attempt_is_rejected_if_its_request_id_may_have_been_evicted(
     monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster
 ) -> None:
     monkeypatch.setattr(requests, "REQUESTS_MAX", 8)
@@ -156,7 +154,7 @@ def test_a_sending_that_comes_when_its_write_may_be_forgotten_is_refused(
     assert value(cluster) == "2"
 
 
-def test_a_write_dated_ahead_of_the_leaders_clock_is_stamped_later_than_that(
+def test_a_write_issued_ahead_of_the_leaders_clock_is_not_reapplied_after_eviction(
     monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster
 ) -> None:
     """The router got its time from a node with a fast clock. The eviction time must still cover the write."""

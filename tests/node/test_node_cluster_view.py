@@ -62,11 +62,11 @@ def test_hashes_are_located_by_the_newest_catalog_and_never_in_the_catalog_parti
     [(1, BATCH_BYTES_MAX), (7, BATCH_BYTES_MAX), (25, 53773), (1000, BATCH_BYTES_MIN)],
     ids=lambda value: str(value),
 )
-def test_many_partitions_share_a_link(partitions: int, batch_bytes: int) -> None:
+def test_feed_batches_shrink_as_more_partitions_share_a_link(partitions: int, batch_bytes: int) -> None:
     assert view(Told(None), partitions).feed_bytes_max == batch_bytes
 
 
-def test_replicas_are_where_the_newest_catalog_says_and_whoever_is_to_hold_one_comes_last() -> None:
+def test_replicas_come_from_the_newest_catalog_with_move_targets_last() -> None:
     told = Told(None)
     cluster = view(told)
     assert cluster.replicas_of(1) == ("n1", "n2", "n3")

@@ -49,7 +49,7 @@ def read(bench: Transactions) -> list[str | None] | None:
     return [from_item(one.item) for one in data_pb2.TransactionAnswer.FromString(result.item).actions]
 
 
-def test_half_a_transaction_is_never_shown(bench: Transactions) -> None:
+def test_half_a_transaction_is_never_visible(bench: Transactions) -> None:
     assert read(bench) == ["old", None]
     name, cluster = transaction_id(), bench.cluster
     time = commit_time(bench.votes(name, [put(X, "new"), put(Y, "new")]), GROUPS)
@@ -65,23 +65,23 @@ def test_half_a_transaction_is_never_shown(bench: Transactions) -> None:
     assert read(bench) == ["new", "new"]
 
 
-def test_a_node_that_only_follows_in_one_partition_shows_nothing(bench: Transactions) -> None:
+def test_a_read_needs_two_rounds_if_the_node_does_not_lead_both_partitions(bench: Transactions) -> None:
     lead(bench.cluster, 2, "n2")
     assert read(bench) is None
 
 
-def test_a_leader_that_is_cut_off_shows_nothing(bench: Transactions) -> None:
+def test_an_isolated_leader_serves_no_colocated_read(bench: Transactions) -> None:
     bench.cluster.isolate(LEADER, 60.0)
     assert read(bench) is None
 
 
-def test_large_items_are_not_held(bench: Transactions) -> None:
+def test_a_read_of_large_items_needs_two_rounds(bench: Transactions) -> None:
     assert bench.write(Y, "y" * LARGE_BYTES_MIN) == data_pb2.OK
     assert read(bench) is None
 
 
 @pytest.mark.parametrize("kind", [data_pb2.READ_COLOCATED, data_pb2.READ_TOGETHER, data_pb2.TRANSACT])
-def test_an_operation_that_cannot_be_decoded_is_refused_and_the_node_goes_on(bench: Transactions, kind: int) -> None:
+def test_a_malformed_operation_is_rejected_and_the_node_continues(bench: Transactions, kind: int) -> None:
     fake_router = bench.cluster.fake_router(bench.cluster.process(LEADER))
     (number,) = fake_router.submit(data_pb2.Operation(kind=kind, partition=1, item=b"\xff"))
     bench.cluster.run(0.5)

@@ -77,21 +77,21 @@ def move(cluster):
     cluster.until(lambda: cluster.is_on(*MOVED), "the partition has moved")
 
 
-def test_a_moved_partition_recovers_from_two_cut_logs_and_a_lost_disk(cluster):
+def test_a_moved_partition_recovers_from_two_lost_tails_and_a_lost_disk(cluster):
     move(cluster)
     restart_with(cluster, cut_disks(cluster, "n1", "n2") | lost_disk("n4"))
     assert cluster.read(LOW) == "low"
 
 
 @pytest.mark.parametrize("is_cut_too", [True, False])
-def test_a_disk_that_forgot_the_arrival_of_a_replica_counts_as_cut_and_not_as_lost(cluster, is_cut_too):
+def test_a_disk_that_lost_a_new_replica_counts_as_a_lost_tail_not_a_lost_disk(cluster, is_cut_too):
     before = cut_disks(cluster, "n4")
     move(cluster)
     restart_with(cluster, before | (cut_disks(cluster, "n1") if is_cut_too else {}) | lost_disk("n2"))
     assert cluster.read(LOW) == "low"
 
 
-def test_a_partition_recovers_and_moves_back_if_the_catalog_has_forgotten_its_move(cluster):
+def test_a_partition_recovers_and_moves_back_if_the_catalog_has_lost_its_move(cluster):
     catalog = copy_of_catalog(cluster)
     move(cluster)
     disks = cut_disks(cluster, "n1", "n2", "n3") | lost_disk("n4")
@@ -102,7 +102,7 @@ def test_a_partition_recovers_and_moves_back_if_the_catalog_has_forgotten_its_mo
 
 
 @pytest.mark.parametrize("does_catalog_remember", [True, False])
-def test_the_only_disk_that_remembers_a_move_supplies_the_log(cluster, does_catalog_remember):
+def test_the_only_disk_that_still_has_a_move_supplies_the_log(cluster, does_catalog_remember):
     before, catalog = cut_disks(cluster, *FIRST_NODES), copy_of_catalog(cluster)
     move(cluster)
     assert cluster.write(LOW, "newer")
@@ -113,7 +113,7 @@ def test_the_only_disk_that_remembers_a_move_supplies_the_log(cluster, does_cata
     assert cluster.read(LOW) == "newer"
 
 
-def test_replicas_that_forgot_a_move_wait_for_its_target_and_not_for_the_node_that_it_left(cluster):
+def test_replicas_that_lost_a_move_wait_for_its_target_but_not_for_its_source(cluster):
     before = cut_disks(cluster, "n1", "n2", "n4")
     move(cluster)
     cluster.crash("n3")
@@ -126,7 +126,7 @@ def test_replicas_that_forgot_a_move_wait_for_its_target_and_not_for_the_node_th
     cluster.until(lambda: cluster.record().generation > INDEXES_SKIPPED, "the catalog has the recovered members")
 
 
-def test_a_group_waits_for_a_log_that_only_a_former_voter_remembers_until_that_node_is_rebuilt(cluster):
+def test_recovery_waits_for_a_log_listed_only_by_a_former_voter_until_that_is_rebuilt(cluster):
     before, catalog = cut_disks(cluster, "n1", "n2", "n4"), copy_of_catalog(cluster)
     move(cluster)
     cluster.catalog = catalog
@@ -150,7 +150,7 @@ def test_a_replica_that_is_being_rebuilt_supplies_the_log_if_it_has_the_most_rec
     assert cluster.read(LOW) == "newer"
 
 
-def test_a_group_recovers_if_only_a_cut_log_has_the_removal_of_its_fourth_voter(cluster):
+def test_a_group_recovers_if_only_a_damaged_log_has_the_removal_of_its_fourth_voter(cluster):
     """n2 and n4 are a majority of the three voters in n1's log, but not of the four in their own."""
     cluster.move(*MOVED)
     propose_and_isolate(cluster, lambda membership: membership.voters == MOVED)
@@ -160,7 +160,7 @@ def test_a_group_recovers_if_only_a_cut_log_has_the_removal_of_its_fourth_voter(
     assert cluster.read(LOW) == "low"
 
 
-def test_an_intact_voter_that_missed_a_move_supplies_the_log_if_the_others_forgot_even_more(cluster):
+def test_an_intact_voter_that_missed_a_move_supplies_the_log_if_the_others_lost_even_more(cluster):
     before = cut_disks(cluster, "n1", "n4")
     assert cluster.write(LOW, "newer")
     cluster.run(0.2)
@@ -240,7 +240,7 @@ def test_the_long_stale_log_of_an_intact_voter_does_not_prevent_a_recovery(clust
     assert cluster.read(LOW) == "low"
 
 
-def test_a_recovery_supersedes_a_move_that_followed_a_forgotten_recovery(cluster):
+def test_a_recovery_supersedes_a_move_that_followed_a_lost_recovery(cluster):
     first, second = cut_disks(cluster, *FIRST_NODES), cut_disks(cluster, *FIRST_NODES, "n4")
     restart_with(cluster, first)
     assert cluster.read(LOW) == "low"
@@ -251,7 +251,7 @@ def test_a_recovery_supersedes_a_move_that_followed_a_forgotten_recovery(cluster
     assert cluster.leader().group(GROUP).membership.index > forgotten > INDEXES_SKIPPED
 
 
-def test_the_voters_of_a_forgotten_move_do_not_count_in_an_ordinary_election(cluster):
+def test_the_voters_of_a_lost_move_do_not_count_in_an_ordinary_election(cluster):
     """n2 and the removed n4 are a majority of the catalog's voters, and both lack a committed write."""
     move(cluster)
     cluster.hand_to("n1")
@@ -334,7 +334,7 @@ def test_two_voters_do_not_recover_without_the_learner_that_may_have_been_promot
 
 
 @pytest.mark.parametrize("is_cut_too", [True, False])
-def test_a_child_recovers_if_only_one_disk_remembers_the_split(cluster, is_cut_too):
+def test_a_child_recovers_if_only_one_disk_still_has_the_split(cluster, is_cut_too):
     before = cut_disks(cluster, "n2", "n3")
     start_split(cluster)
     assert read_child(cluster) == b"high"
@@ -346,7 +346,7 @@ def test_a_child_recovers_if_only_one_disk_remembers_the_split(cluster, is_cut_t
     )
 
 
-def test_a_child_that_all_its_voters_forgot_continues_with_the_rows_from_before_the_split(cluster):
+def test_a_child_that_all_its_voters_lost_continues_with_the_rows_from_before_the_split(cluster):
     before = cut_disks(cluster, *FIRST_NODES)
     start_split(cluster)
     assert read_child(cluster) == b"high"
@@ -358,7 +358,7 @@ def test_a_child_that_all_its_voters_forgot_continues_with_the_rows_from_before_
     assert ask(cluster, cluster.wait_leader(), GROUP, data_pb2.GET_STRONG, HIGH).status == data_pb2.MOVED
 
 
-def test_an_uncommitted_split_in_a_cut_log_starts_no_child(cluster):
+def test_an_uncommitted_split_in_a_damaged_log_starts_no_child(cluster):
     cluster.isolate("n1")
     fake_router = Asker(cluster.host("n1"))
     for _ in range(6):
@@ -397,7 +397,7 @@ def test_a_child_that_is_split_off_again_on_other_nodes_returns_to_those_in_the_
     cluster.until(lambda: child_leader(cluster).group(CHILD).membership.members == FIRST_NODES, "the child has moved")
 
 
-def test_a_split_that_the_catalog_has_forgotten_does_not_share_its_child_with_a_later_one(cluster):
+def test_a_split_that_the_catalog_has_lost_does_not_share_its_child_with_a_later_one(cluster):
     other_group, key = 2, "é"
     assert ask(cluster, leader_of(cluster, other_group), other_group, data_pb2.PUT, key, "other").status == data_pb2.OK
     catalog = copy_of_catalog(cluster)

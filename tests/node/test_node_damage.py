@@ -89,7 +89,7 @@ def size(path: Path) -> int:
     return path.stat().st_size
 
 
-def test_a_store_that_was_killed_is_whole(folder: Path) -> None:
+def test_a_store_that_was_killed_is_intact(folder: Path) -> None:
     store = RocksStore(folder, **SMALL)
     assert sum(1 for _ in store.scan(Family.DATA, b"", b"~")) == BATCHES + 10
     assert not (folder / "logs-before-open").exists()
@@ -110,7 +110,7 @@ def test_a_store_that_was_killed_is_whole(folder: Path) -> None:
         pytest.param(lambda f: tables(f)[0].unlink(), "Corruption", id="a table file that is gone"),
     ],
 )
-def test_damage_that_is_noticed_when_the_store_is_opened(folder: Path, hurt: Callable[[Path], None], said: str) -> None:
+def test_damage_is_detected_when_the_store_opens(folder: Path, hurt: Callable[[Path], None], said: str) -> None:
     hurt(folder)
     with pytest.raises(StoreDamaged, match=said):
         RocksStore(folder, **SMALL)
@@ -133,20 +133,20 @@ def make_unreadable(path: Path) -> None:
         pytest.param(lambda f: f / "SYNCED", id="how far the log was synced"),
     ],
 )
-def test_what_the_disk_cannot_read_is_damage(folder: Path, unreadable: Callable[[Path], Path]) -> None:
+def test_a_read_error_is_damage(folder: Path, unreadable: Callable[[Path], Path]) -> None:
     """RocksDB reports "IO error", not "Corruption". The node used to exit at every start, and was never rebuilt."""
     make_unreadable(unreadable(folder))
     with pytest.raises(StoreDamaged, match=os.strerror(errno.EIO)):
         RocksStore(folder, **SMALL)
 
 
-def test_a_manifest_that_is_gone_is_damage(folder: Path) -> None:
+def test_a_missing_manifest_is_damage(folder: Path) -> None:
     manifest(folder).unlink()
     with pytest.raises(StoreDamaged, match="MANIFEST"):
         RocksStore(folder, **SMALL)
 
 
-def test_a_store_is_whole_however_few_files_may_be_open(folder: Path) -> None:
+def test_running_out_of_file_descriptors_is_not_damage(folder: Path) -> None:
     """A table file that cannot be opened for lack of descriptors is intact, whatever RocksDB's error message says."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     refusals: list[str] = []
@@ -186,7 +186,7 @@ def test_a_torn_tail_that_no_sync_covers_is_not_damage(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("mark", [b"", b"x", b"y" * 20], ids=["empty", "short", "nonsense"])
-def test_a_mark_that_cannot_be_read_claims_nothing(folder: Path, mark: bytes) -> None:
+def test_a_malformed_sync_mark_is_ignored(folder: Path, mark: bytes) -> None:
     (folder / "SYNCED").write_bytes(mark)
     RocksStore(folder, **SMALL).close()
 
@@ -199,7 +199,7 @@ def test_a_mark_that_cannot_be_read_claims_nothing(folder: Path, mark: bytes) ->
         pytest.param(lambda store: list(store.scan_back(Family.DATA, b"", b"~")), id="scan back"),
     ],
 )
-def test_a_bad_block_is_never_an_absent_item(folder: Path, read: Callable[[RocksStore], object]) -> None:
+def test_a_bad_block_raises_instead_of_hiding_an_item(folder: Path, read: Callable[[RocksStore], object]) -> None:
     # The middle of a table file is a data block, which is not read when the store opens.
     for table in tables(folder):
         flip(table, size(table) // 2)
@@ -212,7 +212,7 @@ def test_a_bad_block_is_never_an_absent_item(folder: Path, read: Callable[[Rocks
     store.close()
 
 
-def test_what_the_next_start_knows(tmp_path: Path) -> None:
+def test_the_damage_note_and_the_rebuild_marker_are_kept_for_the_next_start(tmp_path: Path) -> None:
     folder = tmp_path / "n1"
     folder.mkdir()
     assert noted_damage(folder) == ""
@@ -230,7 +230,7 @@ def test_what_the_next_start_knows(tmp_path: Path) -> None:
     assert not must_rebuild(folder)
 
 
-def test_evidence_is_bounded_and_the_newest_is_kept(tmp_path: Path) -> None:
+def test_only_the_newest_damaged_folders_are_kept(tmp_path: Path) -> None:
     folder = tmp_path / "n1"
     asides = []
     for number in range(DAMAGED_FOLDERS_MAX + 2):
@@ -239,20 +239,18 @@ def test_evidence_is_bounded_and_the_newest_is_kept(tmp_path: Path) -> None:
     assert [path for path in asides if path.exists()] == asides[-DAMAGED_FOLDERS_MAX:]
 
 
-def test_a_folder_that_cannot_be_moved_is_said(tmp_path: Path) -> None:
+def test_a_folder_that_cannot_be_moved_raises_an_error(tmp_path: Path) -> None:
     with pytest.raises(SetAsideFailed, match=r"cannot move .* to"):
         set_aside(tmp_path / "missing", "block 7", 0)
 
 
-def test_a_mark_that_cannot_be_read_is_no_damage(tmp_path: Path) -> None:
+def test_an_unreadable_damage_note_raises_a_store_error(tmp_path: Path) -> None:
     (tmp_path / "DAMAGED").mkdir()
     with pytest.raises(StoreError, match="cannot read"):
         noted_damage(tmp_path)
 
 
-def test_damage_is_what_a_node_ends_with_also_when_its_store_cannot_be_closed(
-    folder: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_failure_to_close_the_store_does_not_hide_the_damage(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Under load, closing RocksDB can fail on the same bad block. That error used to hide the damage from the
     rebuild.
     """

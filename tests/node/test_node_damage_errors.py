@@ -23,7 +23,7 @@ pytestmark = pytest.mark.unit
         "No such file or directory",
     ],
 )
-def test_what_cannot_be_had_any_more_is_damage(text: str) -> None:
+def test_errors_that_mean_lost_data_are_damage(text: str) -> None:
     assert indicates_damage(text)
 
 
@@ -46,5 +46,5 @@ def test_what_cannot_be_had_any_more_is_damage(text: str) -> None:
         "Operation timed out: Timeout Acquiring Mutex",
     ],
 )
-def test_what_may_be_well_at_the_next_start_is_not(text: str) -> None:
+def test_errors_that_a_restart_may_clear_are_not_damage(text: str) -> None:
     assert not indicates_damage(text)

@@ -98,7 +98,7 @@ def transaction(draw: random.Random) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("seed", range(examples(10)))
-def test_readers_get_the_same_whatever_is_cut_trimmed_restarted_or_copied(seed: int) -> None:
+def test_deferred_and_stored_rows_agree_across_truncation_restart_and_snapshot(seed: int) -> None:
     draw, replica, deferred_count = random.Random(seed), Replica(), 0
     for _ in range(150):
         replica.apply(mutations=[mutation(draw) for _ in range(draw.choice([1, 1, 2, 5, 20]))])
@@ -126,14 +126,14 @@ def test_readers_get_the_same_whatever_is_cut_trimmed_restarted_or_copied(seed: 
 
 
 @pytest.mark.parametrize(("item_bytes", "kept"), [(50, DEFERRED_ROWS_MAX), (60_000, DEFERRED_BYTES_MAX // 60_000 + 1)])
-def test_what_is_not_shipped_in_time_is_stored(item_bytes: int, kept: int) -> None:
+def test_rows_beyond_the_deferral_limits_are_stored(item_bytes: int, kept: int) -> None:
     replica = Replica()
     for _ in range(kept + 5):
         replica.put(bytes(item_bytes))
     assert (len(replica.agreed_rows()), replica.deferred_count) == (kept + 5, kept)
 
 
-def test_a_cut_behind_a_snapshot_writes_nothing_of_the_state_before() -> None:
+def test_truncating_after_a_snapshot_stores_no_rows_of_the_old_state() -> None:
     replica = Replica()
     replica.put()
     replica.turn()
@@ -152,7 +152,7 @@ def test_a_reader_gets_past_a_row_without_changes() -> None:
     assert (page.positions, page.rows) == ([stream.newest], [b""])
 
 
-def test_a_restart_defers_nothing_of_a_pause_and_no_repeated_write() -> None:
+def test_a_restart_records_no_paused_or_duplicate_write() -> None:
     replica, write = Replica(), {"table_id": TABLE, "key": b"k", "item": b"once", "request_id": bytes(16)}
     for stream_id in (DEFERRING, WHOLE):
         replica.command(stream_id, pause=True)

@@ -70,7 +70,7 @@ def is_in_log(store):
 
 @pytest.mark.parametrize("is_encrypting", [False, True])
 @pytest.mark.parametrize("name", OPERATIONS)
-def test_what_a_router_sends_is_encrypted_if_the_router_knows_of_a_root_key(name, is_encrypting):
+def test_an_operation_is_encrypted_if_the_router_knows_of_a_root_key(name, is_encrypting):
     cluster, operation = QuietCluster(groups=(CATALOG_PARTITION, 1)), OPERATIONS[name]
     leader = cut_off_leader(cluster, operation.partition)
     send_as_router(leader, data_pb2.RouterFrame(operations=[operation], is_encrypting=is_encrypting))

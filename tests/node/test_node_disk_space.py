@@ -52,7 +52,7 @@ def test_the_reserve_covers_all_nodes_on_a_file_system(file_systems: str, table_
     assert space.spare_bytes() == 30 * MIB
 
 
-def test_the_shortage_of_another_node_outlasts_a_new_catalog_leader_but_not_that_node() -> None:
+def test_a_peers_shortage_is_kept_until_its_report_expires() -> None:
     clock = ManualClock()
     space = space_of(lambda: 1000 * MIB, clock=clock)
     space.update_peers([DiskReport(node_id="n3", shortage="n3 is short")])
@@ -100,7 +100,7 @@ def test_a_snapshot_that_may_be_needed_for_a_majority_uses_the_reserve(cluster: 
     cluster.until(lambda: cluster.write("needs n3", "v"), "the group has a majority", within_s=10)
 
 
-def test_a_follower_takes_a_snapshot_only_with_half_of_its_reserve(cluster: MovingCluster) -> None:
+def test_a_follower_accepts_a_snapshot_only_with_half_of_its_reserve_free(cluster: MovingCluster) -> None:
     leader, follower = cluster.host("n1"), cluster.host("n3")
     follower.space.gauge = Gauge(free_bytes=lambda: 200 * MIB, family_bytes=lambda: 1000 * MIB)
     before = follower.group(GROUP).applied_index
@@ -143,7 +143,7 @@ def disk(tmp_path: Path) -> Iterator[SmallDisk]:
         yield SmallDisk(store)
 
 
-def test_deleted_tables_are_reclaimed_as_soon_as_what_is_left_fits(disk: SmallDisk) -> None:
+def test_deleted_tables_are_reclaimed_as_soon_as_the_live_data_fits(disk: SmallDisk) -> None:
     reclaimer = Reclaimer(disk.store, disk.compactor, disk.space)
 
     async def reclaim() -> None:
@@ -161,7 +161,7 @@ def test_deleted_tables_are_reclaimed_as_soon_as_what_is_left_fits(disk: SmallDi
     asyncio.run(reclaim())
 
 
-def test_a_disk_with_its_reserve_is_left_alone(disk: SmallDisk) -> None:
+def test_a_disk_with_its_reserve_is_not_compacted(disk: SmallDisk) -> None:
     disk.room_bytes = 100 * MIB
     disk.delete(b"a", b"c")
     asyncio.run(Reclaimer(disk.store, disk.compactor, disk.space).run_once(lambda: 1))
@@ -170,7 +170,7 @@ def test_a_disk_with_its_reserve_is_left_alone(disk: SmallDisk) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("room_bytes", [-1, MIB // 2], ids=["no room to flush", "no room to compact"])
-def test_a_purge_waits_for_room_but_not_for_the_reserve(disk: SmallDisk, tmp_path: Path, room_bytes: int) -> None:
+def test_a_purge_waits_for_space_but_not_for_the_reserve(disk: SmallDisk, tmp_path: Path, room_bytes: int) -> None:
     disk.room_bytes = room_bytes
     disk.delete(b"a", b"b")
 

@@ -51,13 +51,13 @@ def store(tmp_path: Path, drive: Drive) -> Iterator[RocksStore]:
     store.close()
 
 
-def test_the_drive_is_flushed_before_the_mark_claims_a_sync(store: RocksStore, drive: Drive, tmp_path: Path) -> None:
+def test_the_drive_is_flushed_before_the_sync_mark_advances(store: RocksStore, drive: Drive, tmp_path: Path) -> None:
     store.sync()
     assert [flush["mark"] for flush in drive.flushes] == [0]
     assert synced_sequence(tmp_path) == 1
 
 
-def test_a_sync_fails_with_the_drive_and_claims_nothing(store: RocksStore, drive: Drive, tmp_path: Path) -> None:
+def test_a_failed_drive_flush_fails_the_sync(store: RocksStore, drive: Drive, tmp_path: Path) -> None:
     drive.is_broken = True
     with pytest.raises(StoreError, match=r"cannot sync .*the drive is gone"):
         store.sync()

@@ -49,11 +49,11 @@ def run(steps: str) -> list[str]:
         pytest.param("jwswAe", ["A"], id="nor does it wait for another sync"),
     ],
 )
-def test_what_leaves_when(steps: str, left: list[str]) -> None:
+def test_a_message_is_held_until_a_sync_covers_its_batch(steps: str, left: list[str]) -> None:
     assert run(steps) == left
 
 
-def test_one_sync_at_a_time_and_none_without_need() -> None:
+def test_a_sync_starts_only_if_needed_and_none_is_running() -> None:
     durability: Durability[str] = Durability()
     assert not durability.start_sync()
     durability.journal_changed()
@@ -69,7 +69,7 @@ def test_one_sync_at_a_time_and_none_without_need() -> None:
     assert not durability.start_sync()
 
 
-def test_a_message_about_a_batch_that_is_being_synced_asks_for_no_other() -> None:
+def test_a_message_about_a_batch_that_is_being_synced_needs_no_second_sync() -> None:
     durability: Durability[str] = Durability()
     durability.journal_changed()
     durability.batch_written()
@@ -91,7 +91,7 @@ def test_held_messages_are_counted() -> None:
     assert len(durability) == 0
 
 
-def test_what_a_group_that_left_wanted_to_say_is_never_said() -> None:
+def test_held_messages_of_a_removed_group_are_dropped() -> None:
     durability: Durability[str] = Durability()
     durability.journal_changed()
     for name in ("gone 1", "here", "gone 2"):

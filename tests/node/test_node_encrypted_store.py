@@ -147,7 +147,7 @@ def test_a_store_that_encrypts_nothing_is_untouched_and_needs_no_root_key():
     assert node.keys_file.text is None
 
 
-def test_the_log_is_encrypted_from_the_entry_that_calls_for_it_and_older_entries_are_rewritten():
+def test_the_log_is_encrypted_from_the_entry_that_requires_it_and_older_entries_are_rewritten():
     node = Node()
     records = [(LOG_ENTRY_VERSION, b"before"), (ENCRYPTION_ENTRY_VERSION, b"secret"), (LOG_ENTRY_VERSION, b"secret")]
     pairs = [(LOG_KEY.pack(1, index), log_record(*record)) for index, record in enumerate(records)]
@@ -161,7 +161,7 @@ def test_the_log_is_encrypted_from_the_entry_that_calls_for_it_and_older_entries
     assert list(node.store.scan(Family.LOG, b"", b"\xff")) == pairs
 
 
-def test_the_rows_of_a_snapshot_are_hidden_at_once_even_if_it_replaces_leftovers():
+def test_the_rows_of_a_snapshot_are_encrypted_at_once_even_if_it_replaces_leftovers():
     node = Node()
     node.store.put(DATA, collection("S", "left over"), b"\x00")
     node.store.write_batch()
@@ -273,7 +273,7 @@ def test_a_key_file_from_before_a_rotation_is_not_damage():
         node.open()
 
 
-def test_a_node_with_another_root_key_than_its_cluster_does_not_start_to_encrypt():
+def test_a_node_without_the_root_key_of_its_cluster_does_not_start_to_encrypt():
     node = Node()
     node.store.keys.confirmed_version = "0123456789abcdef"
     with pytest.raises(RootKeyUnavailable, match="lacks version 0123456789abcdef"):

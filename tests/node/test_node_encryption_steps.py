@@ -96,7 +96,7 @@ def test_a_node_that_is_down_only_delays_the_request():
     assert (entry.version, leader.encryption.root_key_id) == (ENCRYPTION_ENTRY_VERSION, "v1")
 
 
-def test_a_node_that_went_down_just_before_the_request_is_not_taken_to_lack_the_key():
+def test_a_node_that_went_down_just_before_the_request_is_not_assumed_to_lack_the_key():
     leader = Leader()
     leader.apply(request_encryption=pb.RequestEncryption(root_key_id="v1"))
     for after_s in (0.0, steps.CONFIRM_WAIT_S):

@@ -98,7 +98,7 @@ def test_a_member_restarts_from_its_directory_alone(seed: Seed, tmp_path: Path) 
     assert (again.node, again.settings, again.folder) == (first.node, first.settings, tmp_path / "store")
 
 
-def test_a_directory_that_finder_has_shown_counts_as_empty(seed: Seed, tmp_path: Path) -> None:
+def test_a_directory_that_has_only_a_ds_store_file_counts_as_empty(seed: Seed, tmp_path: Path) -> None:
     (tmp_path / ".DS_Store").touch()
     assert start(seed, tmp_path).node.id == "n4"
 
@@ -166,7 +166,7 @@ def test_a_port_in_use_is_noticed_before_joining(
     assert len(seed.cluster.node_ids) == 3
 
 
-def test_an_unfinished_upgrade_is_named(seed: Seed, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unfinished_upgrade_blocks_a_join(seed: Seed, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     seed.status.cluster_level = MEMBERSHIP_LEVEL - 1
     assert "trizone upgrade finish" in refusal(capsys, seed, tmp_path)
 

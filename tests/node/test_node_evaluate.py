@@ -65,7 +65,7 @@ ABSENT = {"condition": "attribute_not_exists(k)"}
         pytest.param(update(None), True, id="an update without expression"),
     ],
 )
-def test_which_writes_must_see_the_item(write: data_pb2.Operation, depends: bool) -> None:
+def test_only_plain_puts_and_deletes_skip_reading_the_item(write: data_pb2.Operation, depends: bool) -> None:
     assert depends_on_item(write) is depends
 
 
@@ -140,12 +140,12 @@ def test_writes_that_store_nothing(write: data_pb2.Operation, old: bytes | None,
     assert told(decide_write(write, record(old))) == told(decision)
 
 
-def test_an_update_that_changes_nothing_costs_no_entry() -> None:
+def test_an_update_that_changes_nothing_needs_no_log_entry() -> None:
     decision = decide_write(update("SET n = :four", data_pb2.RETURN_ALL_NEW, values={":four": {"N": "4"}}), record(OLD))
     assert (decision.status, decision.changes, decision.returned) == (data_pb2.OK, False, OLD)
 
 
-def test_what_depends_on_the_item_and_is_invalid_is_a_value_with_dynamodbs_text() -> None:
+def test_a_type_error_in_an_update_returns_the_dynamodb_message() -> None:
     decision = decide_write(update("SET n = s + :one"), record(OLD))
     assert (decision.status, decision.changes) == (data_pb2.VALIDATION_FAILED, False)
     assert decision.message == "An operand in the update expression has an incorrect data type"

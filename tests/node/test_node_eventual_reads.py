@@ -60,7 +60,7 @@ def followers(cluster: QuietCluster, group_id: int = 1) -> list[Process]:
     return [cluster.process(node_id) for node_id in cluster.machines if node_id != leader.node_id]
 
 
-def test_followers_hear_of_a_commit_without_waiting_for_a_heartbeat(cluster: QuietCluster) -> None:
+def test_followers_learn_of_a_commit_without_waiting_for_a_heartbeat(cluster: QuietCluster) -> None:
     writer = cluster.fake_router(cluster.leader(1))
     heard = 0
     for number in range(20):
@@ -71,7 +71,7 @@ def test_followers_hear_of_a_commit_without_waiting_for_a_heartbeat(cluster: Qui
     assert heard >= 30, "of 40: now and then a message of the simulated network is late"
 
 
-def test_a_read_that_comes_before_the_word_of_the_commit_waits_for_it(cluster: QuietCluster) -> None:
+def test_a_read_of_an_appended_item_waits_for_the_commit_notice(cluster: QuietCluster) -> None:
     writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
     reader = cluster.fake_router(follower)
     last = follower.host.group(1).journal.last_index
@@ -86,7 +86,7 @@ def test_a_read_that_comes_before_the_word_of_the_commit_waits_for_it(cluster: Q
     assert reader.result(own).item
 
 
-def test_without_a_majority_a_read_shows_what_is_here(cluster: QuietCluster) -> None:
+def test_without_a_majority_a_read_returns_the_local_state(cluster: QuietCluster) -> None:
     writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
     reader = cluster.fake_router(follower)
     last = follower.host.group(1).journal.last_index
@@ -123,7 +123,7 @@ def entries(cluster: QuietCluster, partition: int, start: bytes) -> int:
     [(1, 0.001, TURNAROUND_S), (5, 0.004, 0.0015)],
     ids=["alone", "with changes under way to the same partition"],
 )
-def test_a_query_of_a_global_index_right_after_the_answer_sees_the_write(
+def test_a_query_of_a_global_index_right_after_the_response_sees_the_write(
     writes: int, sync_s: float, turnaround_s: float
 ) -> None:
     cluster = QuietCluster()
@@ -174,7 +174,7 @@ def test_a_change_that_is_sent_again_is_in_the_log_once() -> None:
 
 
 @pytest.mark.parametrize("is_read", [True, False])
-def test_a_leader_tells_of_a_commit_only_where_routers_read(is_read: bool) -> None:
+def test_a_leader_sends_commit_notices_only_to_followers_that_serve_reads(is_read: bool) -> None:
     lone = Lone()
     term = lone.elect()
     lone.replica.propose(b"payload", lambda *_: None)
@@ -192,7 +192,7 @@ def test_a_leader_tells_of_a_commit_only_where_routers_read(is_read: bool) -> No
     assert not lone.sent, "once is enough"
 
 
-def test_the_word_of_a_commit_wants_no_answer() -> None:
+def test_a_commit_notice_gets_no_response() -> None:
     lone = Lone()
     lone.append(3, 1, 0, [3, 3], commit=1)
     lone.sent.clear()
@@ -210,7 +210,7 @@ def delayed_catalog(version: int, delay_ms: int) -> catalog_pb2.Catalog:
     return catalog
 
 
-def test_delayed_replicas_show_a_write_when_it_is_old_and_acknowledge_it_at_once(cluster: QuietCluster) -> None:
+def test_a_delayed_replica_acknowledges_at_once_and_applies_later(cluster: QuietCluster) -> None:
     cluster.publish(delayed_catalog(2, 2000))
     writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
     began_at = cluster.world.now
@@ -227,7 +227,7 @@ def test_delayed_replicas_show_a_write_when_it_is_old_and_acknowledge_it_at_once
     assert get(cluster, reader, "k")
 
 
-def test_the_end_of_a_delay_shows_everything_at_once(cluster: QuietCluster) -> None:
+def test_removing_the_delay_applies_all_held_commits(cluster: QuietCluster) -> None:
     cluster.publish(delayed_catalog(2, 60_000))
     writer, follower = cluster.fake_router(cluster.leader(1)), followers(cluster)[0]
     write(cluster, writer, "k")
@@ -238,7 +238,7 @@ def test_the_end_of_a_delay_shows_everything_at_once(cluster: QuietCluster) -> N
     assert get(cluster, cluster.fake_router(follower), "k")
 
 
-def test_a_delayed_replica_that_comes_to_lead_shows_everything(cluster: QuietCluster) -> None:
+def test_a_delayed_replica_applies_all_commits_when_it_becomes_leader(cluster: QuietCluster) -> None:
     cluster.publish(delayed_catalog(2, 60_000))
     leader = cluster.leader(1)
     write(cluster, cluster.fake_router(leader), "k")
@@ -253,7 +253,7 @@ def test_a_delayed_replica_that_comes_to_lead_shows_everything(cluster: QuietClu
     assert reader.result(strong).item
 
 
-def test_a_delay_lets_no_log_grow_without_end() -> None:
+def test_a_delay_does_not_let_the_log_grow_without_bound() -> None:
     lone = Lone(settings=dataclasses.replace(SETTINGS, log_entries_kept=10))
     lone.replica.follower.delayed_commits.set_delay(60.0)
     for index in range(1, 60):
@@ -263,7 +263,7 @@ def test_a_delay_lets_no_log_grow_without_end() -> None:
     assert lone.replica.applied_index > 30
 
 
-def test_commits_are_shown_when_they_are_as_old_as_wanted() -> None:
+def test_held_commits_are_released_after_the_delay() -> None:
     late = DelayedCommits()
     late.delay_s = 1.0
     for step in range(1000):

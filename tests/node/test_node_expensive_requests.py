@@ -89,13 +89,13 @@ class Bench:
 
 
 @pytest.mark.parametrize(("stored", "status"), [(7, OK), (-7, CONDITION_FAILED)])
-def test_a_huge_condition(stored, status):
+def test_a_huge_condition_is_evaluated_in_a_thread(stored, status):
     expected = encoded("condition", translate_expected(among(MANY), None))
     bench = Bench(item("a", n=stored))
     assert bench.through_thread(operation(data_pb2.DELETE, "a", expressions=expected)).status == status
 
 
-def test_an_update_of_an_item_with_many_values_and_its_indexes():
+def test_a_large_update_and_its_index_changes_are_evaluated_in_a_thread():
     bench = Bench(dense("a"), indexes=INITIAL_INDEXES)
     assert bench.through_thread(counting("a"), steps=2).item == b'{"n":{"N":"1"}}'
     feed_all(bench.cluster)
@@ -128,7 +128,7 @@ def test_many_moderate_writes_take_many_turns_and_keep_their_order():
     assert bench.leader.machine.metrics.turns - turns >= 25
 
 
-def test_a_repeat_stays_behind_the_write_that_is_being_evaluated():
+def test_a_retry_waits_for_the_write_that_is_being_evaluated():
     bench = Bench(dense("a"))
     bench.leader.machine.compute_s = 0.1
     first, repeat = counting("a"), counting("a")
@@ -150,13 +150,13 @@ def test_a_leader_that_steps_down_refuses_the_write_that_it_was_evaluating():
     assert bench.leader.host.replicas[1].in_flight == 0
 
 
-def test_a_huge_filter():
+def test_a_huge_filter_is_evaluated_in_a_thread():
     bench = Bench(*[item(str(number), n=number) for number in range(-10, 10)])
     result = bench.through_thread(scan(encoded("filter", translate_filter(among(MANY), None)), limit=15))
     assert (result.count, result.scanned, result.last_key) == (5, 15, b'{"k":{"S":"4"}}')
 
 
-def test_a_small_filter_on_an_item_with_many_values():
+def test_a_small_filter_on_an_item_with_many_values_is_evaluated_in_a_thread():
     bench = Bench(item("a", n=0), dense("b"), item("c", n=0), item("d", n=1))
     result = bench.through_thread(scan(encoded("filter", translate_filter(among(MANY[:1]), None))))
     assert (result.count, result.scanned) == (3, 4)

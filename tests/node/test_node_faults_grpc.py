@@ -184,9 +184,7 @@ def test_latency_and_loss_keep_the_order(at: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("at", "direction"), [("sender", OUT), ("receiver", IN)])
-def test_a_cut_is_silence_then_both_ends_learn_of_it_and_nobody_connects_until_it_heals(
-    at: str, direction: int
-) -> None:
+def test_a_cut_breaks_the_stream_after_keepalive_and_blocks_reconnects(at: str, direction: int) -> None:
     async def scenario() -> None:
         async with pair() as nodes:
             injector = nodes.n2 if at == "receiver" else nodes.n1
@@ -224,7 +222,7 @@ def test_a_cut_that_expires_in_time_delivers_everything_late() -> None:
     run(scenario)
 
 
-def test_the_other_direction_goes_on() -> None:
+def test_a_one_way_cut_does_not_affect_the_other_direction() -> None:
     async def scenario() -> None:
         async with pair() as nodes:
             nodes.n1.set([link_rule(for_s=60, peer="n2", cut=True, direction=IN)], keep=False)
@@ -306,7 +304,7 @@ def test_reports_between_nodes_are_cut_with_their_link() -> None:
     run(scenario)
 
 
-def test_no_call_without_the_token() -> None:
+def test_calls_without_the_token_are_rejected() -> None:
     async def scenario() -> None:
         async with pair() as nodes:
 
@@ -332,7 +330,7 @@ def test_no_call_without_the_token() -> None:
     run(scenario)
 
 
-def test_rules_over_the_wire() -> None:
+def test_a_client_sets_and_clears_rules_over_grpc() -> None:
     async def scenario() -> None:
         async with pair() as nodes:
 
@@ -354,7 +352,7 @@ def test_rules_over_the_wire() -> None:
     run(scenario)
 
 
-def test_a_client_that_was_kept_reaches_a_node_that_was_started_again() -> None:
+def test_an_existing_client_reconnects_to_a_restarted_node() -> None:
     async def start(address: str) -> tuple[PipeServer, str]:
         server = PipeServer()
         injector = FaultInjector("n1", MemoryStore(), random.Random(7))
@@ -381,7 +379,7 @@ def test_a_client_that_was_kept_reaches_a_node_that_was_started_again() -> None:
     run(scenario)
 
 
-def test_where_it_is_off_there_is_no_such_service() -> None:
+def test_the_service_is_absent_without_fault_injection() -> None:
     async def scenario() -> None:
         server = grpc.aio.server()
         port = server.add_insecure_port("127.0.0.1:0")
@@ -399,7 +397,7 @@ def test_where_it_is_off_there_is_no_such_service() -> None:
     run(scenario)
 
 
-def test_the_disk_fails_as_told_and_a_slow_sync_heals_with_its_rule() -> None:
+def test_disk_faults_take_effect_and_a_slow_sync_ends_with_its_rule() -> None:
     async def scenario() -> None:
         injector = FaultInjector("n1", MemoryStore(), random.Random(7))
         started_at = time.monotonic()
@@ -444,7 +442,7 @@ def test_the_smallest_file_size_limit_applies_after_the_response_and_is_lifted_w
     run(scenario)
 
 
-def test_a_pause_and_a_kill_come_after_the_answer_and_once() -> None:
+def test_a_pause_and_a_kill_happen_once_after_the_response() -> None:
     async def scenario() -> None:
         done: list[float | str] = []
         injector = FaultInjector(
@@ -467,7 +465,7 @@ def assert_wall_clock_offset(injector: FaultInjector, offset_s: float) -> None:
     assert earliest_s - 0.002 <= shown_s - offset_s <= latest_s + 0.002
 
 
-def test_a_stall_and_skewed_clocks() -> None:
+def test_a_stall_and_a_clock_skew_last_as_long_as_their_rule() -> None:
     async def scenario() -> None:
         stalled = asyncio.Event()
         injector = FaultInjector("n1", MemoryStore(), random.Random(7), stall=lambda seconds: stalled.set())
@@ -488,7 +486,7 @@ def test_a_stall_and_skewed_clocks() -> None:
     run(scenario)
 
 
-def test_where_the_token_comes_from(tmp_path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_token_comes_from_the_environment_or_else_from_a_file(tmp_path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("TRIZONE_FAULT_TOKEN", raising=False)
     with pytest.raises(MissingFaultToken, match=r"fault-token cannot be read .* TRIZONE_FAULT_TOKEN is not set"):
         read_token(tmp_path)

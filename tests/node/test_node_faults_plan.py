@@ -38,13 +38,13 @@ def plan(*rules: pb.FaultRule) -> FaultPlan:
         pytest.param(link_rule(for_s=1, router="n2", cut=True), [], [TO_N2], id="a router called like a node"),
     ],
 )
-def test_a_rule_concerns_the_ends_it_names(rule: pb.FaultRule, hit: list[LinkEnd], missed: list[LinkEnd]) -> None:
+def test_a_rule_affects_only_the_links_it_names(rule: pb.FaultRule, hit: list[LinkEnd], missed: list[LinkEnd]) -> None:
     made = plan(rule)
     assert all(made.link_effects(end).cut for end in hit)
     assert all(made.link_effects(end) == NO_EFFECTS for end in missed)
 
 
-def test_rules_end_by_themselves_each_at_its_time() -> None:
+def test_each_rule_expires_at_its_own_time() -> None:
     made = plan(
         link_rule(id="short", for_s=1, peer="n2", cut=True), machine_rule(id="long", for_s=5, sync_delay_ms=100)
     )
@@ -93,7 +93,7 @@ def test_a_new_plan_replaces_the_old_one_unless_it_is_to_be_kept() -> None:
         (link_rule(for_s=1, peer="n2", cut=True, direction=7), "unknown direction 7"),
     ],
 )
-def test_a_rule_that_cannot_be_is_refused_and_changes_nothing(rule: pb.FaultRule, said: str) -> None:
+def test_an_invalid_rule_is_rejected_and_changes_nothing(rule: pb.FaultRule, said: str) -> None:
     made = plan(link_rule(id="a", for_s=1, peer="n2", cut=True))
     with pytest.raises(InvalidRule, match=said.replace("`", ".")):
         made.set([machine_rule(for_s=1, sync_fails=True), rule], keep=False, now=100.0)
@@ -135,7 +135,7 @@ def test_machine_effects_add_up() -> None:
         (machine_rule(for_s=1, clock_offset_ms=-5), "the wall clock is -5 ms off"),
     ],
 )
-def test_rules_in_words(rule: pb.FaultRule, text: str) -> None:
+def test_a_rule_is_described_in_words(rule: pb.FaultRule, text: str) -> None:
     assert describe(rule) == text
 
 

@@ -49,7 +49,7 @@ def tell(process: subprocess.Popen[str], word: str) -> None:
     process.stdin.flush()
 
 
-def test_a_stopped_process_goes_on_by_itself() -> None:
+def test_a_stopped_process_resumes_automatically() -> None:
     with actor() as process:
         tell(process, "pause")
         seen = psutil.Process(process.pid)
@@ -60,7 +60,7 @@ def test_a_stopped_process_goes_on_by_itself() -> None:
         wait_until(lambda: not seen.children(), timeout_s=WAIT_S, what="its waker has ended, and was reaped")
 
 
-def test_who_would_wake_a_killed_process_ends_with_it() -> None:
+def test_the_waker_exits_when_the_paused_process_is_killed() -> None:
     with actor() as process:
         tell(process, "pause long")
         seen = psutil.Process(process.pid)

@@ -43,15 +43,15 @@ def send(one: Feeder, waiting: Outbox, now: float, newest_ms: int | None = None)
     return [(batch.node, batch.sequences) for batch in batches]
 
 
-def test_everything_goes_to_the_believed_leader_oldest_first() -> None:
+def test_records_are_sent_to_the_known_leader_oldest_first() -> None:
     assert send(feeder(), outbox(3, 5, 9), 0.0) == [("n2", [3, 5, 9])]
 
 
-def test_without_a_believed_leader_the_first_replica_is_asked() -> None:
+def test_without_a_known_leader_the_first_replica_is_tried() -> None:
     assert send(feeder(None), outbox(3), 0.0) == [("n1", [3])]
 
 
-def test_a_batch_is_limited_and_the_next_one_waits_for_the_answer() -> None:
+def test_a_batch_is_limited_and_the_next_one_waits_for_the_response() -> None:
     one, waiting = feeder(), outbox(*range(1, BATCH_RECORDS_MAX + 11))
     assert send(one, waiting, 0.0) == [("n2", list(range(1, BATCH_RECORDS_MAX + 1)))]
     assert send(one, waiting, 0.1) == []
@@ -59,7 +59,7 @@ def test_a_batch_is_limited_and_the_next_one_waits_for_the_answer() -> None:
     assert send(one, waiting, 0.2) == [("n2", list(range(BATCH_RECORDS_MAX + 1, BATCH_RECORDS_MAX + 11)))]
 
 
-def test_a_few_new_records_leave_at_once_with_those_that_have_no_answer() -> None:
+def test_a_few_new_records_are_sent_at_once_with_the_unacknowledged_ones() -> None:
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
     assert send(one, waiting, 0.001) == []
@@ -75,7 +75,7 @@ def test_a_few_new_records_leave_at_once_with_those_that_have_no_answer() -> Non
     assert send(one, waiting, 0.007) == [("n2", [9])]
 
 
-def test_what_did_not_fit_into_a_batch_waits_for_the_answer() -> None:
+def test_records_left_over_from_a_batch_wait_for_the_response() -> None:
     # Seed 6 once resent the first record in every turn, until the target's log had 1,450 uncommitted copies.
     one, waiting = feeder(), outbox(3, 5)
     (batch,) = one.due(waiting, 0.0, None)
@@ -87,7 +87,7 @@ def test_what_did_not_fit_into_a_batch_waits_for_the_answer() -> None:
     assert send(one, waiting, 0.003) == [("n2", [5, 7])]
 
 
-def test_new_records_do_not_put_off_the_next_replica() -> None:
+def test_new_records_do_not_extend_the_response_timeout() -> None:
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
     waiting[1].append(OutboxRecord(5, 1000))
@@ -98,7 +98,7 @@ def test_new_records_do_not_put_off_the_next_replica() -> None:
 @pytest.mark.parametrize(
     ("count", "size"), [(PIPELINED_RECORDS_MAX, 10), (1, PIPELINED_BYTES_MAX)], ids=["many", "large"]
 )
-def test_what_would_cost_much_to_send_twice_waits_for_the_answer(count: int, size: int) -> None:
+def test_a_large_batch_in_flight_is_not_resent_with_new_records(count: int, size: int) -> None:
     one = feeder()
     waiting = {1: deque([OutboxRecord(sequence, 1000, size) for sequence in range(1, count + 1)])}
     send(one, waiting, 0.0)
@@ -124,7 +124,7 @@ def test_targets_do_not_wait_for_each_other() -> None:
     assert send(one, waiting, 0.1) == [("n2", [7])]
 
 
-def test_silence_sends_again_to_the_next_replica() -> None:
+def test_a_timeout_resends_to_the_next_replica() -> None:
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
     assert one.next_event_at == RESPONSE_TIMEOUT_S
@@ -132,7 +132,7 @@ def test_silence_sends_again_to_the_next_replica() -> None:
     assert send(one, waiting, 2 * RESPONSE_TIMEOUT_S) == [("n1", [3])]
 
 
-def test_who_accepted_is_asked_again() -> None:
+def test_the_next_batch_goes_to_the_replica_that_accepted_the_last() -> None:
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
     one.accepted(1, "n3", 3, 0.1)
@@ -149,7 +149,7 @@ def test_who_accepted_is_asked_again() -> None:
         pytest.param("n2", "n2", id="the same when it is about to lead"),
     ],
 )
-def test_a_refusal_asks_after_a_pause(hint: str, asked_next: str) -> None:
+def test_a_rejected_batch_is_retried_after_a_pause(hint: str, asked_next: str) -> None:
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
     one.refused(1, "n2", hint, 0.1)
@@ -158,7 +158,7 @@ def test_a_refusal_asks_after_a_pause(hint: str, asked_next: str) -> None:
     assert send(one, waiting, 0.1 + REFUSED_WAIT_MIN_S) == [(asked_next, [3])]
 
 
-def test_refusals_in_a_row_are_asked_less_and_less_often() -> None:
+def test_repeated_rejections_back_off_exponentially() -> None:
     one, waiting = feeder(), outbox(3)
     now, waits = 0.0, []
     for _ in range(7):
@@ -178,7 +178,7 @@ def test_a_late_refusal_of_another_node_is_ignored() -> None:
     assert send(one, waiting, RESPONSE_TIMEOUT_S + 0.2) == []
 
 
-def test_young_records_wait_and_those_behind_them_too() -> None:
+def test_a_delayed_record_also_holds_back_later_records() -> None:
     one = feeder()
     waiting = {1: deque([OutboxRecord(1, 1000), OutboxRecord(2, 1300), OutboxRecord(3, 1100)])}
     assert send(one, waiting, 5.0, newest_ms=900) == []
@@ -186,7 +186,7 @@ def test_young_records_wait_and_those_behind_them_too() -> None:
     assert send(one, waiting, 5.1, newest_ms=1000) == [("n2", [1])]
 
 
-def test_very_young_records_are_looked_at_again_in_time_for_a_lower_delay() -> None:
+def test_delayed_records_are_polled_in_case_the_delay_is_lowered() -> None:
     one = feeder()
     assert send(one, outbox(1, written_ms=1_000_000), 5.0, newest_ms=0) == []
     assert one.next_event_at == 5.0 + DELAY_POLL_S_MAX
@@ -197,7 +197,7 @@ def trims(one: Feeder, waiting: Outbox, now: float) -> list[tuple[int, list[int]
     return [(trim.target, list(trim.sequences)) for trim in one.take_trims(waiting, now)]
 
 
-def test_only_what_was_applied_is_trimmed_once_and_after_a_while() -> None:
+def test_applied_records_are_trimmed_once_after_an_interval() -> None:
     one, waiting = feeder(), outbox(3, 5, 9)
     send(one, waiting, 0.0)
     assert trims(one, waiting, 10.0) == []
@@ -220,7 +220,7 @@ def test_many_applied_records_are_trimmed_at_once() -> None:
     assert [len(sequences) for _, sequences in trims(one, waiting, 0.001)] == [TRIM_RECORDS_MAX]
 
 
-def test_the_outbox_is_not_walked_while_it_is_too_little_and_too_early() -> None:
+def test_the_outbox_is_not_scanned_until_a_trim_is_due() -> None:
     class Counted(deque[OutboxRecord]):
         walks = 0
 
@@ -239,7 +239,7 @@ def test_the_outbox_is_not_walked_while_it_is_too_little_and_too_early() -> None
     assert records.walks == before + 1
 
 
-def test_at_rest_it_wants_nothing_and_still_knows_who_leads() -> None:
+def test_a_paused_feeder_has_no_timer_and_keeps_the_known_leader() -> None:
     one, waiting = feeder("n1"), outbox(3)
     send(one, waiting, 0.0)
     one.accepted(1, "n3", 3, 0.1)
@@ -248,7 +248,7 @@ def test_at_rest_it_wants_nothing_and_still_knows_who_leads() -> None:
     assert send(one, outbox(7), 5.0) == [("n3", [7])]
 
 
-def test_nothing_to_do_means_no_event() -> None:
+def test_an_idle_feeder_has_no_next_event() -> None:
     one, waiting = feeder(), outbox(3)
     send(one, waiting, 0.0)
     one.accepted(1, "n2", 3, 0.1)
@@ -257,7 +257,7 @@ def test_nothing_to_do_means_no_event() -> None:
     assert one.next_event_at == float("inf")
 
 
-def test_records_of_a_clock_that_was_hours_ahead_wait_the_delay_and_not_hours() -> None:
+def test_records_dated_hours_ahead_wait_only_for_the_configured_delay() -> None:
     one = feeder()
     one.delay_ms = 300
     hours_ahead = outbox(1, 2, written_ms=1_700_000_000_000 + 4 * 3_600_000)

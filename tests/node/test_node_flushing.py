@@ -33,7 +33,7 @@ def flushes(slots: FlushSlots, bytes_per_s: int, from_ms: int, seconds: int) -> 
 
 
 @pytest.mark.parametrize("mib_per_s", [1, 2, 3, 4])
-def test_no_two_zones_flush_at_once_though_they_are_written_to_alike(mib_per_s: int) -> None:
+def test_no_two_zones_flush_at_once_under_equal_write_rates(mib_per_s: int) -> None:
     moments = []
     for number, zone in enumerate(sorted(ZONES)):
         # The nodes start seven seconds apart.
@@ -65,7 +65,7 @@ def test_a_small_store_flushes_long_before_its_memtable_is_full(tmp_path: Path) 
         assert int(store.property_text(Family.DATA, "num-entries-active-mem-table")) < 70
 
 
-def test_log_files_do_not_wait_for_families_that_are_hardly_written_to(tmp_path: Path) -> None:
+def test_rarely_written_families_do_not_retain_old_log_files(tmp_path: Path) -> None:
     """A family retains every log file since its own last flush. This once made 16 MB of items take a gigabyte."""
     largest = 0
     with closing(RocksStore(tmp_path, memtable_bytes=MIB, block_cache_bytes=MIB)) as store:
@@ -126,7 +126,7 @@ def test_more_flushes_of_items_wait_for_a_compaction_once_the_store_is_large(tmp
     [(8, 0, 0, True), (8, 4, 0, False), (8, 0, 20, False), (100, 4, 20, True)],
     ids=["quiet", "not half", "busy, and one run is shipped", "busy, and much is freed"],
 )
-def test_a_busy_store_is_asked_to_compact_its_history_only_for_much(
+def test_a_busy_store_compacts_its_history_only_for_a_large_gain(
     largest_mib: int, live_mib: int, written_mib: int, is_worth: bool
 ) -> None:
     sizes = {"largest_bytes": largest_mib * MIB, "live_bytes": live_mib * MIB, "written_bytes": written_mib * MIB}

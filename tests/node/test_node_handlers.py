@@ -11,11 +11,11 @@ from wire.operation_kinds import EVALUATED, KIND_PROPERTIES
 pytestmark = pytest.mark.unit
 
 
-def test_every_kind_that_is_sent_has_a_meaning() -> None:
+def test_every_kind_that_is_sent_has_properties() -> None:
     # A CHECK is only ever sent as an action of a transaction.
     never_sent = {data_pb2.OPERATION_KIND_UNSPECIFIED, data_pb2.CHECK}
     assert set(KIND_PROPERTIES) == set(data_pb2.OperationKind.values()) - never_sent
 
 
-def test_every_write_has_a_judge() -> None:
+def test_every_write_has_a_handler() -> None:
     assert set(HANDLERS) == EVALUATED

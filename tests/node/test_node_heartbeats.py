@@ -61,7 +61,7 @@ def write(cluster: QuietCluster, value: str, group_id: int = GROUP) -> None:
 # --- cost ----------------------------------------
 
 
-def test_groups_in_quiescence_have_one_heartbeat_and_take_no_turn(
+def test_quiescent_groups_share_heartbeats_and_take_no_turns(
     cluster: QuietCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     turns = {node_id: cluster.machines[node_id].metrics.turns for node_id in NODES}
@@ -74,7 +74,7 @@ def test_groups_in_quiescence_have_one_heartbeat_and_take_no_turn(
 
 
 @pytest.mark.interpreted
-def test_a_timer_that_rests_is_called_for_the_next_round_only() -> None:
+def test_a_quiescent_timer_fires_only_for_heartbeat_rounds() -> None:
     cluster = QuietCluster()
     cluster.run(3.0)
     host = cluster.process("n1").host
@@ -90,7 +90,7 @@ def test_a_timer_that_rests_is_called_for_the_next_round_only() -> None:
     assert len(calls) <= 5.0 / (TIMES.election_timeout_min_s / 3.2) + 2
 
 
-def test_the_end_of_a_rest_brings_the_timer_back_at_once(cluster: QuietCluster) -> None:
+def test_leaving_quiescence_reschedules_the_timer_immediately(cluster: QuietCluster) -> None:
     host = cluster.process("n1").host
     planned: list[tuple[float, Callable[[], None]]] = []
     HostTimer(host, lambda seconds, call: planned.append((seconds, call)), 0.02)
@@ -108,13 +108,13 @@ def test_the_end_of_a_rest_brings_the_timer_back_at_once(cluster: QuietCluster) 
 # --- guarantees ----------------------------------------
 
 
-def test_nobody_stands_for_election_while_leaders_live(cluster: QuietCluster) -> None:
+def test_no_election_starts_while_the_leaders_are_alive(cluster: QuietCluster) -> None:
     terms = {group_id: cluster.leader(group_id).host.group(group_id).term for group_id in GROUPS}
     cluster.run(60.0)
     assert {group_id: cluster.leader(group_id).host.group(group_id).term for group_id in GROUPS} == terms
 
 
-def test_a_leader_that_falls_silent_in_quiescence_is_replaced_as_soon_as_any(cluster: QuietCluster) -> None:
+def test_a_silent_quiescent_leader_is_replaced_within_the_timeout(cluster: QuietCluster) -> None:
     silent = cluster.leader(GROUP)
     cluster.silence(silent.node_id)
     began_at = cluster.world.now
@@ -123,14 +123,14 @@ def test_a_leader_that_falls_silent_in_quiescence_is_replaced_as_soon_as_any(clu
     assert cluster.world.now - began_at < TIMES.election_timeout_max_s
 
 
-def test_a_leader_in_quiescence_that_hears_no_majority_steps_down(cluster: QuietCluster) -> None:
+def test_a_quiescent_leader_steps_down_if_no_majority_responds(cluster: QuietCluster) -> None:
     leader = cluster.leader(GROUP)
     cluster.silence(leader.node_id)
     cluster.run(TIMES.election_timeout_max_s + 3 * TIMES.heartbeat_s)
     assert not leader.host.group(GROUP).is_leader
 
 
-def test_followers_hear_of_a_commit_after_a_rest_as_soon_as_of_any(cluster: QuietCluster) -> None:
+def test_a_commit_after_quiescence_reaches_followers_within_a_heartbeat(cluster: QuietCluster) -> None:
     write(cluster, "v")
     cluster.run(TIMES.heartbeat_s + 0.05)
     assert {cluster.process(node_id).host.group(GROUP).applied_index for node_id in NODES} == {
@@ -138,7 +138,7 @@ def test_followers_hear_of_a_commit_after_a_rest_as_soon_as_of_any(cluster: Quie
     }
 
 
-def test_a_follower_in_quiescence_is_loyal_to_its_leader(cluster: QuietCluster) -> None:
+def test_a_quiescent_follower_ignores_vote_requests(cluster: QuietCluster) -> None:
     """The node must pass the shared heartbeats on to its groups before it delivers a vote request."""
     follower = cluster.follower(GROUP)
     group = follower.host.group(GROUP)
@@ -150,7 +150,7 @@ def test_a_follower_in_quiescence_is_loyal_to_its_leader(cluster: QuietCluster) 
 
 
 @pytest.mark.slow
-def test_a_write_right_after_load_and_a_moment_of_rest_costs_no_leadership() -> None:
+def test_a_write_after_load_and_a_brief_quiescence_causes_no_step_down() -> None:
     """The last responses to shared heartbeats are from before the load, and must not override newer responses."""
     cluster = QuietCluster()
     host = cluster.leader(GROUP).host
@@ -197,26 +197,26 @@ def follower() -> Lone:
         pytest.param("n2", 3, 2, id="with an entry less"),
     ],
 )
-def test_a_shared_heartbeat_that_is_news_changes_nothing(follower: Lone, peer: str, term: int, index: int) -> None:
+def test_a_mismatched_shared_heartbeat_changes_nothing(follower: Lone, peer: str, term: int, index: int) -> None:
     before = follower.replica.engine.election_deadline
     assert not follower.replica.follower.on_shared_heartbeat(peer, term, index, follower.clock.monotonic())
     assert follower.replica.engine.election_deadline == before
 
 
-def test_a_commit_that_a_follower_has_not_heard_of_is_news() -> None:
+def test_a_shared_heartbeat_is_rejected_if_the_follower_lacks_the_commit() -> None:
     lone = Lone()
     lone.append(3, 1, 0, [3, 3], commit=2)
     assert not lone.replica.follower.on_shared_heartbeat("n2", 3, 3, lone.clock.monotonic())
 
 
-def test_a_shared_heartbeat_that_is_none_keeps_a_follower_loyal(follower: Lone) -> None:
+def test_a_matching_shared_heartbeat_extends_the_election_deadline(follower: Lone) -> None:
     follower.clock.advance(SETTINGS.election_timeout_min_s * 0.9)
     now = follower.clock.monotonic()
     assert follower.replica.follower.on_shared_heartbeat("n2", 3, 3, now)
     assert follower.replica.engine.election_deadline >= now + SETTINGS.election_timeout_min_s
 
 
-def test_a_leader_is_quiet_only_when_its_followers_have_everything() -> None:
+def test_a_leader_is_quiet_only_when_its_followers_are_caught_up() -> None:
     lone = Lone()
     term = lone.elect()
     last = lone.replica.journal.last_index
@@ -227,7 +227,7 @@ def test_a_leader_is_quiet_only_when_its_followers_have_everything() -> None:
     assert lone.replica.leader.quiet_followers() is None, "a read waits for a round that the heartbeat repeats"
 
 
-def test_an_answer_of_another_term_does_not_count() -> None:
+def test_a_response_from_another_term_does_not_count() -> None:
     lone = Lone()
     term = lone.elect()
     lone.clock.advance(SETTINGS.election_timeout_min_s * 1.5)
@@ -239,7 +239,7 @@ def test_an_answer_of_another_term_does_not_count() -> None:
     assert lone.replica.leader.replicator.has_quorum(SETTINGS.election_timeout_min_s)
 
 
-def test_an_answer_that_is_told_late_takes_back_nothing_that_was_heard_since() -> None:
+def test_a_late_response_does_not_override_a_newer_one() -> None:
     lone = Lone()
     term = lone.elect()
     now = lone.clock.monotonic()
@@ -251,7 +251,7 @@ def test_an_answer_that_is_told_late_takes_back_nothing_that_was_heard_since() -
     assert lone.replica.is_leader
 
 
-def test_a_heartbeat_that_is_told_late_shortens_no_loyalty(follower: Lone) -> None:
+def test_a_late_heartbeat_does_not_shorten_the_election_deadline(follower: Lone) -> None:
     deadline = follower.replica.engine.election_deadline
     assert follower.replica.follower.on_shared_heartbeat(
         "n2", 3, 3, follower.clock.monotonic() - 2 * SETTINGS.election_timeout_max_s

@@ -17,7 +17,7 @@ from wire import catalog_pb2
 pytestmark = pytest.mark.unit
 
 
-def test_the_gauges_show_every_partition_as_it_is() -> None:
+def test_the_gauges_show_the_state_of_every_partition() -> None:
     cluster = QuietCluster()
     leader = cluster.leader(1)
     found = {family.name: family.samples for family in read_host(leader.host, PeerLinks())}
@@ -45,13 +45,13 @@ def test_the_layout_gauges_show_node_states_splits_and_moves() -> None:
     }
 
 
-def test_faults_in_force_are_told_by_what_they_do() -> None:
+def test_active_faults_are_counted_by_description() -> None:
     host = QuietCluster().leader(1).host
     found = {family.name: family.samples for family in read_host(host, PeerLinks(), ["slow", "cut", "slow"])}
     assert {sample.labels["fault"]: sample.value for sample in found["trizone_node_faults"]} == {"slow": 2, "cut": 1}
 
 
-def test_another_thread_than_that_of_the_scrape_reads() -> None:
+def test_gauges_are_not_read_on_the_scraping_thread() -> None:
     readers: list[int] = []
 
     def read() -> host_metrics.Families:
@@ -68,6 +68,6 @@ def test_another_thread_than_that_of_the_scrape_reads() -> None:
     assert threading.get_ident() not in readers
 
 
-def test_a_loop_that_stands_still_costs_a_scrape_its_gauges_only(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_scrape_omits_the_gauges_if_the_loop_is_blocked(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(host_metrics, "READ_TIMEOUT_S", 0.01)
     assert list(HostCollector(list, lambda _: None).collect()) == []

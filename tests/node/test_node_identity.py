@@ -37,7 +37,7 @@ def test_a_folder_can_be_claimed_again_by_its_owner(store: MemoryStore) -> None:
         pytest.param({"partitions": {0: ("n1", "n2", "n4")}}, "restore the original cluster.yaml", id="other members"),
     ],
 )
-def test_anybody_else_is_refused(store: MemoryStore, other: dict[str, object], reason: str) -> None:
+def test_a_mismatched_identity_is_rejected(store: MemoryStore, other: dict[str, object], reason: str) -> None:
     with pytest.raises(DataMismatch, match=reason):
         claim(store, **{**OWN, **other})  # type: ignore[arg-type]
 
@@ -52,7 +52,7 @@ def test_a_folder_of_another_format_is_refused_with_both_numbers(store: MemorySt
 
 
 # ---------------------------------------------------------------------------------------------- after a lost disk
-def test_a_node_that_lost_its_disk_marks_every_replica_it_holds_in_the_write_that_claims_the_folder() -> None:
+def test_claiming_a_folder_for_a_rebuild_marks_all_replicas_in_the_same_write() -> None:
     store = MemoryStore()
     claim(store, **OWN, rebuild_nonce=5)  # type: ignore[arg-type]
     assert [read_mark(store, group_id) for group_id in (0, 1)] == [5, 5], "partition 1 may have moved to this node"
@@ -60,21 +60,21 @@ def test_a_node_that_lost_its_disk_marks_every_replica_it_holds_in_the_write_tha
     assert read_mark(store.crash(), 0) == 5
 
 
-def test_data_that_is_whole_is_not_rebuilt_over(store: MemoryStore) -> None:
+def test_a_rebuild_over_intact_data_is_rejected(store: MemoryStore) -> None:
     with pytest.raises(DataMismatch, match="its data is intact"):
         claim(store, **OWN, rebuild_nonce=5)  # type: ignore[arg-type]
     assert read_mark(store, 0) is None
 
 
 @pytest.mark.parametrize("nonce", [None, 6])
-def test_a_rebuild_under_way_goes_on_however_the_node_is_started(nonce: int | None) -> None:
+def test_a_rebuild_in_progress_continues_however_the_node_is_started(nonce: int | None) -> None:
     store = MemoryStore()
     claim(store, **OWN, rebuild_nonce=5)  # type: ignore[arg-type]
     claim(store, **OWN, rebuild_nonce=nonce)  # type: ignore[arg-type]
     assert read_mark(store, 0) == 5
 
 
-def test_a_mark_of_a_group_that_never_came_does_not_make_whole_data_look_like_a_rebuild() -> None:
+def test_the_mark_of_an_absent_group_does_not_allow_a_rebuild_over_intact_data() -> None:
     store = MemoryStore()
     claim(store, **OWN, rebuild_nonce=5)  # type: ignore[arg-type]
     clear_mark(store, 0)
@@ -84,7 +84,7 @@ def test_a_mark_of_a_group_that_never_came_does_not_make_whole_data_look_like_a_
         claim(store, **OWN, rebuild_nonce=6)  # type: ignore[arg-type]
 
 
-def test_a_group_that_moved_here_and_is_being_rebuilt_is_taken_as_it_is() -> None:
+def test_a_moved_group_that_is_being_rebuilt_keeps_its_mark() -> None:
     store = MemoryStore()
     claim(store, **OWN, rebuild_nonce=5)  # type: ignore[arg-type]
     clear_mark(store, 0)
@@ -95,7 +95,7 @@ def test_a_group_that_moved_here_and_is_being_rebuilt_is_taken_as_it_is() -> Non
 
 
 @pytest.mark.parametrize("before", [2, 3, 4])
-def test_a_folder_of_a_format_before_is_taken_and_marked_so_that_older_programs_refuse_it(
+def test_an_older_format_is_accepted_and_raised_so_that_older_releases_reject_it(
     store: MemoryStore, before: int
 ) -> None:
     identity = orjson.loads(store.get(Family.META, b"identity") or b"")
@@ -112,7 +112,7 @@ def format_of(store: MemoryStore) -> int:
     return int(identity["format"])
 
 
-def test_a_folder_gets_a_newer_format_with_the_level_of_its_cluster_and_never_an_older_one(store: MemoryStore) -> None:
+def test_the_format_rises_with_the_cluster_level_and_never_falls(store: MemoryStore) -> None:
     assert format_of(store) == 5, "what every program of a cluster that is being upgraded reads"
     for level, expected in [(0, 5), (LEVEL, STORAGE_FORMAT), (0, STORAGE_FORMAT)]:
         raise_format(store, level)
@@ -127,7 +127,7 @@ def test_every_format_that_a_level_stores_can_be_read() -> None:
 
 
 # ---------------------------------------------------------------------------------------------- after a lost tail
-def test_a_store_that_forgot_its_end_keeps_the_rest_and_is_marked_anew(store: MemoryStore) -> None:
+def test_a_store_with_a_lost_tail_keeps_its_data_and_gets_a_new_nonce_each_time(store: MemoryStore) -> None:
     put_membership(store, 0, Membership(("n1", "n2", "n3")))
     store.write_batch()
     claim(store, **OWN, cut_nonce=7)  # type: ignore[arg-type]
@@ -138,7 +138,7 @@ def test_a_store_that_forgot_its_end_keeps_the_rest_and_is_marked_anew(store: Me
     assert (read_mark(store, 0), has_lost_tail_mark(store, 0)) == (8, True), "votes of that life are forgotten, too"
 
 
-def test_one_that_had_lost_everything_before_is_not_taken_for_one_that_forgot_its_end() -> None:
+def test_a_lost_disk_is_not_later_reclassified_as_a_lost_tail() -> None:
     store = MemoryStore()
     claim(store, **OWN, rebuild_nonce=5)  # type: ignore[arg-type]
     put_membership(store, 0, Membership(("n1", "n2", "n3")))
@@ -147,7 +147,7 @@ def test_one_that_had_lost_everything_before_is_not_taken_for_one_that_forgot_it
     assert (read_mark(store, 0), has_lost_tail_mark(store, 0)) == (7, False)
 
 
-def test_a_store_of_which_nothing_reached_the_disk_does_not_begin_as_a_new_one() -> None:
+def test_an_empty_store_with_a_lost_tail_is_marked_and_not_treated_as_new() -> None:
     store = MemoryStore()
     claim(store, **OWN, cut_nonce=7)  # type: ignore[arg-type]
     assert (read_mark(store, 0), has_lost_tail_mark(store, 0)) == (7, True)

@@ -178,7 +178,7 @@ def test_a_collection_grows_by_the_item_and_its_local_entries() -> None:
     assert size_rows(found) == [(COLLECTION, False, total)]
 
 
-def test_the_row_of_an_empty_collection_goes() -> None:
+def test_the_row_of_an_empty_collection_is_deleted() -> None:
     old = item(l=1)
     found = effects([LOCAL, SIZES], old, None, before=item_size(old) + item_size(LOCAL.projected(old)))
     assert found.collection == (15, COLLECTION, 0)
@@ -195,7 +195,7 @@ def test_a_collection_at_its_limit_may_shrink_and_not_grow(monkeypatch: pytest.M
     assert effects([LOCAL, SIZES], None, item(), before=100 - grown).collection == (15, COLLECTION, 100)
 
 
-def test_an_item_that_was_there_before_its_index_is_put_once_or_left_out() -> None:
+def test_a_backfill_puts_an_item_only_if_it_has_the_index_key() -> None:
     present = version(BOTH)
     absent = version(item(g="g"))
     assert present is not None
@@ -218,7 +218,7 @@ _ITEMS = st.none() | st.fixed_dictionaries(
 
 @given(versions=st.lists(_ITEMS, max_size=12))
 @settings(max_examples=examples(200))
-def test_effects_one_after_the_other_add_up_to_what_the_last_item_says(versions: list[Item | None]) -> None:
+def test_successive_effects_add_up_to_the_index_rows_of_the_last_version(versions: list[Item | None]) -> None:
     indexes = [LOCAL, GLOBAL, KEYS_ONLY, WHOLE, SIZES]
     rows: dict[tuple[int, bytes], bytes] = {}
     old: Item | None = None

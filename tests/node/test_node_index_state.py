@@ -137,7 +137,7 @@ def sequence(index: int, place: int) -> int:
 
 
 # ---------------------------------------------------------------------------------------------- definitions
-def test_an_index_begins_once_and_keeps_what_it_has() -> None:
+def test_beginning_an_index_again_keeps_its_backfill_progress() -> None:
     replica = Replica(begin(GLOBAL, catalog_pb2.INDEX_GLOBAL, backfill=True), step(b"k", done=False))
     replica.apply(begin(GLOBAL, catalog_pb2.INDEX_GLOBAL, backfill=True))
     (definition,) = replica.state.indexes[TABLE]
@@ -146,7 +146,7 @@ def test_an_index_begins_once_and_keeps_what_it_has() -> None:
     assert replica.state.has_index(GLOBAL)
 
 
-def test_an_index_that_cannot_be_is_ignored() -> None:
+def test_an_invalid_index_is_ignored() -> None:
     broken = log_pb2.BeginIndex(table_id=TABLE, index=catalog_pb2.Index(index_id=GLOBAL), partition_key=PARTITION_KEY)
     replica = Replica(log_pb2.LogEntry(begin_indexes=[broken]))
     assert not replica.state.has_index(GLOBAL)
@@ -160,7 +160,7 @@ def test_an_index_does_not_begin_after_it_was_dropped(dropped_id: int) -> None:
 
 
 # ---------------------------------------------------------------------------------------------- writes
-def test_a_write_leaves_its_local_row_and_its_changes_in_order() -> None:
+def test_a_write_stores_its_local_row_and_queues_its_changes_in_order() -> None:
     replica = Replica(*BEGIN_BOTH, write(b"a", 1, 2), write(b"b", 1))
     assert replica.row(LOCAL, b"locala") == b"row"
     assert replica.outbox == {1: [sequence(4, 0), sequence(5, 0)], 2: [sequence(4, 1)]}
@@ -170,7 +170,7 @@ def test_a_write_leaves_its_local_row_and_its_changes_in_order() -> None:
     assert (change.key, change.item, change.sequence) == (b"entrya", b"record", sequence(4, 1))
 
 
-def test_places_in_one_entry_go_on_from_write_to_write_and_to_backfill_steps() -> None:
+def test_sequence_numbers_continue_across_the_writes_and_steps_of_an_entry() -> None:
     entry = log_pb2.LogEntry()
     for part in (write(b"a", 1, 2), write(b"b", 1), step(b"c", done=False)):
         entry.MergeFrom(part)
@@ -186,14 +186,14 @@ def test_places_in_one_entry_go_on_from_write_to_write_and_to_backfill_steps() -
         pytest.param(TABLE, None, {}, id="the table"),
     ],
 )
-def test_what_lost_the_race_against_a_drop_leaves_nothing(
+def test_a_write_after_a_drop_leaves_no_rows_in_the_dropped_index(
     dropped_id: int, row: bytes | None, outbox: dict[int, list[int]]
 ) -> None:
     replica = Replica(*BEGIN_BOTH, drop(dropped_id), write(b"a", 1))
     assert (replica.row(LOCAL, b"locala"), replica.outbox) == (row, outbox)
 
 
-def test_a_dropped_index_takes_its_rows_definition_and_backfill_and_no_other() -> None:
+def test_dropping_an_index_deletes_only_its_rows_definition_and_backfill() -> None:
     replica = Replica(BEGIN_BOTH[0], begin(GLOBAL, catalog_pb2.INDEX_GLOBAL, backfill=True))
     replica.apply(write(b"a", 1), feed(1, (5, b"x", b"1")), drop(GLOBAL))
     assert [definition.index_id for definition in replica.state.indexes[TABLE]] == [LOCAL]
@@ -203,7 +203,7 @@ def test_a_dropped_index_takes_its_rows_definition_and_backfill_and_no_other() -
     assert replica.restarted().summary() == replica.summary()
 
 
-def test_a_dropped_table_takes_the_definitions_of_its_indexes() -> None:
+def test_dropping_a_table_deletes_the_definitions_of_its_indexes() -> None:
     replica = Replica(*BEGIN_BOTH, drop(TABLE))
     assert replica.state.indexes == {}
     assert not replica.state.has_index(LOCAL)
@@ -211,7 +211,7 @@ def test_a_dropped_table_takes_the_definitions_of_its_indexes() -> None:
 
 
 # ---------------------------------------------------------------------------------------------- outbox
-def test_a_trim_takes_exactly_what_it_lists() -> None:
+def test_a_trim_deletes_exactly_the_listed_records() -> None:
     replica = Replica(*BEGIN_BOTH, write(b"a", 1, 2), write(b"b", 1), write(b"c", 1))
     replica.apply(trim(1, sequence(4, 0), sequence(5, 0)))
     assert replica.outbox == {1: [sequence(6, 0)], 2: [sequence(4, 1)]}
@@ -225,7 +225,7 @@ def test_a_trim_takes_exactly_what_it_lists() -> None:
     [trim(1, sequence(4, 0)), trim(3, 1), trim(1), trim(2, sequence(4, 0))],
     ids=["twice", "of an unknown target", "of nothing", "of another target's record"],
 )
-def test_a_trim_of_what_is_not_there_is_no_fault(again: log_pb2.LogEntry) -> None:
+def test_a_trim_of_absent_records_changes_nothing(again: log_pb2.LogEntry) -> None:
     replica = Replica(*BEGIN_BOTH, write(b"a", 1, 2), trim(1, sequence(4, 0)))
     before = (replica.outbox, replica.state.outbox_count)
     replica.apply(again)
@@ -250,13 +250,13 @@ def test_a_feed_is_applied_once_however_often_it_comes() -> None:
     assert replica.state.feed_position(1) == 13
 
 
-def test_a_feed_that_overlaps_goes_on_where_the_last_one_ended() -> None:
+def test_a_feed_that_overlaps_continues_where_the_last_one_ended() -> None:
     replica = Replica(*BEGIN_BOTH, feed(1, (10, b"x", b"1"), (11, b"x", b"2")))
     replica.apply(feed(1, (10, b"x", b"1"), (11, b"x", b"2"), (12, b"x", b"3")))
     assert (replica.row(GLOBAL, b"x"), replica.state.feed_position(1)) == (b"3", 12)
 
 
-def test_sources_have_positions_of_their_own() -> None:
+def test_each_source_has_its_own_feed_position() -> None:
     replica = Replica(*BEGIN_BOTH, feed(1, (10, b"x", b"1")), feed(2, (3, b"y", b"1")))
     assert (replica.row(GLOBAL, b"y"), replica.state.feed_position(1), replica.state.feed_position(2)) == (b"1", 10, 3)
     assert replica.restarted().summary() == replica.summary()
@@ -268,7 +268,7 @@ def test_a_feed_for_a_dropped_index_moves_the_position_and_nothing_else() -> Non
 
 
 # ---------------------------------------------------------------------------------------------- backfill
-def test_an_index_is_filled_when_its_steps_are_done_and_fed() -> None:
+def test_a_backfill_is_complete_when_its_steps_are_done_and_delivered() -> None:
     replica = Replica(begin(GLOBAL, catalog_pb2.INDEX_GLOBAL, backfill=True))
     seen = [replica.state.is_backfilled(GLOBAL)]
     for entry in (step(b"a", done=False), step(b"b", done=True), write(b"z", 1), trim(1, sequence(3, 0))):
@@ -285,11 +285,11 @@ def test_an_index_is_filled_when_its_steps_are_done_and_fed() -> None:
     [(catalog_pb2.INDEX_GLOBAL, False), (catalog_pb2.INDEX_LOCAL, True)],
     ids=["of a new table", "a local one"],
 )
-def test_an_index_without_backfill_is_full_at_once(kind: catalog_pb2.IndexKind, backfill: bool) -> None:
+def test_an_index_without_backfill_is_complete_at_once(kind: catalog_pb2.IndexKind, backfill: bool) -> None:
     assert Replica(begin(GLOBAL, kind, backfill=backfill)).state.is_backfilled(GLOBAL)
 
 
-def test_an_index_that_has_not_begun_is_not_full() -> None:
+def test_an_index_that_has_not_begun_is_not_complete() -> None:
     assert not Replica().state.is_backfilled(GLOBAL)
 
 
@@ -302,7 +302,7 @@ def test_a_step_that_comes_too_late_does_not_move_the_cursor_back() -> None:
 
 # ---------------------------------------------------------------------------------------------- restart and snapshot
 @pytest.mark.parametrize("how", [Replica.restarted, Replica.copied], ids=["restart", "snapshot"])
-def test_everything_survives(how: object) -> None:
+def test_index_state_survives_a_restart_and_a_snapshot(how: object) -> None:
     replica = Replica(BEGIN_BOTH[0], begin(GLOBAL, catalog_pb2.INDEX_GLOBAL, backfill=True))
     replica.apply(write(b"a", 1, 2), step(b"a", done=False), feed(3, (7, b"x", b"1")), write(b"b", 2))
     replica.apply(trim(1, sequence(4, 0)))

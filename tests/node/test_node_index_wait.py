@@ -40,7 +40,7 @@ def answered_after_s(cluster: QuietCluster, fake_router: FakeRouter, number: int
     return cluster.world.now - began_at
 
 
-def test_the_answer_comes_when_the_entries_are_there(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_the_response_waits_until_the_index_has_the_entry(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2))
     for number in range(10):
         (asked,) = fake_router.submit(put(item(f"k{number}", v=f"value {number}")))
@@ -49,7 +49,7 @@ def test_the_answer_comes_when_the_entries_are_there(cluster: QuietCluster, fake
     feed_all(cluster)
 
 
-def test_a_write_is_answered_all_the_same_when_the_time_is_over(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_a_write_succeeds_when_the_index_wait_times_out(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2, delay_ms=60_000))
     (asked,) = fake_router.submit(put(item("k", v="v")))
     waited_s = answered_after_s(cluster, fake_router, asked)
@@ -68,7 +68,7 @@ def test_writes_that_change_no_global_index_do_not_wait(cluster: QuietCluster, f
         assert answered_after_s(cluster, fake_router, asked) < 0.1
 
 
-def test_a_leader_that_is_deposed_answers_what_is_committed(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_a_deposed_leader_responds_to_its_committed_writes(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.publish(catalog(2, delay_ms=60_000, wait_ms=60_000))
     (asked,) = fake_router.submit(put(item("k", v="v")))
     cluster.run(0.2)

@@ -54,7 +54,7 @@ def test_writes_of_all_kinds_reach_every_index(cluster: QuietCluster, fake_route
     assert min(found.values()) > 0, "entries lie in both partitions"
 
 
-def test_writes_of_one_item_under_way_build_on_each_other(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_concurrent_writes_of_one_item_build_on_each_other(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.0
     for number in range(6):
@@ -70,7 +70,7 @@ def test_writes_of_one_item_under_way_build_on_each_other(cluster: QuietCluster,
     assert [result.collection_bytes for result in fake_router.results] == [one] * 6 + [both]
 
 
-def test_an_answer_tells_sizes_units_and_the_collection(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_a_response_has_the_index_units_and_the_collection_size(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     numbers = []
     for each in (
         put(item("k", v="a"), EVERYTHING),
@@ -108,7 +108,7 @@ def test_an_answer_tells_sizes_units_and_the_collection(cluster: QuietCluster, f
         pytest.param("SET v = :v", {"S": "x" * 3000}, "beyond allowed size limits", id="oversized"),
     ],
 )
-def test_an_update_that_makes_a_key_unfit_is_refused(
+def test_an_update_that_makes_an_index_key_invalid_is_refused(
     cluster: QuietCluster, fake_router: FakeRouter, text: str, value: Item, message: str
 ) -> None:
     fake_router.submit(put(item("k", v="a")))
@@ -121,7 +121,7 @@ def test_an_update_that_makes_a_key_unfit_is_refused(
     assert fake_router.statuses[kept] == OK
 
 
-def test_a_put_that_fits_no_index_is_stored_and_in_none(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_a_put_that_fits_no_index_is_stored_unindexed(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     fake_router.submit(put(item("k", v=5)))
     cluster.run(0.05)
     assert set(fake_router.statuses.values()) == {OK}
@@ -129,7 +129,7 @@ def test_a_put_that_fits_no_index_is_stored_and_in_none(cluster: QuietCluster, f
     assert sum(rows(cluster.leader(1), LOCAL_ID).values()) == 0
 
 
-def test_a_collection_at_its_limit_refuses_what_makes_it_larger(
+def test_a_collection_at_its_limit_rejects_growth(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(changes, "ITEM_COLLECTION_BYTES_MAX", 30)
@@ -205,7 +205,7 @@ def test_a_quiet_cluster_does_nothing_for_indexes(cluster: QuietCluster, fake_ro
 
 
 @pytest.mark.parametrize("crashed_group", [1, 2], ids=["of the source", "of the target"])
-def test_a_feed_goes_on_after_the_leader_is_killed(
+def test_a_feed_continues_after_the_leader_is_killed(
     cluster: QuietCluster, fake_router: FakeRouter, crashed_group: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("node.indexing.feeder.BATCH_RECORDS_MAX", 5)
@@ -221,7 +221,7 @@ def test_a_feed_goes_on_after_the_leader_is_killed(
     check(cluster)
 
 
-def test_a_target_without_quorum_holds_up_only_its_own_entries(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_a_target_without_quorum_delays_only_its_own_entries(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     host = cluster.leader(1).host
     stuck = cluster.leader(2)
     if stuck.node_id == cluster.leader(1).node_id:
@@ -238,7 +238,7 @@ def test_a_target_without_quorum_holds_up_only_its_own_entries(cluster: QuietClu
     check(cluster)
 
 
-def test_a_replica_that_comes_by_snapshot_has_the_outbox_and_can_feed_it() -> None:
+def test_a_replica_restored_from_a_snapshot_has_the_outbox_and_can_feed_it() -> None:
     settings = ReplicationSettings(log_entries_kept=5, snapshot_chunk_bytes=300)
     cluster = QuietCluster(replication=settings, proposals_in_flight_max=2000)
     begin(cluster, INITIAL_INDEXES)
@@ -306,7 +306,7 @@ def test_a_backfill_follows_the_capacity_of_a_throttled_table(cluster: QuietClus
     check(cluster, ADDED_INDEX)
 
 
-def test_a_backfill_omits_what_does_not_fit(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_a_backfill_omits_items_without_a_valid_key(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     by_number = catalog_pb2.Index(
         index_id=TABLE_ID + 9,
         name="by-number",
@@ -321,7 +321,7 @@ def test_a_backfill_omits_what_does_not_fit(cluster: QuietCluster, fake_router: 
     assert sum(rows(cluster.leader(1), by_number.index_id).values()) == 2
 
 
-def test_a_backfill_under_writes_misses_nothing_and_brings_nothing_back(
+def test_a_backfill_under_writes_misses_nothing_and_resurrects_nothing(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 3)
@@ -347,7 +347,7 @@ def test_a_backfill_under_writes_misses_nothing_and_brings_nothing_back(
     check(cluster, ADDED_INDEX)
 
 
-def test_a_backfill_goes_on_from_its_cursor_after_the_leader_is_killed(
+def test_a_backfill_resumes_from_its_cursor_after_the_leader_is_killed(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 2)
@@ -385,7 +385,7 @@ def test_a_backfill_waits_while_the_outbox_is_full(
     check(cluster, ADDED_INDEX)
 
 
-def test_an_index_that_is_dropped_while_it_is_filled_leaves_nothing(
+def test_an_index_that_is_dropped_during_its_backfill_leaves_nothing(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 2)
@@ -425,7 +425,7 @@ def expire(cluster: QuietCluster, key: str, now_s: int) -> list[bool | None]:
         pytest.param({}, False, id="without the attribute"),
     ],
 )
-def test_only_an_expired_item_goes_with_all_its_entries(
+def test_only_an_expired_item_is_deleted_with_all_its_entries(
     cluster: QuietCluster, fake_router: FakeRouter, attributes: dict[str, object], deleted: bool
 ) -> None:
     fake_router.submit(put(item("k", v="v", **attributes)))
@@ -439,7 +439,7 @@ def test_only_an_expired_item_goes_with_all_its_entries(
     assert cluster.leader(1).host.replicas[1].in_flight == 0
 
 
-def test_an_item_that_was_revived_just_before_stays(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_an_item_whose_ttl_was_just_extended_is_not_deleted(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     fake_router.submit(put(item("k", v="v", n=999)))
     cluster.run(0.1)
     fake_router.submit(put(item("k", v="v", n=2000)))

@@ -57,7 +57,7 @@ def many_by_value(count: int) -> list[catalog_pb2.Index]:
     ]
 
 
-def test_writes_that_are_large_in_the_log_wait_for_those_under_way(
+def test_writes_that_are_large_in_the_log_wait_for_those_in_flight(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
     begin(cluster, many_by_value(10))
@@ -80,7 +80,7 @@ def test_writes_that_are_large_in_the_log_wait_for_those_under_way(
     assert fake_router.statuses[late] == OK
 
 
-def test_what_a_write_puts_into_the_log_counts_as_held(
+def test_the_log_entry_of_a_write_counts_towards_the_held_bytes(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     begin(cluster, many_by_value(10))
@@ -98,7 +98,7 @@ def test_what_a_write_puts_into_the_log_counts_as_held(
     assert [fake_router.statuses[number] for number in (first, refused, again)] == [OK, data_pb2.OVERLOADED, OK]
 
 
-def test_a_write_that_waits_too_long_for_room_is_refused_and_has_not_happened(
+def test_a_write_that_waits_too_long_for_capacity_is_rejected_and_not_applied(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(admission, "PROPOSED_BYTES_MAX", 1)
@@ -115,7 +115,7 @@ def test_a_write_that_waits_too_long_for_room_is_refused_and_has_not_happened(
     assert sum(rows(cluster.leader(1), BY_VALUE_ID).values()) == 1
 
 
-def test_an_outbox_is_full_by_its_bytes_too(
+def test_an_outbox_also_has_a_byte_limit(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(indexes, "OUTBOX_BYTES_MAX", 1000)
@@ -132,7 +132,7 @@ def test_an_outbox_is_full_by_its_bytes_too(
     assert fake_router.statuses[again] == OK
 
 
-def test_megabytes_for_indexes_wait_until_those_before_are_delivered_and_small_writes_do_not(
+def test_a_large_index_backlog_rejects_large_writes_but_not_small_ones(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
     begin(cluster, many_by_value(20))
@@ -150,7 +150,7 @@ def test_megabytes_for_indexes_wait_until_those_before_are_delivered_and_small_w
     assert fake_router.statuses[again] == OK
 
 
-def test_megabytes_for_indexes_wait_for_those_of_other_partitions_that_lead_on_the_node(cluster: QuietCluster) -> None:
+def test_the_index_backlog_limit_covers_all_partitions_led_by_a_node(cluster: QuietCluster) -> None:
     begin(cluster, many_by_value(20))
     cluster.publish(simulated_catalog(version=2, index_delay_ms=60_000))
     node = cluster.leader(1)
@@ -165,7 +165,7 @@ def test_megabytes_for_indexes_wait_for_those_of_other_partitions_that_lead_on_t
     assert [fake_router.statuses[number] for number in (first, large)] == [OK, data_pb2.OVERLOADED]
 
 
-def test_a_backfill_waits_while_the_outbox_is_full_by_its_bytes(
+def test_a_backfill_waits_while_the_outbox_is_at_its_byte_limit(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backfill, "STEP_ITEMS_MAX", 2)
@@ -183,7 +183,7 @@ def test_a_backfill_waits_while_the_outbox_is_full_by_its_bytes(
     check(cluster, ADDED_INDEX)
 
 
-def test_a_step_of_small_rows_with_large_updates_under_way_stays_small(
+def test_a_step_of_small_rows_with_large_updates_in_flight_stays_small(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
     fake_router.submit(*(put(item(f"k{number:03}", v="v")) for number in range(50)))
@@ -198,7 +198,7 @@ def test_a_step_of_small_rows_with_large_updates_under_way_stays_small(
     assert (len(step.index_changes), step.done) == (1, False)
 
 
-def test_a_step_that_fails_stops_nobody_and_is_tried_again(
+def test_a_failed_backfill_step_is_retried_and_does_not_stop_the_node(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake_router.submit(*(put(item(f"k{number}", v=f"v{number}")) for number in range(20)))

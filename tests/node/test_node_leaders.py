@@ -36,7 +36,7 @@ def change_the_leader(cluster):
     cluster.settle(GROUP)
 
 
-def test_a_new_group_that_no_router_uses_is_handed_over_at_once():
+def test_a_new_group_that_no_router_uses_is_transferred_at_once():
     cluster = QuietCluster()
     daemon, preferred = prefer_a_follower(cluster)
     assert leader_after_check(cluster, daemon, 0.1) == preferred

@@ -9,7 +9,7 @@ from node.leader.locks import WATCH_MS_MAX, Locks
 pytestmark = pytest.mark.unit
 
 
-def test_a_late_copy_of_a_read_does_not_watch_anew() -> None:
+def test_a_late_duplicate_of_a_read_does_not_renew_its_watch() -> None:
     # The router has the value from before the write, and a renewed watch would wrongly validate that value.
     locks = Locks()
     seen = locks.watch(b"read", [b"x"], 100)
@@ -19,14 +19,14 @@ def test_a_late_copy_of_a_read_does_not_watch_anew() -> None:
     assert not locks.guards
 
 
-def test_a_read_that_is_sent_twice_watches_since_the_first_time() -> None:
+def test_a_duplicate_read_keeps_the_time_of_the_first_watch() -> None:
     locks = Locks()
     assert locks.watch(b"read", [b"x"], 100) == locks.watch(b"read", [b"x"], 101) == 100
     assert locks.end_watch(b"read", 100)
     assert not locks.guards
 
 
-def test_a_watch_that_nobody_asks_for_ends_when_it_is_old() -> None:
+def test_an_abandoned_watch_expires() -> None:
     locks = Locks()
     locks.watch(b"left", [b"x"], 1 << 16)
     seen = locks.watch(b"next", [b"y"], (WATCH_MS_MAX + 2) << 16)

@@ -47,7 +47,7 @@ class Leader:
 
 @pytest.mark.unit
 class TestPlanner:
-    def test_a_node_is_lost_after_the_whole_time_without_a_report(self) -> None:
+    def test_a_node_is_lost_after_the_full_timeout_without_a_report(self) -> None:
         leader = Leader(cluster := ChangingCatalog("abca"))
         leader.run(REPLACE_AFTER_S - 1, {"n4"})
         leader.run(1)
@@ -65,7 +65,7 @@ class TestPlanner:
         leader.run(1, {"n4"})
         assert cluster.state_of("n4") == "active"
 
-    def test_nothing_is_lost_while_over_a_third_is_silent_unless_it_is_removed(self) -> None:
+    def test_no_node_is_declared_lost_while_over_a_third_are_silent_unless_it_is_removed(self) -> None:
         leader = Leader(cluster := ChangingCatalog("abcab"))
         leader.run(2 * REPLACE_AFTER_S, {"n4", "n5"})
         assert (cluster.state_of("n4"), cluster.state_of("n5")) == ("active", "active")
@@ -89,7 +89,7 @@ class TestPlanner:
         assert cluster.loads()["n4"] == 3
         assert "n4" not in cluster.catalog.partitions[1].replicas
 
-    def test_a_node_without_room_receives_nothing_until_it_has_room(self) -> None:
+    def test_a_full_node_receives_nothing_until_it_has_space(self) -> None:
         leader = Leader(cluster := ChangingCatalog("abca"))
         cluster.change("n1", pb.DRAIN_NODE)
         sizes = {"partition_bytes": {1: 1 << 30}}
@@ -139,7 +139,7 @@ class TestPlanner:
         leader.run(1, n1={"holds_nothing": True})
         assert cluster.node_ids == {"n2", "n3", "n4"}
 
-    def test_a_refused_wish_does_not_block_other_work(self) -> None:
+    def test_a_rejected_leave_request_does_not_block_other_work(self) -> None:
         leader = Leader(cluster := ChangingCatalog())
         cluster.add("a")
         leader.run(10, n2={"wants_to_leave": True}, n4={"address": "127.0.0.2:1"})
@@ -190,7 +190,7 @@ class TestDirectory:
         assert NodeDirectory("n1", "a:1", FOUNDERS, store).founders_met == {"n2"}
         assert stored_groups(store) == set()
 
-    def test_only_the_latest_strangers_are_remembered_and_they_are_no_peers(self) -> None:
+    def test_only_the_latest_unlisted_nodes_are_kept_and_they_are_not_peers(self) -> None:
         directory = NodeDirectory("n1", "a:1", FOUNDERS, MemoryStore())
         for number in range(100):
             directory.note_address(f"x{number}", "b:1")

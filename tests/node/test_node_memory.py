@@ -24,7 +24,7 @@ OK, OVERLOADED = data_pb2.OK, data_pb2.OVERLOADED
 
 
 @pytest.mark.parametrize("memory_mib", [256, 512, 1024, 2048])
-def test_all_that_a_node_holds_at_its_busiest_fits(memory_mib: int) -> None:
+def test_the_peak_usage_of_the_memory_plan_fits_the_limit(memory_mib: int) -> None:
     planned = plan(memory_mib * MIB, SETTINGS, WINDOW_BYTES)
     groups = SETTINGS.partitions.count + 1
     busiest = (
@@ -38,7 +38,7 @@ def test_all_that_a_node_holds_at_its_busiest_fits(memory_mib: int) -> None:
     assert busiest <= memory_mib * MIB
 
 
-def test_the_settings_hold_where_there_is_enough() -> None:
+def test_the_configured_sizes_are_used_if_memory_suffices() -> None:
     planned = plan(4096 * MIB, SETTINGS, WINDOW_BYTES)
     storage, replication = SETTINGS.storage, SETTINGS.replication
     assert (planned.memtable_bytes, planned.block_cache_bytes) == (storage.memtable_bytes, storage.block_cache_bytes)
@@ -73,7 +73,7 @@ def fill(cluster: QuietCluster, fake_router: FakeRouter, count: int) -> None:
     assert set(fake_router.statuses.values()) == {OK}
 
 
-def test_large_writes_beyond_the_memory_are_refused_and_small_ones_go_on(
+def test_large_writes_beyond_the_memory_are_refused_and_small_ones_succeed(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
     memory = cluster.leader(1).host.memory
@@ -109,7 +109,7 @@ def test_large_items_wait_in_the_store_until_the_router_takes_them(
     assert memory.used_bytes == 0
 
 
-def test_a_small_answer_overtakes_large_ones(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_a_small_response_overtakes_large_ones(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     fill(cluster, fake_router, 1)
     fake_router.submit(put(item("small", v="v")))
     cluster.run(0.1)
@@ -122,7 +122,7 @@ def test_a_small_answer_overtakes_large_ones(cluster: QuietCluster, fake_router:
     assert order.index(small) < 10
 
 
-def test_a_read_that_waited_finds_the_item_as_it_is_then(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_a_deferred_read_returns_the_current_item(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     fill(cluster, fake_router, 1)
     session = fake_router._session
     rows = cluster.leader(1).host.replicas[1].state
@@ -136,7 +136,7 @@ def test_a_read_that_waited_finds_the_item_as_it_is_then(cluster: QuietCluster, 
     assert fake_router.result(1059).item == encode_record(item("k0", v="new"))
 
 
-def test_what_waits_for_a_router_that_went_away_is_held_no_more(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_closing_a_session_frees_its_queued_responses(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     fill(cluster, fake_router, 1)
     host = cluster.leader(1).host
     session, rows = fake_router._session, host.replicas[1].state
@@ -149,9 +149,7 @@ def test_what_waits_for_a_router_that_went_away_is_held_no_more(cluster: QuietCl
     assert host.memory.used_bytes == 0
 
 
-def test_small_writes_do_not_wait_until_logs_have_room_for_large_ones(
-    cluster: QuietCluster, fake_router: FakeRouter
-) -> None:
+def test_small_writes_do_not_wait_behind_large_ones(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     for machine in cluster.machines.values():
         machine.slow_syncs_until = cluster.world.now + 1.0
     large = fake_router.submit(*(put(item(f"k{number}", v="v", data=LARGE)) for number in range(50)))
@@ -164,7 +162,7 @@ def test_small_writes_do_not_wait_until_logs_have_room_for_large_ones(
     assert cluster.leader(1).host.memory.large_entry_bytes == 0
 
 
-def test_a_small_answer_waits_for_no_more_than_one_short_frame_of_large_ones() -> None:
+def test_a_small_response_waits_for_no_more_than_one_short_frame_of_large_ones() -> None:
     session = sessions.RouterSession(lambda _: None)
     item = bytes(sessions.LARGE_FRAME_BYTES_MAX // 4)
     for number in range(16):

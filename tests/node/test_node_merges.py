@@ -107,7 +107,7 @@ def test_the_latest_write_wins_in_any_order_and_nothing_is_sent_back(region: Reg
     assert not region.sent().keys
 
 
-def test_who_saw_a_write_from_a_clock_ahead_beats_it_also_after_a_restart(region: Region) -> None:
+def test_a_local_write_beats_a_merged_write_from_a_fast_clock_even_after_a_restart(region: Region) -> None:
     ahead = region.state.clock + 5 * MINUTE
     region.merge((KEY, "theirs", ahead))
     region.cluster.run(1)
@@ -120,14 +120,14 @@ def test_who_saw_a_write_from_a_clock_ahead_beats_it_also_after_a_restart(region
     assert region.state.applied_time < ahead, "other tables keep the time of this region"
 
 
-def test_versions_that_are_sent_are_those_that_are_stored_around_a_merge_in_one_entry(region: Region) -> None:
+def test_sent_and_stored_versions_agree_when_an_entry_has_writes_and_a_merge(region: Region) -> None:
     keys = [key_in(PARTITION, number) for number in range(4)]
     ahead = merge_of((keys[3], "theirs", region.state.clock + MINUTE))
     region.in_one_turn(put(keys[0], "a"), put(keys[1], "b"), ahead, put(keys[2], "c"))
     assert len(set(region.sent().versions) & set(region.copied().versions)) == 3
 
 
-def test_an_item_that_is_written_all_the_time_holds_a_merge_up_once(region: Region) -> None:
+def test_a_constantly_written_item_delays_a_merge_only_once(region: Region) -> None:
     theirs = KEY, "theirs", region.state.clock + MINUTE
     assert not is_complete(region.in_one_turn(put(KEY, "first"), merge_of(theirs)))
     assert is_complete(region.in_one_turn(put(KEY, "second"), merge_of(theirs)))
@@ -145,7 +145,7 @@ def test_a_merge_waits_for_a_transaction_that_holds_its_item(region: Region) -> 
 
 
 @pytest.mark.parametrize("in_transaction", [False, True])
-def test_a_delete_of_nothing_travels_and_beats_an_earlier_put(region: Region, in_transaction: bool) -> None:
+def test_a_delete_of_an_absent_item_is_sent_and_beats_an_earlier_put(region: Region, in_transaction: bool) -> None:
     delete = put(KEY, "", "attribute_not_exists(a)")
     delete.kind, delete.item = data_pb2.DELETE, b""
     if in_transaction:
@@ -157,7 +157,7 @@ def test_a_delete_of_nothing_travels_and_beats_an_earlier_put(region: Region, in
     assert region.value(KEY) is None
 
 
-def test_a_failed_condition_whose_verdict_is_logged_beats_nothing(region: Region) -> None:
+def test_a_logged_condition_failure_does_not_beat_a_merge(region: Region) -> None:
     failing = put(KEY, "ours", "attribute_exists(a)")
     failing.owner, failing.request_id = data_pb2.CLIENT_AGAIN, bytes(16)
     assert is_complete(region.in_one_turn(failing, merge_of((KEY, "theirs", 1))))
@@ -165,7 +165,7 @@ def test_a_failed_condition_whose_verdict_is_logged_beats_nothing(region: Region
     assert not region.sent().keys
 
 
-def test_a_stream_gets_each_write_of_an_item_that_a_merge_has_several_of(region: Region) -> None:
+def test_a_stream_records_every_write_to_an_item_within_one_merge(region: Region) -> None:
     stream_id, view = OUTBOX + 1, {"new_image": True, "old_image": True}
     region.tell_outbox(stream_id=stream_id, open={"table_id": TABLE_ID, "view": view})
     assert region.merge((KEY, "a", 1), (KEY, "b", 2), (KEY, None, 3), (KEY, "c", 4))
@@ -181,7 +181,7 @@ def test_a_later_epoch_fences_at_once(region: Region) -> None:
     assert region.value(KEY) is None
 
 
-def test_a_copy_has_items_from_before_and_tombstones() -> None:
+def test_a_copy_has_preexisting_items_and_tombstones() -> None:
     region = Region(QuietCluster())
     region.write(KEY, "before")
     region.open()
@@ -193,13 +193,13 @@ def test_a_copy_has_items_from_before_and_tombstones() -> None:
     assert region.value(KEY) == "before"
 
 
-def test_a_sealed_outbox_takes_no_write_of_a_router_with_an_old_catalog(region: Region) -> None:
+def test_a_sealed_outbox_rejects_writes(region: Region) -> None:
     region.of_outbox(data_pb2.RECORDING_MARK, data_pb2.RecordingMark(seals=True).SerializeToString())
     assert region.write(KEY, "late") == data_pb2.UNAVAILABLE
     assert not region.sent().keys
 
 
-def test_versions_go_up_to_the_horizon_and_a_late_write_brings_nothing_back(region: Region) -> None:
+def test_versions_up_to_the_horizon_are_dropped_and_a_late_write_stays_ignored(region: Region) -> None:
     region.merge(*[(f"gone{number}r0", None, 10) for number in range(VERSIONS_PER_STEP)], (KEY, None, 10))
     region.merge((key_in(PARTITION, 1), None, 11))
     for is_forgetting in (True, False):
@@ -236,7 +236,7 @@ def test_only_the_copy_for_a_new_replica_waits_for_disk_space(region: Region) ->
     assert region.merge((KEY, "b", 2))
 
 
-def test_an_outbox_without_room_loses_its_older_half(region: Region) -> None:
+def test_an_outbox_over_its_limit_loses_its_older_half(region: Region) -> None:
     for value in "abcd":
         region.write(KEY, value)
     history = region.cluster.leader(PARTITION).data_states()[PARTITION].history
@@ -249,7 +249,7 @@ def test_an_outbox_without_room_loses_its_older_half(region: Region) -> None:
     assert trim.trim == time_of(region.sent().versions[1])
 
 
-def test_a_strong_table_serves_no_router_that_does_not_know_of_its_journal() -> None:
+def test_a_strong_table_rejects_requests_that_bypass_its_journal() -> None:
     region, name = Region(QuietCluster()), transaction_id()
     votes = region.votes(name, [put(KEY, "slipped in"), put(key_in(2), "too")])
     region.open(is_strong=True)
@@ -262,7 +262,7 @@ def test_a_strong_table_serves_no_router_that_does_not_know_of_its_journal() -> 
     assert from_item(region.submit(PARTITION, read).item) == "slipped in"
 
 
-def test_a_write_that_a_journal_may_have_taken_is_not_repeated_behind_its_end() -> None:
+def test_a_retry_that_a_journal_may_have_applied_is_rejected_after_the_journal_ends() -> None:
     region, repeat = Region(QuietCluster()), put(KEY, "twice")
     region.open(is_strong=True)
     repeat.request_id, repeat.owner, repeat.issued_at = bytes(16), data_pb2.CLIENT_AGAIN, region.state.applied_time

@@ -98,7 +98,7 @@ def remove(node: str) -> MembershipChange:
         ),
     ],
 )
-def test_the_next_step(
+def test_the_next_step_adds_promotes_transfers_or_removes(
     membership: Membership, partition: catalog_pb2.Partition, leader: str, behind: str, expected: Step | None
 ) -> None:
     assert next_step(membership, partition, leader, lambda node: node not in nodes(behind)) == expected
@@ -128,7 +128,7 @@ def three() -> st.SearchStrategy[tuple[str, ...]]:
 
 
 @given(replicas=three(), target=three(), learners=st.sets(st.sampled_from(ALL)), extra=st.sampled_from(("", *ALL)))
-def test_from_whatever_is_left_of_a_move_steps_lead_to_the_target(
+def test_the_steps_reach_the_target_from_any_intermediate_membership(
     replicas: tuple[str, ...], target: tuple[str, ...], learners: set[str], extra: str
 ) -> None:
     voters = tuple(sorted({*replicas, extra} - {""}))
@@ -163,7 +163,7 @@ def test_from_whatever_is_left_of_a_move_steps_lead_to_the_target(
         pytest.param(members("124", index=40), placed("124", generation=40), True, False, id="the catalog knows"),
     ],
 )
-def test_what_is_said_to_the_catalog(
+def test_only_a_committed_final_membership_is_reported_to_the_catalog(
     membership: Membership, partition: catalog_pb2.Partition, is_committed: bool, is_said: bool
 ) -> None:
     said = settled(membership, partition, is_committed=is_committed)
@@ -173,7 +173,7 @@ def test_what_is_said_to_the_catalog(
         assert (said.partition, said.generation) == (1, 40)
 
 
-def test_the_catalogs_leader_proposes_the_newest_it_heard_until_the_catalog_has_it() -> None:
+def test_the_catalogs_leader_proposes_the_newest_report_until_the_catalog_has_it() -> None:
     book = ReportBook()
     for generation, replicas in ((40, "124"), (60, "145"), (50, "134")):
         report = data_pb2.NodeReport(node_id="n1")
@@ -187,7 +187,7 @@ def test_the_catalogs_leader_proposes_the_newest_it_heard_until_the_catalog_has_
     assert replica_commands(catalog, book.settled) == []
 
 
-def test_a_forgotten_move_is_reported_again_unless_the_partitions_id_may_have_been_reused() -> None:
+def test_a_lost_move_is_reported_again_unless_the_partitions_id_may_have_been_reused() -> None:
     known, child = members("124", index=40), placed(number=5)
     child.parent = 1
     assert missing_from_catalog(known, placed()) == data_pb2.SettledReplicas(
@@ -208,7 +208,7 @@ def test_replicas_on_a_node_that_the_catalog_lacks_do_not_hide_a_later_report() 
     assert [command.set_replicas.generation for command in replica_commands(catalog, book.settled)] == [40]
 
 
-def test_a_preferred_leader_that_is_to_go_or_does_not_vote_yet_is_not_preferred() -> None:
+def test_a_leaving_or_non_voting_node_is_not_the_preferred_leader() -> None:
     assert preferred_leader(placed(preferred="n1"), members("123")) == "n1"
     assert preferred_leader(placed(target="234", preferred="n1"), members("123")) == ""
     assert preferred_leader(placed("124", preferred="n4"), members("123", "4")) == ""
@@ -232,7 +232,7 @@ def placement(*partitions: catalog_pb2.Partition, node: str = "n3") -> Placement
     return made
 
 
-def test_a_node_begins_with_what_was_placed_there_unless_it_left_and_with_what_its_disk_holds() -> None:
+def test_a_node_starts_its_stored_replicas_and_the_placed_ones_that_never_left() -> None:
     assert Placement("n3", PLACED).at_start(set(), set()) == {0: nodes("123"), 1: nodes("123"), 3: nodes("123")}
     started = Placement("n3", PLACED).at_start({0, 2}, {1})
     assert list(started) == [0, 2, 3]
@@ -244,7 +244,7 @@ def test_a_group_that_left_and_is_stored_again_does_not_begin_with_the_voters_of
 
 
 @pytest.mark.parametrize("kind", list(Kind))
-def test_only_a_leader_brings_a_replica_and_only_where_the_catalog_wants_one(kind: Kind) -> None:
+def test_only_a_leader_opens_a_replica_and_only_where_the_catalog_places_it(kind: Kind) -> None:
     is_leaders = kind in (Kind.APPEND, Kind.HEARTBEAT, Kind.SNAPSHOT_CHUNK)
     assert not Placement("n4", PLACED).may_open(1, kind, {}), "no catalog is known"
     for partition, may in ((placed(), False), (placed(target="124"), True), (placed("124"), True)):
@@ -279,7 +279,7 @@ def test_a_replica_that_has_lost_data_stays_until_a_leader_dismisses_it() -> Non
         pytest.param(placed("123", generation=60), members("124", index=50), False, id="the catalog wants it"),
     ],
 )
-def test_a_replica_goes_when_the_catalog_says_that_its_group_does_without_it(
+def test_a_replica_is_deleted_when_a_new_enough_catalog_omits_it(
     partition: catalog_pb2.Partition, membership: Membership, goes: bool
 ) -> None:
     held = placement(partition)
@@ -288,7 +288,7 @@ def test_a_replica_goes_when_the_catalog_says_that_its_group_does_without_it(
     assert any(held.may_delete(group_id, membership, is_dismissed=False) for group_id in unplaced) is goes
 
 
-def test_a_replica_that_a_leader_dismissed_goes_before_the_catalog_is_as_late() -> None:
+def test_a_dismissed_replica_is_deleted_without_waiting_for_a_newer_catalog() -> None:
     held = placement(placed("124", generation=40))
     assert not held.may_delete(1, members("124", index=60), is_dismissed=False), "its removal may be taken back"
     assert held.may_delete(1, members("124", index=60), is_dismissed=True)

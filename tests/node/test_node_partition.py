@@ -63,7 +63,7 @@ def slow_syncs(cluster: QuietCluster) -> None:
         machine.slow_syncs_until = cluster.world.now + 1.0
 
 
-def test_a_decision_about_a_write_under_way_waits_for_it_though_the_log_ends_with_other_members(
+def test_a_failed_condition_waits_for_its_write_even_if_a_membership_entry_follows(
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     slow_syncs(cluster)
@@ -79,7 +79,7 @@ def test_a_decision_about_a_write_under_way_waits_for_it_though_the_log_ends_wit
 
 
 # ---------------------------------------------------------------------------------------------- the normal path
-def test_a_write_is_answered_and_a_strong_read_sees_it(cluster: QuietCluster, leader: FakeRouter) -> None:
+def test_a_write_succeeds_and_a_strong_read_sees_it(cluster: QuietCluster, leader: FakeRouter) -> None:
     (write,) = leader.submit(put("a"))
     cluster.run(0.1)
     (read,) = leader.submit(get())
@@ -88,13 +88,13 @@ def test_a_write_is_answered_and_a_strong_read_sees_it(cluster: QuietCluster, le
     assert from_item(leader.result(read).item) == "a"
 
 
-def test_a_read_of_nothing_is_ok_without_item(cluster: QuietCluster, leader: FakeRouter) -> None:
+def test_a_read_of_an_absent_key_returns_no_item(cluster: QuietCluster, leader: FakeRouter) -> None:
     (read,) = leader.submit(get())
     cluster.run(0.1)
     assert (leader.result(read).status, leader.result(read).item) == (OK, b"")
 
 
-def test_every_replica_answers_eventual_reads(cluster: QuietCluster, leader: FakeRouter) -> None:
+def test_every_replica_serves_eventual_reads(cluster: QuietCluster, leader: FakeRouter) -> None:
     leader.submit(put("a"))
     cluster.run(0.3)
     for node_id in cluster.machines:
@@ -145,7 +145,7 @@ def test_increments_of_one_item_need_no_commit_in_between(cluster: QuietCluster,
     assert [from_item(leader.result(number).item) for number in numbers] == [str(count) for count in range(1, 11)]
 
 
-def test_a_failed_condition_that_saw_a_write_under_way_waits_for_that_write(
+def test_a_failed_condition_that_saw_a_write_in_flight_waits_for_that_write(
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     slow_syncs(cluster)
@@ -161,7 +161,7 @@ def test_a_failed_condition_that_saw_a_write_under_way_waits_for_that_write(
     assert from_item(leader.result(condition).item) == "a"
 
 
-def test_a_failed_condition_is_never_answered_when_what_it_saw_does_not_commit(
+def test_a_failed_condition_is_not_reported_if_the_write_it_saw_never_commits(
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     cluster.isolate(cluster.leader(GROUP).node_id, 5.0)
@@ -172,9 +172,7 @@ def test_a_failed_condition_is_never_answered_when_what_it_saw_does_not_commit(
     assert leader.statuses == {write: UNKNOWN, condition: NOT_LEADER}
 
 
-def test_a_condition_on_settled_state_is_answered_without_a_log_entry(
-    cluster: QuietCluster, leader: FakeRouter
-) -> None:
+def test_a_condition_on_committed_state_needs_no_log_entry(cluster: QuietCluster, leader: FakeRouter) -> None:
     leader.submit(put("a"))
     cluster.run(0.2)
     last = cluster.leader(GROUP).host.group(GROUP).journal.last_index
@@ -185,7 +183,7 @@ def test_a_condition_on_settled_state_is_answered_without_a_log_entry(
 
 
 # ---------------------------------------------------------------------------------------------- lost leadership
-def test_proposed_is_unknown_and_never_proposed_is_not_leader(cluster: QuietCluster, leader: FakeRouter) -> None:
+def test_only_proposed_writes_are_unknown_after_a_step_down(cluster: QuietCluster, leader: FakeRouter) -> None:
     old = cluster.leader(GROUP)
     cluster.isolate(old.node_id, 30.0)
     (proposed,) = leader.submit(put("lost"))
@@ -198,7 +196,7 @@ def test_proposed_is_unknown_and_never_proposed_is_not_leader(cluster: QuietClus
     assert old.host.replicas[GROUP].in_flight == 0
 
 
-def test_what_the_new_leader_wrote_replaces_what_the_old_one_could_not_commit(
+def test_a_new_leader_overwrites_the_uncommitted_entries_of_the_old_one(
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     old = cluster.leader(GROUP)
@@ -219,7 +217,7 @@ def test_what_the_new_leader_wrote_replaces_what_the_old_one_could_not_commit(
     assert from_item(stale.result(read).item) == "kept"
 
 
-def test_with_two_nodes_dead_strong_operations_fail_and_eventual_reads_answer(
+def test_with_two_nodes_dead_strong_operations_fail_and_eventual_reads_succeed(
     cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     leader.submit(put("a"))
@@ -239,7 +237,7 @@ def test_with_two_nodes_dead_strong_operations_fail_and_eventual_reads_answer(
 
 
 # ---------------------------------------------------------------------------------------------- transfers
-def test_a_hand_over_moves_leadership_and_loses_nothing(cluster: QuietCluster, leader: FakeRouter) -> None:
+def test_a_transfer_moves_leadership_and_loses_nothing(cluster: QuietCluster, leader: FakeRouter) -> None:
     old = cluster.leader(GROUP)
     target = cluster.follower(GROUP).node_id
     slow_syncs(cluster)
@@ -259,9 +257,7 @@ def test_a_hand_over_moves_leadership_and_loses_nothing(cluster: QuietCluster, l
     assert from_item(successor.result(read).item) == str(done)
 
 
-def test_a_hand_over_that_cannot_happen_is_given_up_and_held_work_goes_on(
-    cluster: QuietCluster, leader: FakeRouter
-) -> None:
+def test_a_failed_transfer_is_abandoned_and_held_writes_continue(cluster: QuietCluster, leader: FakeRouter) -> None:
     old = cluster.leader(GROUP)
     cluster.machines[cluster.follower(GROUP).node_id].crash(power_loss=False, restart_after_s=100.0)
     dead = next(node_id for node_id, machine in cluster.machines.items() if machine.process is None)
@@ -344,7 +340,7 @@ def test_acknowledged_writes_survive_a_power_loss_of_every_node(cluster: QuietCl
         ),
     ],
 )
-def test_a_store_that_cannot_be_read_stops_the_node_and_answers_nothing(
+def test_a_store_that_cannot_be_read_stops_the_node_without_a_response(
     cluster: QuietCluster, monkeypatch: pytest.MonkeyPatch, asked: data_pb2.Operation
 ) -> None:
     process = cluster.leader(GROUP)

@@ -25,7 +25,7 @@ def queue_of(*operations: data_pb2.Operation) -> WriteQueue:
     return writes
 
 
-def test_writes_wait_until_the_last_of_each_kind_is_taken() -> None:
+def test_the_queue_yields_urgent_then_small_then_large_writes() -> None:
     writes = queue_of(LARGE, SMALL, SMALL, URGENT)
     for expected in ([URGENT], [SMALL, SMALL], [LARGE]):
         assert writes.has_ready_writes
@@ -37,7 +37,7 @@ def test_writes_wait_until_the_last_of_each_kind_is_taken() -> None:
 
 
 @pytest.mark.parametrize("judged", [0, 2, 3])
-def test_what_is_put_back_waits_again(judged: int) -> None:
+def test_writes_that_are_put_back_are_queued_again(judged: int) -> None:
     writes = queue_of(SMALL, SMALL, SMALL)
     batch = writes.next_batch()
     assert batch is not None
@@ -47,14 +47,14 @@ def test_what_is_put_back_waits_again(judged: int) -> None:
     assert not writes
 
 
-def test_what_has_waited_too_long_waits_no_more() -> None:
+def test_writes_that_waited_too_long_are_removed() -> None:
     writes = queue_of(SMALL, LARGE)
     assert len(writes.expire_waiting(2 * WAIT_S_MAX)) == 2
     assert not writes
 
 
 @pytest.mark.parametrize("was_asked", [False, True])
-def test_a_repeat_finds_its_place_before_and_after_the_entry_is_sealed(was_asked: bool) -> None:
+def test_a_request_id_is_found_before_and_after_the_entry_is_sealed(was_asked: bool) -> None:
     proposal = Proposal(7)
     proposal.mutations.add(request_id=b"first")
     if was_asked:

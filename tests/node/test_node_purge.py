@@ -34,7 +34,7 @@ def kinds_with_secret(folder):
 
 @pytest.mark.parametrize("recycled", [0, 1, 3])
 @pytest.mark.slow
-def test_no_file_keeps_what_was_deleted(tmp_path, recycled):
+def test_no_file_keeps_deleted_data(tmp_path, recycled):
     folder = tmp_path / "store"
     store = RocksStore(folder, wal_recycle_files=recycled)
     rows = [(family, group, number) for family in FAMILIES for group in (1, 2, 9, 12) for number in range(100)]

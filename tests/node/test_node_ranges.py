@@ -164,7 +164,9 @@ ALL = list(range(10))
     ],
 )
 @pytest.mark.parametrize("units", [1, 20, UNITS], ids=["an entry a slice", "some entries a slice", "one slice"])
-def test_a_page_holds(ten: Shelf, asked: dict[str, Any], numbers: list[int], last: int | None, units: int) -> None:
+def test_a_page_respects_its_range_direction_and_limits(
+    ten: Shelf, asked: dict[str, Any], numbers: list[int], last: int | None, units: int
+) -> None:
     page = ten.page(units, **asked)
     assert (numbers_of(page), last_of(page)) == (numbers, last)
     assert (page.count, page.scanned, page.bytes_read) == (len(numbers), len(numbers), len(numbers) * SIZE)
@@ -176,7 +178,7 @@ def test_a_page_never_exceeds_one_megabyte_whatever_is_asked(shelf: Shelf) -> No
     assert [numbers_of(shelf.page(bytes_max=bytes_max)) for bytes_max in (0, 1 << 31)] == [[0, 1, 2]] * 2
 
 
-def test_items_are_passed_on_as_they_lie(shelf: Shelf) -> None:
+def test_items_are_returned_as_stored(shelf: Shelf) -> None:
     item: Item = {"z": {"L": [{"NULL": True}, {"B": "AA=="}]}, "k": {"S": "ü"}, "a": {"N": "1.5"}}
     shelf.put(b"k", item)
     assert shelf.page().items == encode_record(item)[4:]
@@ -195,7 +197,7 @@ EVEN = {"filter": "v IN (:a, :b, :c)", "values": {":a": {"S": "000"}, ":b": {"S"
         pytest.param({"start": b"005"}, [], 5, None, id="nothing passes"),
     ],
 )
-def test_a_filtered_page_holds(
+def test_a_filter_applies_after_the_limits(
     ten: Shelf, asked: dict[str, Any], numbers: list[int], scanned: int, last: int | None
 ) -> None:
     page = ten.page(expressions=EVEN, **asked)
@@ -205,11 +207,11 @@ def test_a_filtered_page_holds(
     assert counted == Page(b"", page.count, page.scanned, page.bytes_read, 0, page.last_key)
 
 
-def test_counting_answers_no_items(ten: Shelf) -> None:
+def test_counting_returns_no_items(ten: Shelf) -> None:
     assert ten.page(count_only=True, limit=4) == Page(b"", 4, 4, 4 * SIZE, 0, b'{"k":{"S":"003"}}')
 
 
-def test_a_projection_is_answered_but_the_whole_item_is_filtered_and_counted(ten: Shelf) -> None:
+def test_a_projection_is_returned_but_the_whole_item_is_filtered_and_counted(ten: Shelf) -> None:
     page = ten.page(expressions={**EVEN, "projection": "#k", "names": {"#k": "k"}})
     assert items_of(page) == [{"k": {"S": f"00{number}"}} for number in (0, 2, 4)]
     assert page.bytes_read == 10 * SIZE
@@ -247,7 +249,7 @@ def indexed(shelf: Shelf) -> Shelf:
     ],
 )
 @pytest.mark.parametrize("slice_units", [1, UNITS], ids=["an entry a slice", "one slice"])
-def test_a_page_of_a_local_index_holds(
+def test_a_local_index_page_respects_its_projection_and_limits(
     indexed: Shelf,
     asked: dict[str, Any],
     numbers: list[int],
@@ -265,7 +267,7 @@ def test_a_page_of_a_local_index_holds(
 @pytest.mark.parametrize(
     ("fetch", "count"), [pytest.param(False, 0, id="what the index lacks"), pytest.param(True, 6, id="what it fetches")]
 )
-def test_a_filter_sees_of_a_local_index(indexed: Shelf, fetch: bool, count: int) -> None:
+def test_a_filter_sees_unprojected_attributes_only_if_fetched(indexed: Shelf, fetch: bool, count: int) -> None:
     asked: dict[str, Any] = {"index_id": INDEX, "projected": HELD, "fetch": fetch}
     expressions = {"filter": "attribute_exists(more)"}
     assert indexed.page(expressions=expressions, **asked).count == count
@@ -278,14 +280,14 @@ def test_counting_a_local_index_charges_what_it_fetches(indexed: Shelf) -> None:
     assert fetched == Page(b"", 3, 3, 300, 6, b'{"k":{"S":"003"}}')
 
 
-def test_an_entry_without_its_item_is_a_fault_not_an_answer(shelf: Shelf) -> None:
+def test_an_entry_without_its_item_raises_an_error(shelf: Shelf) -> None:
     shelf.point(b"entry", b"nothing", 10)
     with pytest.raises(LookupError, match="points to an item"):
         shelf.page(index_id=INDEX)
 
 
 # ---------------------------------------------------------------------------------------------- between slices
-def test_a_page_goes_on_in_a_state_that_was_installed_meanwhile(shelf: Shelf) -> None:
+def test_a_page_continues_after_a_snapshot_is_installed(shelf: Shelf) -> None:
     ten = with_ten_rows(shelf)
     """A changed item is read once, in its old or new version. An index entry and its item come from the same state."""
     for number in range(10):
@@ -313,7 +315,7 @@ def test_a_page_goes_on_in_a_state_that_was_installed_meanwhile(shelf: Shelf) ->
 
 
 @pytest.mark.parametrize("dropped", [TABLE, INDEX], ids=["table", "index"])
-def test_what_is_dropped_between_slices_is_gone(indexed: Shelf, dropped: int) -> None:
+def test_a_drop_between_slices_raises_table_gone(indexed: Shelf, dropped: int) -> None:
     reader = reader_of(indexed.state, index_id=INDEX)
     reader.step(1)
     indexed.state.dropped_tables.add(dropped)
@@ -362,7 +364,7 @@ def item_at(key: bytes, length: int) -> Item:
     units=st.integers(1, 100),
 )
 @pytest.mark.parametrize("kind", ["rocks", "memory"])
-def test_a_random_page_is_what_a_sorted_list_gives(
+def test_a_random_page_matches_a_sorted_list(
     tmp_path_factory: pytest.TempPathFactory,
     kind: str,
     rows: dict[bytes, int],
@@ -385,7 +387,7 @@ def test_a_random_page_is_what_a_sorted_list_gives(
 
 @settings(max_examples=examples(40))
 @given(rows=ROWS, limit=st.integers(1, 5), backward=st.booleans(), units=st.integers(1, 40))
-def test_pages_one_after_the_other_hold_every_row_once(
+def test_successive_pages_contain_every_row_once(
     rows: dict[bytes, int], limit: int, backward: bool, units: int
 ) -> None:
     shelf = Shelf(MemoryStore())
@@ -463,7 +465,7 @@ class Slices:
         return results
 
 
-def test_a_small_read_is_answered_at_once() -> None:
+def test_a_small_read_completes_at_once() -> None:
     slices = Slices(50)
     number = slices.submit()
     assert numbers_of(slices.answers()[number]) == list(range(50))
@@ -471,7 +473,7 @@ def test_a_small_read_is_answered_at_once() -> None:
     assert slices.answers() == {}
 
 
-def test_a_long_read_takes_several_callbacks_and_small_ones_are_answered_before_it() -> None:
+def test_a_long_read_takes_several_callbacks_and_small_ones_finish_first() -> None:
     slices = Slices(5 * CALLBACK_UNITS)
     long = slices.submit()
     small = [slices.submit(limit=3) for _ in range(4)]
@@ -505,7 +507,7 @@ def test_long_reads_take_turns() -> None:
     assert list(slices.answers()) == numbers[::-1]
 
 
-def test_reads_beyond_the_limits_are_refused_and_the_rest_answered(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reads_beyond_the_limits_are_refused_and_the_rest_served(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(range_slices, "READS_WAITING_MAX", 3)
     monkeypatch.setattr(range_slices, "READS_OPEN_MAX", 2)
     slices = Slices(3 * CALLBACK_UNITS)
@@ -519,7 +521,7 @@ def test_reads_beyond_the_limits_are_refused_and_the_rest_answered(monkeypatch: 
     assert slices.session.in_flight == -6
 
 
-def test_a_read_is_not_begun_while_as_many_are_open_as_may_be(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_read_does_not_start_while_the_open_read_limit_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
     begun: list[int] = []
 
     class Counted(RangeReader):
@@ -566,7 +568,7 @@ def test_a_costly_entry_is_the_last_of_its_slice() -> None:
 
 
 @pytest.mark.parametrize("waits", ["begun", "not begun"])
-def test_a_read_that_nobody_waits_for_any_more_is_given_up(monkeypatch: pytest.MonkeyPatch, waits: str) -> None:
+def test_a_read_that_outlasts_the_routers_timeout_is_rejected(monkeypatch: pytest.MonkeyPatch, waits: str) -> None:
     monkeypatch.setattr(range_slices, "READS_OPEN_MAX", 1)
     slices = Slices(3 * CALLBACK_UNITS)
     numbers = [slices.submit(), slices.submit()]
@@ -581,7 +583,7 @@ def test_a_read_that_nobody_waits_for_any_more_is_given_up(monkeypatch: pytest.M
     assert slices.slices.in_flight == 0
 
 
-def test_a_filter_cannot_keep_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_repetitive_filter_scans_each_list_element_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Uses three items of 400 KB, and a filter that searches the list of each item 150 times."""
     slices = Slices(0)
     document: Item = {"k": {"S": "x"}, "l": {"L": [{"M": {}} for _ in range(97_000)]}}
@@ -619,7 +621,7 @@ def test_nothing_more_is_read_for_a_router_that_went_away() -> None:
     assert (slices.answers(), slices.slices.in_flight) == ({}, 0)
 
 
-def test_a_router_that_does_not_take_its_answers_gets_no_more() -> None:
+def test_reads_are_rejected_while_the_response_queue_is_full() -> None:
     slices = Slices(3)
     slices.session.queued_bytes = QUEUED_BYTES_MAX
     number = slices.submit()
@@ -655,7 +657,7 @@ def test_pages_count_as_queued_bytes_until_they_are_sent() -> None:
         ),
     ],
 )
-def test_what_cannot_be_read_is_said(
+def test_a_failed_read_returns_its_error_status(
     spoil: Callable[[Shelf], None], asked: dict[str, Any], status: data_pb2.ResultStatus, message: str
 ) -> None:
     slices = Slices(3)
@@ -691,7 +693,7 @@ def cluster() -> QuietCluster:
     return cluster
 
 
-def test_a_strong_read_is_the_leaders_and_sees_every_acknowledged_write(cluster: QuietCluster) -> None:
+def test_a_strong_read_needs_the_leader_and_sees_every_acknowledged_write(cluster: QuietCluster) -> None:
     leader = cluster.fake_router(cluster.leader(GROUP_OF_CLUSTER))
     (number,) = leader.submit(cluster_operation(data_pb2.RANGE_STRONG))
     assert leader.results == [], "not before a quorum confirmed the leader"
@@ -707,7 +709,7 @@ def test_a_strong_read_is_the_leaders_and_sees_every_acknowledged_write(cluster:
     )
 
 
-def test_a_leader_without_a_quorum_answers_no_strong_read(cluster: QuietCluster) -> None:
+def test_a_leader_without_a_quorum_serves_no_strong_read(cluster: QuietCluster) -> None:
     old = cluster.leader(GROUP_OF_CLUSTER)
     fake_router = cluster.fake_router(old)
     cluster.isolate(old.node_id, 5.0)
@@ -718,7 +720,7 @@ def test_a_leader_without_a_quorum_answers_no_strong_read(cluster: QuietCluster)
     assert fake_router.statuses == {strong: data_pb2.NOT_LEADER, eventual: data_pb2.OK}
 
 
-def test_every_replica_answers_eventual_reads(cluster: QuietCluster) -> None:
+def test_every_replica_serves_eventual_reads(cluster: QuietCluster) -> None:
     for node_id in cluster.machines:
         fake_router = cluster.fake_router(cluster.process(node_id))
         (number,) = fake_router.submit(cluster_operation(data_pb2.RANGE_EVENTUAL, backward=True, limit=3))

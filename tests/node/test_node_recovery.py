@@ -55,7 +55,7 @@ class Bench:
         self.recovery.handle_result(message, 1.0)
 
 
-def test_answers_to_an_earlier_leadership_are_no_votes() -> None:
+def test_responses_from_an_earlier_term_do_not_count_as_votes() -> None:
     # An earlier term used the same sequence numbers for other transactions, so only half of this one could commit.
     bench = Bench()
     bench.recovery.batch_written(1.0)
@@ -69,7 +69,7 @@ def test_answers_to_an_earlier_leadership_are_no_votes() -> None:
     assert bench.asked() == [(data_pb2.TRANSACTION_END, 1), (data_pb2.TRANSACTION_END, 2)]
 
 
-def test_a_vote_that_is_committed_late_is_looked_at_again() -> None:
+def test_a_vote_that_is_committed_late_is_still_recovered() -> None:
     # The router is gone by then, so nothing else would ever release the locks.
     bench = Bench(is_committed=False)
     bench.recovery.batch_written(OPEN_S_MAX + 0.1)

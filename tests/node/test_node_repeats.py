@@ -69,7 +69,7 @@ def slow_syncs(cluster: QuietCluster) -> None:
 
 # ---------------------------------------------------------------------------------------------- another leader
 @pytest.mark.parametrize("leaders", [1, 2], ids=["the next leader", "the one after it"])
-def test_a_write_that_committed_before_its_leader_died_is_answered_by_the_next(
+def test_a_new_leader_replays_the_response_of_a_committed_write(
     cluster: QuietCluster, leader: FakeRouter, leaders: int
 ) -> None:
     sent = increment()
@@ -91,7 +91,7 @@ def test_a_write_that_committed_before_its_leader_died_is_answered_by_the_next(
 
 @pytest.mark.parametrize("lost", ["never kept", "not read at start"])
 @pytest.mark.interpreted
-def test_without_the_memory_the_write_would_happen_twice(
+def test_without_stored_request_ids_a_retry_is_applied_twice(
     monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster, leader: FakeRouter, lost: str
 ) -> None:
     """Shows that the other tests in this file can fail."""
@@ -113,9 +113,7 @@ def test_without_the_memory_the_write_would_happen_twice(
     assert value(cluster) == "2"
 
 
-def test_a_write_that_its_leader_could_not_commit_happens_once_by_its_repeat(
-    cluster: QuietCluster, leader: FakeRouter
-) -> None:
+def test_an_uncommitted_write_is_applied_once_by_its_retry(cluster: QuietCluster, leader: FakeRouter) -> None:
     old = cluster.leader(GROUP)
     cluster.isolate(old.node_id, 4.0)
     sent = increment()
@@ -129,7 +127,7 @@ def test_a_write_that_its_leader_could_not_commit_happens_once_by_its_repeat(
     assert value(cluster) == "1"
 
 
-def test_a_repeat_to_the_old_leader_commits_nowhere(cluster: QuietCluster, leader: FakeRouter) -> None:
+def test_a_retry_to_the_old_leader_does_not_commit(cluster: QuietCluster, leader: FakeRouter) -> None:
     old = cluster.leader(GROUP)
     sent = increment()
     cluster.isolate(old.node_id, 3.0)
@@ -144,7 +142,7 @@ def test_a_repeat_to_the_old_leader_commits_nowhere(cluster: QuietCluster, leade
     assert value(cluster) == "1"
 
 
-def test_a_replica_that_got_a_snapshot_and_restarted_remembers(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_request_ids_survive_a_snapshot_and_a_restart(monkeypatch: pytest.MonkeyPatch) -> None:
     settings = ReplicationSettings(log_entries_kept=20, snapshot_chunk_bytes=300, snapshot_window_chunks=2)
     cluster = QuietCluster(replication=settings)
     late = cluster.follower(GROUP).node_id
@@ -171,7 +169,7 @@ def test_a_replica_that_got_a_snapshot_and_restarted_remembers(monkeypatch: pyte
 
 
 # ---------------------------------------------------------------------------------------------- the same leader
-def test_a_repeat_of_what_is_under_way_joins_it(cluster: QuietCluster, leader: FakeRouter) -> None:
+def test_a_retry_of_a_write_in_flight_joins_it(cluster: QuietCluster, leader: FakeRouter) -> None:
     slow_syncs(cluster)
     sent, other = increment(), increment()
     first, second = leader.submit(sent, other)
@@ -187,7 +185,7 @@ def test_a_repeat_of_what_is_under_way_joins_it(cluster: QuietCluster, leader: F
     assert cluster.leader(GROUP).host.replicas[GROUP].in_flight == 0
 
 
-def test_a_repeat_that_comes_in_the_same_turn_joins_too(cluster: QuietCluster, leader: FakeRouter) -> None:
+def test_a_retry_in_the_same_turn_joins_its_write(cluster: QuietCluster, leader: FakeRouter) -> None:
     sent = increment()
     numbers = leader.submit(sent) + leader.submit(repeat(sent)) + leader.submit(increment())
     cluster.run(0.2)
@@ -195,7 +193,7 @@ def test_a_repeat_that_comes_in_the_same_turn_joins_too(cluster: QuietCluster, l
     assert cluster.leader(GROUP).host.replicas[GROUP].in_flight == 0
 
 
-def test_a_repeat_of_what_is_applied_is_answered_from_memory(cluster: QuietCluster, leader: FakeRouter) -> None:
+def test_a_retry_of_an_applied_write_gets_the_stored_response(cluster: QuietCluster, leader: FakeRouter) -> None:
     sent = increment()
     leader.submit(sent)
     cluster.run(0.2)
@@ -209,7 +207,7 @@ def test_a_repeat_of_what_is_applied_is_answered_from_memory(cluster: QuietClust
     assert (group.journal.last_index, cluster.leader(GROUP).host.replicas[GROUP].in_flight) == (last, 0)
 
 
-def test_a_condition_that_failed_is_judged_again(cluster: QuietCluster, leader: FakeRouter) -> None:
+def test_a_condition_that_failed_is_evaluated_again(cluster: QuietCluster, leader: FakeRouter) -> None:
     sent = put_if("attribute_exists", "b")
     (first,) = leader.submit(sent)
     cluster.run(0.2)
@@ -222,9 +220,7 @@ def test_a_condition_that_failed_is_judged_again(cluster: QuietCluster, leader: 
 
 # ---------------------------------------------------------------------------------------------- late requests
 @pytest.mark.parametrize("off", [-1, 1], ids=["an earlier leadership", "a later one"])
-def test_a_write_that_is_meant_for_another_leadership_is_refused(
-    cluster: QuietCluster, leader: FakeRouter, off: int
-) -> None:
+def test_a_write_for_another_term_is_rejected(cluster: QuietCluster, leader: FakeRouter, off: int) -> None:
     term = cluster.leader(GROUP).host.group(GROUP).term
     cluster.leader(GROUP).host.start_transfer(GROUP, cluster.follower(GROUP).node_id)
     cluster.run(1.0)
@@ -240,7 +236,7 @@ def test_a_write_that_is_meant_for_another_leadership_is_refused(
     assert cluster.leader(GROUP).host.replicas[GROUP].in_flight == 0
 
 
-def test_what_comes_on_an_older_stream_of_the_same_router_is_not_taken(cluster: QuietCluster) -> None:
+def test_operations_on_a_superseded_router_stream_are_dropped(cluster: QuietCluster) -> None:
     process = cluster.leader(GROUP)
     old = cluster.fake_router(process, process_id=b"router01", stream=1)
     other = cluster.fake_router(process, process_id=b"router02", stream=1)
@@ -254,7 +250,7 @@ def test_what_comes_on_an_older_stream_of_the_same_router_is_not_taken(cluster: 
     assert value(cluster) == "2"
 
 
-def test_a_repeat_of_a_forgotten_time_is_not_done_again_and_a_newer_one_is_judged(
+def test_a_retry_older_than_the_evicted_ids_is_rejected_and_a_newer_one_is_applied(
     monkeypatch: pytest.MonkeyPatch, cluster: QuietCluster, leader: FakeRouter
 ) -> None:
     monkeypatch.setattr(requests, "REQUESTS_MAX", 8)
@@ -320,9 +316,7 @@ def test_rows_that_are_sent_again_are_written_once(cluster: QuietCluster, leader
     assert values_of(cluster, "g1r0", "g1r1") == ["later", "a"]
 
 
-def test_rows_of_a_table_with_an_index_are_refused_together_and_nothing_happens(
-    cluster: QuietCluster, leader: FakeRouter
-) -> None:
+def test_rows_of_a_table_with_an_index_are_rejected_atomically(cluster: QuietCluster, leader: FakeRouter) -> None:
     partition = cluster.leader(GROUP).host.replicas[GROUP]
     partition.propose_own(begin_entry(INITIAL_INDEXES[0]))
     cluster.leader(GROUP).host.wake(GROUP)

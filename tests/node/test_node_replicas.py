@@ -65,7 +65,7 @@ def test_a_replica_moves_with_its_data_and_the_old_one_leaves_nothing(cluster: M
     assert [cluster.read(f"k{number}") for number in (0, 30, 59)] == ["v0", "v30", "v59"]
 
 
-def test_the_leader_that_is_to_go_hands_over_first(cluster: MovingCluster) -> None:
+def test_the_leader_that_must_leave_transfers_leadership_first(cluster: MovingCluster) -> None:
     cluster.hand_to("n3")
     fill(cluster)
     cluster.move("n1", "n2", "n4")
@@ -101,7 +101,7 @@ def test_a_replica_that_moved_away_comes_back_with_its_term_and_vote(cluster: Mo
     assert cluster.read("k59") == "v59"
 
 
-def test_a_replica_that_may_know_nothing_answers_no_eventual_read(cluster: MovingCluster) -> None:
+def test_a_new_replica_serves_no_eventual_read_until_it_has_caught_up(cluster: MovingCluster) -> None:
     fill(cluster)
     assert ask(cluster, "n4", data_pb2.GET_EVENTUAL).status == WRONG_PARTITION
     cluster.move("n1", "n2", "n4")
@@ -117,7 +117,7 @@ def test_a_replica_that_may_know_nothing_answers_no_eventual_read(cluster: Movin
     assert ask(cluster, "n3", data_pb2.GET_EVENTUAL).status == WRONG_PARTITION
 
 
-def test_what_waits_at_a_replica_that_leaves_is_refused_and_routers_are_told(cluster: MovingCluster) -> None:
+def test_a_leaving_replica_rejects_its_pending_requests_and_notifies_routers(cluster: MovingCluster) -> None:
     fill(cluster)
     cluster.hand_to("n1")
     host = cluster.host("n3")
@@ -165,7 +165,7 @@ def test_a_message_that_comes_too_late_leaves_no_replica_behind(cluster: MovingC
     assert GROUP in retired_groups(cluster.machines["n4"].store)
 
 
-def test_a_replica_that_left_and_is_still_heard_of_goes_again(cluster: MovingCluster) -> None:
+def test_a_late_message_does_not_reopen_a_removed_replica(cluster: MovingCluster) -> None:
     fill(cluster)
     cluster.move("n1", "n2", "n4")
     wait_on(cluster, "n1", "n2", "n4")
@@ -175,7 +175,7 @@ def test_a_replica_that_left_and_is_still_heard_of_goes_again(cluster: MovingClu
 
 
 @pytest.mark.parametrize("promoted", [False, True], ids=["a learner", "a fourth voter"])
-def test_what_an_abandoned_move_left_is_cleared_away(cluster: MovingCluster, promoted: bool) -> None:
+def test_the_replica_of_an_abandoned_move_is_deleted(cluster: MovingCluster, promoted: bool) -> None:
     fill(cluster)
     cluster.hand_to("n1")
     cluster.move("n1", "n2", "n4")
@@ -227,7 +227,7 @@ def test_a_crash_leaves_the_whole_replica_or_the_tombstone(cluster: MovingCluste
     )
 
 
-def test_a_group_that_left_during_a_sync_and_came_back_counts_nothing_of_it_as_durable(cluster: MovingCluster) -> None:
+def test_a_reopened_group_ignores_a_sync_that_its_predecessor_started(cluster: MovingCluster) -> None:
     fill(cluster)
     host = cluster.host("n3")
     old = host.group(GROUP)
@@ -247,7 +247,7 @@ def test_peers_that_were_connected_before_a_group_came_are_known_to_it(cluster: 
     assert {node.id for node in cluster.host("n4").group(GROUP).connected_nodes} == {"n1", "n2"}
 
 
-def test_refusals_are_told_once(cluster: MovingCluster, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_waiting_move_is_logged_once(cluster: MovingCluster, capsys: pytest.CaptureFixture[str]) -> None:
     cluster.hand_to("n1")
     cluster.crash("n4")
     capsys.readouterr()
@@ -260,7 +260,7 @@ def test_refusals_are_told_once(cluster: MovingCluster, capsys: pytest.CaptureFi
     wait_on(cluster, "n1", "n2", "n4")
 
 
-def test_a_leader_steps_only_by_a_catalog_that_was_confirmed_since_it_leads(cluster: MovingCluster) -> None:
+def test_a_leader_moves_replicas_only_after_it_has_confirmed_its_catalog(cluster: MovingCluster) -> None:
     host = cluster.wait_leader()
     daemon = cluster.machines[host.settings.node_id].daemon
     assert daemon is not None
@@ -347,7 +347,7 @@ def test_a_copy_is_limited_to_a_speed_that_is_higher_while_a_voter_is_down(is_re
     assert progress()["n4"][0] == pytest.approx(2 * bytes_per_s, abs=1000)
 
 
-def test_the_room_for_stream_records_stays_the_same_when_replicas_come_and_go(cluster: MovingCluster) -> None:
+def test_the_space_for_stream_records_stays_the_same_when_replicas_come_and_go(cluster: MovingCluster) -> None:
     """If it shrank, a move would make the node reject writes to its other partitions."""
     room = cluster.host("n1").replicas.history_bytes_max
     cluster.move("n1", "n2", "n4")

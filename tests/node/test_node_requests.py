@@ -38,7 +38,7 @@ def entry(at_ms: int, *numbers: int, version: int = LOG_ENTRY_VERSION, answer: b
     return message.SerializeToString()
 
 
-def test_an_entry_that_answers_what_is_not_remembered_is_applied_all_the_same() -> None:
+def test_an_entry_with_responses_that_have_no_request_id_is_still_applied() -> None:
     mixed = log_pb2.LogEntry.FromString(entry(0, 1, answer=b"a"))
     mixed.mutations.add(table_id=1, key=b"without", item=b"an id")
     for place in (1, 7):
@@ -96,7 +96,7 @@ def test_applied_requests_are_remembered_and_others_are_not() -> None:
     assert replica.records() == 2, "one record an entry"
 
 
-def test_a_request_that_is_applied_has_no_effect_again_wherever_it_stands() -> None:
+def test_a_duplicate_request_is_skipped_within_and_across_entries() -> None:
     replica = Replica()
     replica.apply(entry(0, 1))
     later = log_pb2.LogEntry.FromString(entry(1, 1, 2, 2))
@@ -125,7 +125,7 @@ def test_a_write_to_a_table_that_is_gone_is_not_remembered_as_applied() -> None:
 
 
 @pytest.mark.parametrize("how", ["applied", "restarted", "installed", "installed and restarted"])
-def test_it_survives_and_answers_as_the_first_time(how: str) -> None:
+def test_stored_responses_survive_a_restart_and_a_snapshot(how: str) -> None:
     source = Replica()
     source.apply(entry(0, 1, 2, answer=b"old "), entry(1, 3))
     replica = source
@@ -142,14 +142,14 @@ def test_it_survives_and_answers_as_the_first_time(how: str) -> None:
     assert replica.contents() == source.contents()
 
 
-def test_reads_of_a_replaced_state_answer_until_the_switch_is_written() -> None:
+def test_a_stored_response_is_readable_after_a_snapshot_is_installed() -> None:
     source, replica = Replica(), Replica()
     source.apply(entry(0, 1, answer=b"x"))
     replica.install(source)
     assert replica.state.stored_response(request(1)).item == b"x1"
 
 
-def test_what_falls_out_of_the_window_goes_by_range_and_leaves_its_time() -> None:
+def test_requests_outside_the_window_are_evicted_and_the_eviction_time_is_kept() -> None:
     replica = Replica()
     slack_ms = REQUEST_MEMORY_MS // requests.SLACK_DIVISOR
     replica.apply(entry(0, 1), entry(10, 2), entry(REQUEST_MEMORY_MS, 3), entry(REQUEST_MEMORY_MS + slack_ms, 4))
@@ -168,7 +168,7 @@ def test_what_falls_out_of_the_window_goes_by_range_and_leaves_its_time() -> Non
 
 
 @pytest.mark.parametrize("limit", ["REQUESTS_MAX", "RECORD_BYTES_MAX"])
-def test_it_is_bounded_in_number_and_bytes(monkeypatch: pytest.MonkeyPatch, limit: str) -> None:
+def test_request_memory_is_bounded_in_number_and_bytes(monkeypatch: pytest.MonkeyPatch, limit: str) -> None:
     monkeypatch.setattr(requests, limit, 16 if limit == "REQUESTS_MAX" else 16 * 28)
     replica = Replica()
     held = []
@@ -182,7 +182,7 @@ def test_it_is_bounded_in_number_and_bytes(monkeypatch: pytest.MonkeyPatch, limi
     assert newest == list(range(100 - len(newest), 100))
 
 
-def test_an_entry_that_is_too_much_by_itself_is_forgotten_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_entry_over_the_limit_is_evicted_immediately(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(requests, "REQUESTS_MAX", 8)
     replica = Replica()
     replica.apply(entry(0, *range(20)))
@@ -191,7 +191,7 @@ def test_an_entry_that_is_too_much_by_itself_is_forgotten_at_once(monkeypatch: p
     assert replica.knows(30) == [True]
 
 
-def test_replicas_that_took_different_ways_hold_the_same_state(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replicas_agree_on_request_ids_despite_restarts_and_snapshots(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(requests, "REQUESTS_MAX", 16)
     steady, restarted, late = Replica(), Replica(), Replica()
     for number in range(120):
@@ -208,14 +208,14 @@ def test_replicas_that_took_different_ways_hold_the_same_state(monkeypatch: pyte
     assert late.contents() == steady.contents()
 
 
-def test_entries_from_before_are_applied_and_not_remembered_whoever_applies_them() -> None:
+def test_entries_of_the_old_version_are_applied_but_not_remembered() -> None:
     replica = Replica()
     replica.apply(entry(0, 1, version=UNREMEMBERED_VERSION))
     assert replica.state.get(keyspace.item_key(1, b"k1")) == b"1"
     assert (replica.knows(1), replica.records()) == ([False], 0)
 
 
-def test_an_answer_that_is_not_written_yet_is_not_taken_for_a_write_that_was_not_applied() -> None:
+def test_reading_a_response_before_its_batch_is_written_raises() -> None:
     store = MemoryStore()
     memory = RequestMemory(store)
     prefix = keyspace.prefix(GROUP, 1)

@@ -124,7 +124,7 @@ def test_a_power_loss_everywhere_at_any_step_loses_nothing(cluster, steps):
 
 
 @pytest.mark.parametrize("was_rebuilt", [False, True])
-def test_a_node_that_skipped_the_split_makes_a_majority_for_the_child_without_the_catalog(cluster, was_rebuilt):
+def test_a_node_that_skipped_the_split_forms_a_majority_for_the_child_without_the_catalog(cluster, was_rebuilt):
     if was_rebuilt:
         lose_disk(cluster, "n3")
         cluster.until(lambda: cluster.host("n3").group(GROUP).election.may_lead, "it is rebuilt")
@@ -154,7 +154,7 @@ def test_a_node_whose_log_has_the_split_keeps_the_rows_although_it_gets_a_snapsh
     assert shares_rows(cluster, "n2")
 
 
-def test_a_parent_that_leaves_a_node_and_returns_spares_the_rows_of_its_child(cluster):
+def test_a_parent_that_leaves_a_node_and_returns_keeps_the_rows_of_its_child(cluster):
     start_split(cluster)
     child_leader(cluster)
     record_split(cluster, "n1")

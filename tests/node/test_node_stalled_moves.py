@@ -110,14 +110,14 @@ def test_a_partition_without_a_leader_is_skipped_until_it_has_one_and_does_not_d
         pytest.param(lambda now: {"entries_behind": now % 3}, True, id="a learner that is never promoted"),
     ],
 )
-def test_what_counts_as_progress(reported: Callable[[int], dict], is_stalled: bool) -> None:
+def test_a_move_is_stalled_only_if_it_makes_no_net_progress(reported: Callable[[int], dict], is_stalled: bool) -> None:
     leader = repairing()
     leader.run(100, reported)
     assert leader.cluster.moving() == {1: "n4"}
     assert leader.cluster.loads()["n4"] == (5 if is_stalled else 0)
 
 
-def test_the_pause_between_two_chunks_of_a_limited_copy_is_no_stall() -> None:
+def test_the_pause_between_two_chunks_of_a_limited_copy_is_not_a_stall() -> None:
     settings = ReplicationSettings(snapshot_chunk_bytes=3 << 20, learner_bytes_per_s=16 << 10)
     assert stalls.stall_timeout_s(settings) > stalls.STALL_S + 192
 
@@ -204,7 +204,7 @@ class WatchedCluster(MovingCluster):
 
 
 @pytest.mark.slow
-def test_a_real_copy_that_takes_longer_than_the_patience_does_not_stall() -> None:
+def test_a_real_copy_that_takes_longer_than_the_stall_timeout_does_not_stall() -> None:
     cluster = WatchedCluster(replace(SHORT_LOG, learner_bytes_per_s=1000))
     began_at = cluster.clock.monotonic()
     cluster.move("n1", "n2", "n4")

@@ -67,7 +67,7 @@ def test_entries_put_replace_and_delete() -> None:
     assert (item(state, 1, b"a"), item(state, 1, b"b"), state.applied_index) == (b"2", None, 3)
 
 
-def test_deleting_what_is_not_there_is_no_fault() -> None:
+def test_deleting_an_absent_item_is_harmless() -> None:
     state = applied(MemoryStore(), entry(10, (1, b"a", None)))
     assert item(state, 1, b"a") is None
 
@@ -101,7 +101,7 @@ def test_entries_without_effect_move_the_applied_index() -> None:
     assert open_state(store).applied_index == 2
 
 
-def test_an_entry_of_a_newer_program_stops_this_one() -> None:
+def test_an_entry_of_a_newer_version_is_unreadable() -> None:
     state = open_state(MemoryStore())
     with pytest.raises(UnreadableEntry, match="partition 4 index 2: unsupported entry version 9"):
         state.apply(2, log_pb2.LogEntry(version=9).SerializeToString())
@@ -120,7 +120,7 @@ def test_the_hybrid_clock_never_falls_behind_what_was_applied() -> None:
 
 
 # ---------------------------------------------------------------------------------------------- dropped tables
-def test_dropping_a_table_takes_its_rows_and_no_others() -> None:
+def test_dropping_a_table_deletes_its_rows_and_no_others() -> None:
     store = MemoryStore()
     rows = entry(10, *((table, b"k%d" % number, b"v") for table in (1, 2, 3) for number in range(3)))
     state = applied(store, rows, entry(11, drop=2))
@@ -268,7 +268,7 @@ def test_an_applied_record_of_another_version_is_refused() -> None:
         open_state(store)
 
 
-def test_a_deleted_replica_leaves_nothing_of_its_own_and_everything_of_others() -> None:
+def test_deleting_a_replica_removes_all_its_data_and_no_other() -> None:
     store = MemoryStore()
     other = open_state(store, GROUP + 1)
     other.apply(2, entry(5, (7, b"k", b"other")))

@@ -23,7 +23,7 @@ def gauges(store: RocksStore) -> dict[str, dict[tuple[str, ...], float]]:
     }
 
 
-def test_what_is_written_is_seen(tmp_path: Path) -> None:
+def test_the_gauges_reflect_writes(tmp_path: Path) -> None:
     store = RocksStore(tmp_path, memtable_bytes=1 << 20, block_cache_bytes=1 << 20)
     before = gauges(store)
     assert set(before["trizone_rocksdb_memtable_bytes"]) == {(family,) for family in FAMILIES}

@@ -91,7 +91,7 @@ def test_within_a_batch_the_later_operation_wins(store: Store) -> None:
     assert everything(store) == [(b"b", b"2")]
 
 
-def test_a_range_ends_before_its_end(store: Store) -> None:
+def test_the_end_of_a_range_is_exclusive(store: Store) -> None:
     write(store, *((bytes([number]), b"v") for number in range(6)))
     store.delete_range(Family.DATA, b"\x01", b"\x03")
     store.write_batch()
@@ -105,7 +105,7 @@ def test_keys_come_in_byte_order(store: Store) -> None:
     assert [key for key, _ in everything(store)] == sorted(keys)
 
 
-def test_a_scan_shows_the_moment_it_was_asked_for(store: Store) -> None:
+def test_a_scan_sees_the_state_at_its_creation(store: Store) -> None:
     write(store, *((b"%02d" % number, b"old") for number in range(20)))
     scan = store.scan(Family.DATA, b"00", b"99")
     store.delete_range(Family.DATA, b"05", b"10")
@@ -113,7 +113,7 @@ def test_a_scan_shows_the_moment_it_was_asked_for(store: Store) -> None:
     assert list(scan) == [(b"%02d" % number, b"old") for number in range(20)]
 
 
-def test_a_scan_that_began_shows_its_moment_to_the_end(store: Store) -> None:
+def test_a_started_scan_ignores_later_writes(store: Store) -> None:
     write(store, *((b"%03d" % number, b"old") for number in range(100)))
     scan = store.scan(Family.DATA, b"000", b"999")
     first = [next(scan) for _ in range(10)]
@@ -145,7 +145,7 @@ def test_keys_come_backward_from_the_end_of_a_range(store: Store) -> None:
     assert list(store.scan_back(Family.LOG, b"", b"\xff")) == []
 
 
-def test_a_backward_scan_shows_the_moment_it_was_asked_for_to_the_end(store: Store) -> None:
+def test_a_backward_scan_ignores_later_writes(store: Store) -> None:
     write(store, *((b"%03d" % number, b"old") for number in range(100)))
     scan = store.scan_back(Family.DATA, b"000", b"999")
     write(store, (b"9985", b"new"), (b"050", b"new"))
@@ -218,7 +218,7 @@ def cached_after_flushes(folder: Path, family: Family) -> int:
     return cached
 
 
-def test_rocks_has_items_in_its_cache_when_they_leave_memory_but_not_the_log(tmp_path: Path) -> None:
+def test_rocks_caches_flushed_items_but_not_flushed_log_entries(tmp_path: Path) -> None:
     assert cached_after_flushes(tmp_path / "data", Family.DATA) > 1 << 20
     assert cached_after_flushes(tmp_path / "log", Family.LOG) < 1 << 19
 
@@ -230,7 +230,7 @@ def test_rocks_refuses_a_folder_that_another_store_has_open(tmp_path: Path) -> N
     store.close()
 
 
-def test_rocks_says_why_a_folder_cannot_be_made(tmp_path: Path) -> None:
+def test_rocks_reports_a_folder_that_cannot_be_created(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("in the way")
     with pytest.raises(StoreError, match="cannot create the data directory"):
         open_rocks(tmp_path / "file" / "store")
@@ -256,7 +256,7 @@ def test_power_loss_keeps_what_was_synced_and_a_prefix_of_the_rest(kept: int) ->
     assert survivor.unsynced_batches == 0
 
 
-def test_power_loss_takes_unsynced_deletions_back() -> None:
+def test_power_loss_reverts_unsynced_deletions() -> None:
     store = batches(3)
     store.sync()
     store.delete_range(Family.DATA, b"0", b"2")
@@ -274,7 +274,7 @@ def test_a_sync_covers_the_batches_written_when_it_began() -> None:
     assert store.unsynced_batches == 1
 
 
-def test_what_survived_is_independent_of_the_store_it_came_from() -> None:
+def test_a_crash_copy_is_independent_of_the_original_store() -> None:
     store = batches(2)
     survivor = store.crash(2)
     write(store, (b"more", b"v"))
@@ -313,7 +313,7 @@ def test_a_full_disk_refuses_the_whole_batch_and_what_was_written_stays() -> Non
     assert [key for key, _ in everything(survivor)] == [b"0", b"3"]
 
 
-def test_sums_of_states_follow_every_write_deletion_and_crash() -> None:
+def test_state_checksums_follow_every_write_deletion_and_crash() -> None:
     draw = random.Random(5)
 
     def fresh() -> MemoryStore:
@@ -349,7 +349,7 @@ def test_sums_of_states_follow_every_write_deletion_and_crash() -> None:
         assert {prefix: store.sums.of(prefix) for prefix in (b"a", b"b")} == sums_anew(store)
 
 
-def test_equal_states_under_other_prefixes_have_equal_sums() -> None:
+def test_equal_states_under_other_prefixes_have_equal_checksums() -> None:
     sums = StateSums((Family.DATA,), 1)
     store = MemoryStore(sums)
     write(store, (b"a1", b"v"), (b"b1", b"v"))
@@ -358,7 +358,7 @@ def test_equal_states_under_other_prefixes_have_equal_sums() -> None:
     assert sums.of(b"a") != sums.of(b"b")
 
 
-def test_frozen_scans_show_one_moment_from_any_key(store: Store) -> None:
+def test_frozen_scans_see_one_snapshot_from_any_key(store: Store) -> None:
     write(store, (b"a", b"1"), (b"b", b"1"), (b"z", b"1"))
     scan = store.freeze(Family.DATA)
     store.delete_range(Family.DATA, b"a", b"b")

@@ -102,7 +102,7 @@ def catalog_of(count: int = 1) -> catalog_pb2.Catalog:
     return catalog_pb2.Catalog(version=1, next_table_id=STREAM + count, streams=streams)
 
 
-def test_old_images_are_right_within_one_batch_also_of_writes_from_before_the_stream() -> None:
+def test_old_images_are_correct_within_a_batch_even_for_writes_before_the_stream() -> None:
     partition = Partition()
     partition.put(record(1))
     partition.command(open=OPEN)
@@ -137,7 +137,7 @@ def test_closed_shards_are_described_with_their_last_record(partition: Partition
     assert partition.shards[0].last_position == 0, "it is never stored"
 
 
-def test_another_order_is_no_change_but_in_a_list(partition: Partition) -> None:
+def test_reordering_is_a_change_only_within_a_list(partition: Partition) -> None:
     a, b = {"S": "a"}, {"S": "b"}
     first = encode_record({"s": {"SS": ["x", "y"]}, "l": {"L": [a, b]}})
     same = encode_record({"l": {"L": [a, b]}, "s": {"SS": ["y", "x"]}})
@@ -146,7 +146,7 @@ def test_another_order_is_no_change_but_in_a_list(partition: Partition) -> None:
     assert [new for _, new in partition.changes()] == [first, other]
 
 
-def test_repeats_and_other_tables_leave_no_record(partition: Partition) -> None:
+def test_duplicates_and_other_tables_leave_no_record(partition: Partition) -> None:
     partition.put(record(1), request_id=bytes(16))
     partition.put(record(2))
     partition.put(record(1), request_id=bytes(16))
@@ -154,7 +154,7 @@ def test_repeats_and_other_tables_leave_no_record(partition: Partition) -> None:
     assert partition.changes() == [(b"", record(1)), (record(1), record(2))]
 
 
-def test_a_restart_and_a_snapshot_go_on_as_the_replica_that_had_neither(partition: Partition) -> None:
+def test_a_stream_continues_identically_after_a_restart_or_a_snapshot(partition: Partition) -> None:
     restarted, installed = Partition(), Partition()
     restarted.command(open=OPEN)
     for one in (partition, restarted):
@@ -173,7 +173,7 @@ def test_a_restart_and_a_snapshot_go_on_as_the_replica_that_had_neither(partitio
         assert dict(one.state.snapshot()) == dict(partition.state.snapshot())
 
 
-def test_only_who_has_missed_a_record_is_told_of_a_trim(partition: Partition) -> None:
+def test_a_trim_is_reported_only_to_a_reader_that_missed_a_record(partition: Partition) -> None:
     partition.put(record(1), record(2))
     (position,) = partition.page().positions
     partition.command(trim=position + (1 << 40))
@@ -196,7 +196,7 @@ def test_commands_that_come_twice_or_late_do_nothing(partition: Partition) -> No
     assert not late.state.history.recording
 
 
-def test_time_rolls_shards_over_and_trims_them_and_a_forgotten_stream_leaves_nothing(partition: Partition) -> None:
+def test_shards_roll_over_and_expire_and_a_removed_stream_leaves_nothing(partition: Partition) -> None:
     upkeep, catalog = StreamUpkeep(StreamSettings(), partition), catalog_of()
     partition.put(record(1))
     for _ in range(6):
@@ -267,7 +267,7 @@ def test_many_streams_take_turns() -> None:
     assert sorted(len(partition.look(upkeep, catalog)) for _ in range(3)) == [0, 1, STREAMS_PER_PASS]
 
 
-def test_a_batch_that_is_written_early_is_whole_for_the_other_partitions() -> None:
+def test_an_early_batch_write_includes_the_applied_index_of_other_partitions() -> None:
     cluster = QuietCluster()
     replicas = cluster.settle(1).host.replicas
     opening, other = replicas[1].state, replicas[2].state
@@ -288,7 +288,7 @@ def test_opening_a_stream_does_not_search_the_store() -> None:
     assert TABLE in partition.state.history.recording
 
 
-def test_deletes_of_large_items_are_spread_over_entries_and_fullness_ends_with_the_leadership() -> None:
+def test_deletes_of_large_items_are_spread_over_entries_and_a_step_down_clears_the_full_flag() -> None:
     cluster = QuietCluster()
     leader = cluster.settle(1)
     replica, fake_router, keys = leader.host.replicas[1], cluster.fake_router(leader), [b"%020d" % n for n in range(9)]
@@ -332,7 +332,7 @@ def test_an_open_vote_holds_the_closed_time_back_and_its_writes_have_the_commit_
     assert recorded.changes() == [((voted + 7).to_bytes(8, "big"), record(2))]
 
 
-def test_a_page_of_a_base_says_of_when_it_is(recorded: Partition) -> None:
+def test_a_base_page_reports_its_time(recorded: Partition) -> None:
     def page(partition: Partition, **asked: Any) -> tuple[list[bytes], int] | None:
         found = read_base_page(partition.state, STREAM, data_pb2.BaseRead(**asked))
         return found and (list(found.rows.items), found.time)
@@ -382,7 +382,7 @@ def test_a_pause_records_nothing_keeps_the_snapshot_and_outlasts_a_restart(recor
 
 
 @pytest.mark.parametrize("before", [["pause"], []], ids=["paused", "the pause is late"])
-def test_the_first_resume_ends_the_gap_for_good(recorded: Partition, before: list[str]) -> None:
+def test_the_first_resume_ends_the_gap_permanently(recorded: Partition, before: list[str]) -> None:
     for word in (*before, "resume"):
         recorded.command(**{word: True})
     resumed = recorded.state.applied_time
@@ -394,7 +394,7 @@ def test_the_first_resume_ends_the_gap_for_good(recorded: Partition, before: lis
     assert recording_state(recorded.state, STREAM).gap_end == resumed
 
 
-def test_neither_age_nor_lack_of_room_trims_what_waits_for_the_archive(recorded: Partition) -> None:
+def test_neither_age_nor_lack_of_space_trims_unarchived_records(recorded: Partition) -> None:
     recorded.put(record(2))
     recorded.now_ms += 9 * DAY_MS
     upkeep = StreamUpkeep(StreamSettings(when_full="trim"), recorded)

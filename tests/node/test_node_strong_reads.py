@@ -57,7 +57,7 @@ def put(group_id: int, value: str) -> data_pb2.Operation:
     )
 
 
-def test_reads_of_all_partitions_share_one_question_and_one_answer(
+def test_reads_of_all_partitions_share_one_request_and_one_response(
     cluster: QuietCluster, fake_router: FakeRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent: Counter[tuple[str, str]] = Counter()
@@ -81,7 +81,7 @@ def test_reads_of_all_partitions_share_one_question_and_one_answer(
     }
 
 
-def test_reads_beside_writes_of_other_partitions_see_all_that_was_answered(
+def test_reads_concurrent_with_writes_see_every_acknowledged_write(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
     first, second = GROUPS
@@ -96,7 +96,7 @@ def test_reads_beside_writes_of_other_partitions_see_all_that_was_answered(
     assert [from_item(fake_router.result(number).item) for number in (read, other)] == ["old", "new"]
 
 
-def test_a_leader_that_is_cut_off_answers_no_read(cluster: QuietCluster, fake_router: FakeRouter) -> None:
+def test_an_isolated_leader_serves_no_read(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.isolate(LEADER, 60.0)
     numbers = fake_router.submit(*gets(*GROUPS))
     cluster.run(0.3)
@@ -105,7 +105,7 @@ def test_a_leader_that_is_cut_off_answers_no_read(cluster: QuietCluster, fake_ro
     assert fake_router.statuses == dict.fromkeys(numbers, data_pb2.NOT_LEADER)
 
 
-def test_a_read_whose_question_was_lost_is_answered_after_the_next_heartbeat(
+def test_a_read_whose_round_was_lost_completes_after_the_next_heartbeat(
     cluster: QuietCluster, fake_router: FakeRouter
 ) -> None:
     """The follower that gets the first request is silent, so the other follower confirms the round."""
@@ -117,16 +117,14 @@ def test_a_read_whose_question_was_lost_is_answered_after_the_next_heartbeat(
     assert fake_router.statuses == dict.fromkeys(numbers, data_pb2.OK)
 
 
-def test_a_node_at_rest_that_does_not_lead_refuses_at_once(cluster: QuietCluster) -> None:
+def test_a_quiescent_follower_rejects_reads_immediately(cluster: QuietCluster) -> None:
     follower = cluster.fake_router(cluster.process("n2"))
     numbers = follower.submit(*gets(*GROUPS))
     cluster.run(0.002)
     assert {number: follower.result(number).leader for number in numbers} == dict.fromkeys(numbers, LEADER)
 
 
-def test_reads_wait_for_the_end_of_a_hand_over_as_all_new_work_does(
-    cluster: QuietCluster, fake_router: FakeRouter
-) -> None:
+def test_reads_wait_for_the_end_of_a_transfer(cluster: QuietCluster, fake_router: FakeRouter) -> None:
     cluster.silence("n3")
     cluster.process(LEADER).host.start_transfer(GROUPS[0], "n3")
     cluster.run(0.001)

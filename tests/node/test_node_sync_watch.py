@@ -12,7 +12,7 @@ from wire import data_pb2
 pytestmark = pytest.mark.unit
 
 
-def test_a_disk_that_hangs_is_noticed_by_a_process_that_runs() -> None:
+def test_a_running_process_measures_how_long_a_sync_hangs() -> None:
     watch = SyncWatch()
     watch.started(100.0)
     assert [watch.waited_s(100.0 + tick * 0.5) for tick in (1, 2, 3)] == [0.5, 1.0, 1.5]
@@ -20,7 +20,7 @@ def test_a_disk_that_hangs_is_noticed_by_a_process_that_runs() -> None:
     assert watch.waited_s(103.0) == 0.0
 
 
-def test_time_in_which_the_process_stood_still_is_not_the_disks() -> None:
+def test_time_in_which_the_process_was_paused_does_not_count() -> None:
     watch = SyncWatch()
     watch.started(100.0)
     assert watch.waited_s(100.5) == 0.5
@@ -28,7 +28,7 @@ def test_time_in_which_the_process_stood_still_is_not_the_disks() -> None:
     assert watch.waited_s(161.0) == 1.0
 
 
-def test_a_node_that_was_stopped_during_a_sync_goes_on() -> None:
+def test_a_node_that_was_paused_during_a_sync_keeps_running() -> None:
     """Found by simulation, seed 300066 of 65f597d: a node paused for longer than SYNC_STUCK_S stopped itself."""
     cluster = QuietCluster()
     leader = cluster.leader(1)

@@ -71,7 +71,7 @@ def name(number: int, begun_ms: int = 1_000_000) -> bytes:
     return new_id(begun_ms << 16, number.to_bytes(8, "big"))
 
 
-def test_a_commit_writes_once_and_a_second_vote_or_end_nothing() -> None:
+def test_a_commit_writes_once_and_later_votes_and_ends_are_ignored() -> None:
     partition = Partition()
     assert partition.vote(name(1), YES) == []
     assert partition.vote(name(1), NO) == []
@@ -81,7 +81,7 @@ def test_a_commit_writes_once_and_a_second_vote_or_end_nothing() -> None:
     assert partition.says(name(1)) == APPLIED
 
 
-def test_what_is_cancelled_writes_nothing_and_stays_cancelled() -> None:
+def test_a_cancelled_transaction_writes_nothing_and_stays_cancelled() -> None:
     partition = Partition()
     partition.vote(name(1), YES)
     assert partition.end(name(1), commits=False) == []
@@ -105,7 +105,7 @@ def test_a_committed_row_is_kept_until_all_partitions_have_applied_it() -> None:
     assert partition.records.forgotten_time > 1_000_000 << 16
 
 
-def test_a_token_is_good_for_ten_minutes_and_then_free() -> None:
+def test_a_token_expires_after_ten_minutes() -> None:
     partition = Partition()
     partition.vote(name(1), APPLIED, token=b"token")
 

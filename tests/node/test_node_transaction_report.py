@@ -93,7 +93,7 @@ def test_items_of_deleted_tables_are_left_out() -> None:
     assert ([one.item.table for one in found.contended], found.conflicts) == (["Things"], 2)
 
 
-def test_followers_speak_of_nothing() -> None:
+def test_followers_report_no_transactions() -> None:
     cluster = QuietCluster()
     FakeRouter(cluster.leader(1), 1).submit(vote("1-a"))
     cluster.run(0.1)
@@ -105,7 +105,7 @@ def test_followers_speak_of_nothing() -> None:
         assert (list(found.led_partitions), list(found.open)) == ([], [])
 
 
-def test_without_a_catalog_the_bytes_of_a_key_are_told() -> None:
+def test_without_a_catalog_the_bytes_of_a_key_are_reported() -> None:
     cluster = QuietCluster()
     leader = cluster.leader(1)
     FakeRouter(leader, 1).submit(vote("1-a"))

@@ -28,7 +28,7 @@ def both(value: str) -> list[data_pb2.Operation]:
 
 
 # ---------------------------------------------------------------------------------------------- without a router
-def test_what_a_router_left_after_all_votes_is_committed_by_a_leader(bench: Transactions) -> None:
+def test_a_leader_commits_a_transaction_abandoned_after_all_votes(bench: Transactions) -> None:
     name = transaction_id()
     assert [answer.vote for answer in bench.votes(name, both("new")).values()] == [YES, YES]
     assert bench.value(X) is None
@@ -37,7 +37,7 @@ def test_what_a_router_left_after_all_votes_is_committed_by_a_leader(bench: Tran
     assert bench.unfinished() == 0
 
 
-def test_what_a_router_left_before_all_votes_is_called_off_for_good(bench: Transactions) -> None:
+def test_a_transaction_abandoned_before_all_votes_is_cancelled_permanently(bench: Transactions) -> None:
     name = transaction_id()
     assert bench.vote(name, 1, both("new")).vote == YES
     bench.cluster.run(2.0)
@@ -60,11 +60,11 @@ def test_rows_are_closed_by_leaders_whose_wall_clocks_were_set_back(bench: Trans
 
 
 # ---------------------------------------------------------------------------------------------- one vote, and locks
-def test_a_transaction_of_a_router_that_has_heard_of_no_time_is_not_too_old(bench: Transactions) -> None:
+def test_a_transaction_from_a_router_without_a_cluster_time_is_not_too_old(bench: Transactions) -> None:
     assert bench.vote(transaction_id(begun=0), 1, both("new")).vote == YES
 
 
-def test_a_partition_votes_once_and_keeps_its_items_until_the_end(bench: Transactions) -> None:
+def test_a_partition_votes_once_and_locks_its_items_until_the_end(bench: Transactions) -> None:
     name, other = transaction_id(), transaction_id()
     votes = bench.votes(name, both("new"))
     assert bench.vote(name, 1, both("another")) == votes[1]
@@ -105,7 +105,7 @@ def test_an_item_does_not_expire_while_it_is_locked(bench: Transactions) -> None
     assert expire() == [True]
 
 
-def test_one_partition_alone_applies_its_yes_at_once(bench: Transactions) -> None:
+def test_a_single_partition_transaction_is_applied_with_its_vote(bench: Transactions) -> None:
     answer = bench.vote(transaction_id(), 1, [put(X, "a"), put(OTHER, "b")], partitions=[1])
     assert (answer.vote, bench.value(X), bench.value(OTHER)) == (APPLIED, "a", "b")
     failing = [put(X, "c"), put(OTHER, "d", "attribute_not_exists(v)")]
@@ -115,7 +115,7 @@ def test_one_partition_alone_applies_its_yes_at_once(bench: Transactions) -> Non
 
 # ---------------------------------------------------------------------------------------------- restarts and snapshots
 @pytest.mark.parametrize("power_loss", [False, True])
-def test_the_next_leaders_know_what_is_locked_and_end_it(bench: Transactions, power_loss: bool) -> None:
+def test_locks_survive_a_restart_of_all_nodes(bench: Transactions, power_loss: bool) -> None:
     name, cluster = transaction_id(), bench.cluster
     votes = bench.votes(name, both("new"))
     for machine in cluster.machines.values():
@@ -135,7 +135,7 @@ def test_the_next_leaders_know_what_is_locked_and_end_it(bench: Transactions, po
     assert (bench.value(X), bench.value(Y)) == ("new", "new")
 
 
-def test_a_snapshot_brings_votes_and_tokens() -> None:
+def test_a_snapshot_includes_votes_and_tokens() -> None:
     bench = Transactions(QuietCluster(replication=ReplicationSettings(log_entries_kept=2, log_bytes_kept=1000)))
     cluster, token = bench.cluster, data_pb2.TokenClaim(key=b"token", digest=b"asked")
     cluster.settle(1)
@@ -163,7 +163,7 @@ def test_a_snapshot_brings_votes_and_tokens() -> None:
 
 
 # ---------------------------------------------------------------------------------------------- tokens
-def test_a_token_stands_for_one_transaction(bench: Transactions) -> None:
+def test_a_token_belongs_to_one_transaction(bench: Transactions) -> None:
     token, other = (data_pb2.TokenClaim(key=b"token", digest=digest) for digest in (b"asked", b"other"))
 
     def ask(claim: data_pb2.TokenClaim) -> int:
@@ -177,7 +177,7 @@ def test_a_token_stands_for_one_transaction(bench: Transactions) -> None:
     assert bench.value(X) == "new"
 
 
-def test_a_cancelled_try_leaves_its_token_free(bench: Transactions) -> None:
+def test_a_cancelled_attempt_leaves_its_token_free(bench: Transactions) -> None:
     token, name = data_pb2.TokenClaim(key=b"token", digest=b"asked"), transaction_id()
     assert bench.vote(name, 1, both("new"), token=token).vote == YES
     bench.end(name, 1, 0)

@@ -75,7 +75,7 @@ def write(cluster: QuietCluster, value: str) -> None:
     assert fake_router.statuses == dict.fromkeys(numbers, data_pb2.OK)
 
 
-def test_the_groups_of_a_node_share_appends_and_answers() -> None:
+def test_the_groups_of_a_node_share_appends_and_acknowledgements() -> None:
     cluster, listener = led_by_one(SHARED_APPENDS_LEVEL)
     write(cluster, "v1")
     assert (listener.said[Kind.APPENDS], listener.said[Kind.APPENDS_OK]) == (2, 2)
@@ -83,7 +83,7 @@ def test_the_groups_of_a_node_share_appends_and_answers() -> None:
         cluster.settle(group_id)
 
 
-def test_nodes_of_an_older_cluster_are_sent_what_they_know() -> None:
+def test_appends_are_not_shared_below_the_required_cluster_level() -> None:
     cluster, listener = led_by_one(SHARED_APPENDS_LEVEL - 1)
     write(cluster, "v1")
     assert not {Kind.APPENDS, Kind.APPENDS_OK} & listener.said.keys()
@@ -99,7 +99,7 @@ def test_a_batch_of_writes_takes_a_leader_few_turns() -> None:
     assert metrics.turns - before <= 3
 
 
-def test_answers_that_wait_for_a_sync_say_nothing_of_a_replica_that_went_meanwhile() -> None:
+def test_held_messages_omit_a_replica_that_was_removed_meanwhile() -> None:
     durability: Durability[Held] = Durability()
     durability.journal_changed()
     chunk = b"".join([SHARED_ACKNOWLEDGEMENT.pack(group_id, 4, 9, False) for group_id in (1, 2)])
@@ -114,7 +114,7 @@ def test_answers_that_wait_for_a_sync_say_nothing_of_a_replica_that_went_meanwhi
     assert group_id == 2
 
 
-def test_what_other_nodes_are_told_leaves_before_the_answer_to_a_write() -> None:
+def test_peer_messages_are_sent_before_the_response_to_a_write() -> None:
     """Otherwise a client's next read could reach another node before the commit notice or the index change does."""
     cluster, _ = led_by_one(SHARED_APPENDS_LEVEL)
     links, events = cluster.process(LEADER), []
