@@ -145,7 +145,7 @@ class Checks:
         last = self._frames.get((source, target))
         if last is not None and (epoch, number) <= last:
             raise self._world.violation(
-                f"the transport brings frame {number} of epoch {epoch} from {source} to {target.node_id} after {last}"
+                f"{target.node_id} received frame {number} of epoch {epoch} from {source} after frame {last}"
             )
         self._frames[source, target] = epoch, number
 
@@ -294,9 +294,9 @@ class Checks:
     def _check_order(self, name: str, first: int, position: _Position, before: _Position | None) -> None:
         applied, commit, last, term, _ = position
         if not first <= applied <= commit <= last:
-            raise self._world.violation(f"{name}: first {first}, applied {applied}, commit {commit}, last {last}")
+            raise self._world.violation(f"{name} has invalid indexes: {first=}, {applied=}, {commit=}, {last=}")
         if before is not None and (applied < before[0] or commit < before[1] or term < before[3]):
-            raise self._world.violation(f"{name} went back: {before} then {position}")
+            raise self._world.violation(f"{name} went backwards from {before} to {position}")
 
     def _check_committed(self, node_id: str, group_id: int, seen: _ReplicaRecord) -> None:
         """Check State Machine Safety and Log Matching: all replicas agree on every committed entry."""
@@ -319,7 +319,7 @@ class Checks:
         """Check that replicas agree on committed memberships, voters change one at a time, and a leader is a voter."""
         membership, commit = replica.membership, replica.commit_index
         if replica.is_leader and replica.self_id not in membership.voters:
-            raise self._world.violation(f"{name} leads and is no voter of {membership}")
+            raise self._world.violation(f"{name} is the leader but not a voter in {membership}")
         if membership.index > commit:
             return
         known = self._memberships.setdefault(group_id, [])
@@ -330,7 +330,7 @@ class Checks:
         if place and known[place - 1] == membership:
             return
         if place and known[place - 1].index >= membership.index:
-            raise self._world.violation(f"{name} counts by {membership} at commit {commit}, not by {known[place - 1]}")
+            raise self._world.violation(f"{name} uses {membership} at commit {commit}, rather than {known[place - 1]}")
         known.insert(place, membership)
         for one, other in itertools.pairwise(known[max(0, place - 1) : place + 2]):
             if len(set(one.voters) ^ set(other.voters)) > 1 and not self.may_have_lost:
@@ -369,5 +369,5 @@ class Checks:
         agreed = self._states.setdefault((group_id, applied.applied_index), checksum)
         if agreed != checksum:
             raise self._world.violation(
-                f"{name}: another state than elsewhere at applied index {applied.applied_index}"
+                f"{name}: the state differs between replicas at applied index {applied.applied_index}"
             )

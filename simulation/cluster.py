@@ -182,7 +182,7 @@ class Cluster:
             if any(replica.follower.snapshot.is_active for replica in replicas):
                 return f"a replica of group {group_id} has a partial snapshot"
             if sum(replica.is_ready_leader for replica in replicas) != 1:
-                return f"group {group_id} has not one leader"
+                return f"group {group_id} does not have exactly one ready leader"
             positions = {
                 (
                     replica.applied_index,
@@ -195,7 +195,7 @@ class Cluster:
             }
             applied, commit, last, _, _ = min(positions, key=lambda mark: mark[:4])
             if len(positions) != 1 or not applied == commit == last:
-                return f"group {group_id} differs: {sorted(positions, key=lambda mark: mark[:4])}"
+                return f"replicas of group {group_id} differ: {sorted(positions, key=lambda mark: mark[:4])}"
             if any(host.replicas[group_id].in_flight for host in holders):
                 return f"group {group_id} counts operations in flight when there are none"
             if any(host.replicas[group_id].state.transactions.unfinished for host in holders):
@@ -204,7 +204,7 @@ class Cluster:
                 return f"group {group_id} keeps items locked"
         for host in hosts:
             if host.catalog_version != catalog.version:
-                return f"{host.settings.node_id} knows catalog {host.catalog_version}, and there is {catalog.version}"
+                return f"{host.settings.node_id} has catalog {host.catalog_version} instead of {catalog.version}"
         return stale_node_list(catalog, self.machines.values()) or self._pending_router_work(catalog.version)
 
     def leftover_data(self) -> str:
@@ -218,12 +218,12 @@ class Cluster:
                 return f"{router.router_id} is down"
             core = router.process.core
             if core.copy.version != newest:
-                return f"{router.router_id} serves catalog {core.copy.version}, and there is {newest}"
+                return f"{router.router_id} serves catalog {core.copy.version} instead of {newest}"
             if len(core.dispatcher.state.live_nodes) != len(self.machines):
                 return f"{router.router_id} is connected only to {sorted(core.dispatcher.state.live_nodes)}"
             if not core.dispatcher.state.idle:
                 # A write whose client has timed out could still land between the final reads of a table and its index.
-                return f"{router.router_id} still repeats operations"
+                return f"{router.router_id} still has operations in flight"
         return ""
 
     def end(self) -> None:

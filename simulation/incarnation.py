@@ -74,7 +74,7 @@ class Incarnation:
 
     def _on_error(self, error: BaseException) -> None:
         if self.is_alive:
-            raise self._world.violation(f"{self.name} broke: {error!r}") from error
+            raise self._world.violation(f"{self.name} raised {error!r}") from error
 
     def die(self) -> None:
         """Kill the process. Its tasks are cancelled in a separate event."""

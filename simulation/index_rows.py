@@ -78,8 +78,8 @@ def differences_of(
             if found != expected[group_id]:
                 differences.append(
                     f"index {index.name!r} in group {group_id} differs from the items: "
-                    f"too many {_difference(found, expected[group_id])}, "
-                    f"too few {_difference(expected[group_id], found)}"
+                    f"unexpected {_difference(found, expected[group_id])}, "
+                    f"missing {_difference(expected[group_id], found)}"
                 )
     return differences
 

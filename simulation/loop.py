@@ -141,7 +141,7 @@ class VirtualLoop:
             handle = ready.popleft()
             if not handle.cancelled():
                 handle._run()
-        raise RuntimeError("coroutines keep each other busy without time")
+        raise RuntimeError("coroutines are looping without advancing time")
 
     def shut_down(self) -> None:
         """Cancel all tasks of the dead process and run them until they have ended."""

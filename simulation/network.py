@@ -263,7 +263,7 @@ class Network:
         if stream.is_ended_at_target or target.accepted_epochs.get(source) != stream.epoch:
             return
         if stream.source.machine.checks is not target.machine.checks:
-            raise self._world.violation(f"{target.node_id} takes messages from {source}, although one has been emptied")
+            raise self._world.violation(f"{target.node_id} accepts messages from {source} of another cluster")
         self._checks.frame_received(source, target, stream.epoch, number)
         self._world.add_to_digest(data)
         for raw in replication_pb2.PeerFrame.FromString(data).messages:

@@ -80,7 +80,7 @@ class NodeChanges:
             self._cluster.world.trace_event(f"node change starts: {change.value}")
             await self._apply_change(change)
             await self._fill_zones()
-        await self._until(lambda: "" if self._is_stopped else "faults go on")
+        await self._until(lambda: "" if self._is_stopped else "faults are still being injected")
         # A request that timed out can still take effect, and leave a zone without a node.
         while reason := self._pending_work():
             await self._fill_zones()
@@ -146,7 +146,7 @@ class NodeChanges:
         return is_accepted
 
     async def _lose(self) -> None:
-        await self._until(lambda: "" if self._is_stopped or self._can_survive_loss() else "a group is not whole")
+        await self._until(lambda: "" if self._is_stopped or self._can_survive_loss() else "a group is degraded")
         if self._is_stopped:
             return
         node_id = self._pick()

@@ -38,7 +38,7 @@ class CatalogChecks:
         zones = {node.id: node.az for node in catalog.nodes}
         for partition in catalog.partitions:
             if unknown := [node_id for node_id in holders(partition) if node_id not in zones]:
-                raise self._world.violation(f"{unknown} was forgotten, but partition {partition.id} is placed on it")
+                raise self._world.violation(f"{unknown} left the catalog, but still holds partition {partition.id}")
             for placed in filter(None, (partition.replicas, partition.target_replicas)):
                 if len({zones[node_id] for node_id in placed}) != REPLICAS:
                     raise self._world.violation(f"partition {partition.id} is not in three zones: {list(placed)}")
@@ -56,7 +56,7 @@ class CatalogChecks:
         for node_id, process in before.items():
             if node_id in catalog.former_nodes and process is not None and process.is_alive:
                 if held := sorted(process.host.replicas):
-                    raise self._world.violation(f"{node_id} was forgotten, but still has replicas of {held}")
+                    raise self._world.violation(f"{node_id} left the catalog, but still has replicas of {held}")
                 if left := leftover_data(process.machine, process.host):
                     raise self._world.violation(left)
 
@@ -86,7 +86,7 @@ def pending_replica_changes(catalog: catalog_pb2.Catalog, hosts: dict[str, NodeH
     """Describe a partition whose replicas, voters or key range do not match the catalog yet, or return ""."""
     for partition in catalog.partitions:
         if partition.target_replicas:
-            return f"partition {partition.id} is on its way to {list(partition.target_replicas)}"
+            return f"partition {partition.id} is still moving to {list(partition.target_replicas)}"
         placed = sorted(partition.replicas)
         holding = sorted(node_id for node_id, host in hosts.items() if partition.id in host.replicas)
         if holding != placed or len(placed) != REPLICAS:

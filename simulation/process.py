@@ -129,7 +129,7 @@ class Process(Incarnation):
         elif isinstance(error, Violation):
             raise error
         else:
-            raise self._world.violation(f"{self.node_id} stopped itself: {error!r}") from error
+            raise self._world.violation(f"{self.node_id} exited with an error: {error!r}") from error
 
     def logged(self, event: str, fields: Mapping[str, Any]) -> None:
         if self.is_alive:

@@ -140,7 +140,7 @@ class Run:
         except Violation:
             raise
         except Exception as error:
-            raise self.world.violation(f"the product broke: {error!r}") from error
+            raise self.world.violation(f"production code raised {error!r}") from error
 
     def _execute(self) -> None:
         events, weights = list(self._events), list(self._events.values())
@@ -175,7 +175,7 @@ class Run:
             if not open_rows and not held and not any(one.entries for one in self.partitions.values()):
                 return
         names = [name.hex() for name in open_rows]
-        raise self.world.violation(f"transactions that never end: {names}, or items that stay locked: {held}")
+        raise self.world.violation(f"unfinished transactions: {names}; locked items: {held}")
 
     # ------------------------------------------------------------------ client requests
     def _begin(self) -> None:
@@ -243,7 +243,7 @@ class Run:
                 return
             self._check_not_moved(call, outcome.failure)
             if outcome.ending is Ending.MISMATCH:
-                raise self.world.violation(f"{call.describe()} is told that its token stands for another")
+                raise self.world.violation(f"{call.describe()} is rejected with a token mismatch")
             if outcome.ending in (Ending.COMMITTED, Ending.REPEATED):
                 call.returned_at = min(call.returned_at, self._step)
             if outcome.failure is not Failure.UNKNOWN:

@@ -155,7 +155,7 @@ class RouterProcess(Incarnation):
 
     def _operation_failed(self, call: Call, error: Exception) -> None:
         """Fail the run when an operation crashes. Clients would mistake the 500 for an outage, hiding the bug."""
-        raise self._world.violation(f"{self.name}: {call.target!r} broke: {error!r}") from error
+        raise self._world.violation(f"{self.name}: {call.target!r} raised {error!r}") from error
 
     def _task_failed(self, error: BaseException) -> None:
         if self.is_alive:

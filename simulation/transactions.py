@@ -62,7 +62,7 @@ class TransactionChecks:
         entry = log_pb2.LogEntry.FromString(payload)
         before = self._times.get(group_id, 0)
         if entry.hybrid_time <= before:
-            raise self._world.violation(f"group {group_id}: an entry is stamped {entry.hybrid_time} after {before}")
+            raise self._world.violation(f"group {group_id}: hybrid time {entry.hybrid_time} follows {before}")
         self._times[group_id] = entry.hybrid_time
         if entry.split.child:
             self._times.setdefault(entry.split.child, entry.hybrid_time)
@@ -95,10 +95,10 @@ class TransactionChecks:
         transaction = self._all.get(transaction_id)
         name = transaction_id.hex()
         if transaction is None or not transaction.votes.get(group_id):
-            raise self._world.violation(f"group {group_id} ends transaction {name} without a yes")
+            raise self._world.violation(f"group {group_id} ends transaction {name} without a yes vote")
         if time and not max(transaction.votes.values()) < time < stamped:
             raise self._world.violation(
-                f"transaction {name} is of {time}, with votes {transaction.votes}, in an entry of {stamped}"
+                f"transaction {name} commits at {time}, not between its votes {transaction.votes} and entry {stamped}"
             )
         self._note_end(group_id, name, transaction, time)
         if not transaction.is_open:

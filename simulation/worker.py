@@ -21,7 +21,7 @@ def run(seed: int, *, only: str = "", splits: bool | None = None) -> SeedOutcome
     try:
         return outcome_of(run_seed(seed, only=only, splits=splits))
     except Exception:
-        return SeedOutcome(seed=seed, violation=f"the simulation broke:\n{traceback.format_exc()}")
+        return SeedOutcome(seed=seed, violation=f"the simulation crashed:\n{traceback.format_exc()}")
 
 
 def main() -> None:

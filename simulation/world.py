@@ -72,7 +72,7 @@ class World:
             if is_over is not None and is_over():
                 return
             if len(times) > EVENTS_MAX:
-                raise self.violation(f"more than {EVENTS_MAX} events: the cluster is busy with itself")
+                raise self.violation(f"more than {EVENTS_MAX} events: the cluster is in a livelock")
         self.now = end
 
     def wait_until_resolved(self, problem: Callable[[], str], bound_s: float, poll_s: float) -> None:

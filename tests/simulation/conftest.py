@@ -17,7 +17,7 @@ sys.path.insert(0, str(Path(__file__).parent))
 
 @pytest.fixture(autouse=True)
 def _as_fast_as_a_worker() -> Iterator[None]:
-    """Nodes log nothing that the story does not have."""
+    """Silence the nodes' logs, which the trace already contains."""
     before = structlog.get_config()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     yield

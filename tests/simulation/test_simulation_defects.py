@@ -140,6 +140,8 @@ def test_the_simulation_catches(monkeypatch: pytest.MonkeyPatch, case: Defect) -
 
 @pytest.mark.timeout(240)
 def test_a_seed_that_finds_as_much_without_the_defect_catches_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    case = Defect(defect=nothing, amid=forget_applied_index, faults=(Fault.KILL,), found_as="another state")
+    case = Defect(
+        defect=nothing, amid=forget_applied_index, faults=(Fault.KILL,), found_as="state differs between replicas"
+    )
     with pytest.raises(AssertionError, match="without the defect too"):
         must_be_caught(monkeypatch, case)

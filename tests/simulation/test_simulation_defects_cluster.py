@@ -123,7 +123,7 @@ _LEADERS = (Fault.ISOLATE, Fault.CUT, Fault.TRANSFER)
 DEFECTS = [
     Defect(
         defect=reorder_the_transport,
-        found_as="the transport brings frame",
+        found_as="received frame .* after frame",
     ),
     Defect(defect=show_uncommitted_writes, faults=_LEADERS, found_as="not committed by then"),
     Defect(defect=keep_rows_of_dropped_tables, loads=(Load.TABLES,), found_as="which is gone"),

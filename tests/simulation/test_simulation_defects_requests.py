@@ -59,7 +59,7 @@ def look_up_repeats_only(patch: Patch) -> None:
 _COUNTERS = (Load.COUNTERS,)
 _LONG = {"request_memory_ms": 60_000, "requests_max": 1 << 16}
 _SHORT = {"request_memory_ms": 60_000, "requests_max": 4}
-_TWICE = "not linearizable|another state than elsewhere"
+_TWICE = "not linearizable|state differs between replicas"
 
 DEFECTS = [
     Defect(

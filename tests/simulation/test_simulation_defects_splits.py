@@ -195,7 +195,7 @@ def count_progress_without_the_child(patch: Patch) -> None:
 
 _SPLITS = {"splits": 6, "split_report_delay_s": 0.5, "faults_end_s": 4.0, "padding_bytes": 0, "uses_sdk": False}
 _FAST = _SPLITS | {"sync_s": 0.001, "slow_sync_probability": 0.0, "replica_delay_ms": 0, "client_timeout_s": 4.0}
-_STATE_DIFFERS = "another state than elsewhere"
+_STATE_DIFFERS = "state differs between replicas"
 
 _CALM = Defect(
     defect=nothing,

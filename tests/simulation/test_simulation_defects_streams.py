@@ -98,7 +98,7 @@ def _case(defect: Callable[[Patch], None], found_as: str, fault: Fault = Fault.T
 
 DEFECTS = [
     _case(record_what_changes_nothing, "changes nothing"),
-    _case(take_old_images_from_the_store_alone, f"another state|{_LOST}"),
+    _case(take_old_images_from_the_store_alone, f"state differs between replicas|{_LOST}"),
     _case(record_no_deletes, _LOST),
     _case(give_the_last_row_again, "out of order|is a duplicate|waits for answers"),
     _case(skip_what_is_trimmed_in_silence, f"{_LOST}|but the stream ends with", retention_ms=500),

@@ -101,7 +101,7 @@ DEFECTS = [
         defect=forget_a_node_that_partitions_are_placed_on,
         faults=(Fault.RESET,),
         more=_changing(NodeChange.REMOVE),
-        found_as="was forgotten, but",
+        found_as="left the catalog, but",
     ),
     Defect(
         defect=never_declare_a_node_lost,

@@ -29,7 +29,7 @@ def with_trace() -> Report:
 
 
 @pytest.mark.timeout(600)
-def test_a_seed_gives_the_same_run_in_every_process_with_or_without_its_story(with_trace: Report) -> None:
+def test_a_seed_gives_the_same_run_in_every_process_with_or_without_its_trace(with_trace: Report) -> None:
     seed = with_trace.seed
     program = f"from simulation.run import run_seed; r = run_seed({seed}); print(r.digest, r.events, r.answered)"
     environment = {**os.environ, "PYTHONHASHSEED": "4242"}
@@ -82,14 +82,14 @@ def test_a_cluster_is_not_at_rest_while_a_router_still_holds_an_operation() -> N
             clients.begin(ask)
             world.run_until(world.now + 0.1)
             assert asked[0].done(), "the client has lost patience"
-            assert "r1 still repeats" in run.cluster.pending_work()
+            assert "r1 still has operations in flight" in run.cluster.pending_work()
             world.run_until(world.now + 2.0)
             assert not run.cluster.pending_work()
     finally:
         run.cluster.end()
 
 
-def test_a_violation_tells_its_story_and_how_to_repeat_it(with_trace: Report) -> None:
+def test_a_violation_prints_its_trace_and_how_to_repeat_it(with_trace: Report) -> None:
     text = explain(replace(with_trace, violation="something broke"))
     assert "n1 starts" in text
     assert "faults end" in text
@@ -97,7 +97,7 @@ def test_a_violation_tells_its_story_and_how_to_repeat_it(with_trace: Report) ->
     assert text.endswith("repeat with: make sim SEED=1")
 
 
-def test_a_story_can_be_narrowed_to_one_key_or_one_group_and_keeps_what_concerns_all(with_trace: Report) -> None:
+def test_a_trace_filtered_by_key_or_group_keeps_the_cluster_wide_lines(with_trace: Report) -> None:
     trace = with_trace.trace
     # What a seed works on changes with the simulation.
     keys_of: dict[int | None, set[str]] = {}
