@@ -18,10 +18,10 @@ from replication.ports import Family
 INTERVAL_S = 5.0
 FREED_BYTES_MIN = 1024 * 1024
 # A store that writes this much per interval compacts automatically, so a manual compaction must free more to pay off.
-# It also flushes all column families, which a table with point-in-time recovery would pay for with every shipped run.
+# Each one also flushes all column families, which forces point-in-time recovery to pay for a flush per shipped run.
 BUSY_BYTES = 1024 * 1024
 BUSY_FREED_BYTES_MIN = 64 * 1024 * 1024
-# Dropped versions in one outbox that justify a compaction. A scan takes about 3 ms to skip this many.
+# The number of dropped versions in an outbox that justifies a compaction. A scan takes about 3 ms to skip this many.
 DROPPED_VERSIONS_MIN = 16_384
 
 
@@ -38,7 +38,7 @@ class Reclaimer:
         self._compactor = compactor
         self._space = space
         self._due: set[Family] = set()
-        # The values at the start of the last round of compactions.
+        # The result of `deletions` and the store's written bytes when the last round of compactions started.
         self._deletions: object = None
         self._written_bytes = 0
 
@@ -79,10 +79,10 @@ async def keep_compacting(
 
 
 async def compact_versions(compactor: Compactor, histories: Iterable[History]) -> None:
-    """Compact the version rows of each global table outbox that has dropped many of them.
+    """Compact the version rows of each global table outbox that has dropped many versions.
 
-    A RocksDB scan skips tombstones without yielding, even beyond the end of its range. Otherwise they would block the
-    event loop for every page of a table copy, and for every scan that reaches the end of the preceding table.
+    A RocksDB scan skips tombstones without yielding, even beyond the end of its range. Uncompacted tombstones would
+    block the event loop for every page of a table copy, and for every scan that reaches the end of the preceding table.
     """
     for outbox in [outbox for history in histories for outbox in history.outboxes.values()]:
         count = outbox.forgotten_count

@@ -77,7 +77,7 @@ def sweep_slice(
     monotonic: Callable[[], float],
     ends_at: float,
 ) -> Slice:
-    """Scan rows from the logical key `cursor` until the monotonic time `ends_at`, or until enough have expired."""
+    """Scan rows from the logical key `cursor` until the monotonic time `ends_at` or EXPIRES_IN_FLIGHT_MAX hits."""
     expired: list[bytes] = []
     start, end = keyspace.table_range(table.table_id)
     head = keyspace.PREFIX_BYTES + len(start)
@@ -89,14 +89,12 @@ def sweep_slice(
         elif not is_decoded and number % _ROWS_PER_CLOCK_CHECK:
             continue
         if len(expired) >= EXPIRES_IN_FLIGHT_MAX or monotonic() >= ends_at:
-            # Resume at the smallest key after this one.
+            # Resume at the smallest key after `key`.
             return Slice(expired, key[keyspace.PREFIX_BYTES :] + b"\0")
     return Slice(expired, None)
 
 
 class ExpirySweeper:
-    """Runs a node's TTL sweeps, one at a time."""
-
     def __init__(self, host: NodeHost, clock: Clock, interval_s: float) -> None:
         self._host = host
         self._clock = clock
@@ -114,10 +112,10 @@ class ExpirySweeper:
             await self.sweep(PAUSE_S, now_s=self._steady_clock.wall_ms() // 1000)
 
     async def sweep(self, pause_s: float, now_s: int | None = None, only: Sequence[int] = ()) -> data_pb2.SweepReply:
-        """Delete the expired items of the partitions that this node leads, or of those among them that are in `only`.
+        """Delete the expired items of the partitions that this node leads. A non-empty `only` limits the partitions.
 
-        `now_s` is the time to expire against, by default this node's wall clock. The call first waits for a running
-        sweep, whose result it cannot reuse because rows may have expired after that sweep passed them.
+        `now_s` is the time to expire against, by default this node's wall clock. If a sweep is running, this call waits
+        for it and then sweeps again, because rows may have expired after the first sweep passed them.
         """
         async with self._one_at_a_time:
             began_at = self._clock.monotonic()

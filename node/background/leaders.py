@@ -68,7 +68,7 @@ class LeaderDaemon:
             self._host.wake(CATALOG_PARTITION)
 
     def transfer(self) -> None:
-        """Start the transfers to preferred leaders that are due."""
+        """Start a leadership transfer in each partition whose preferred leader is ready to take over."""
         now = self._clock.monotonic()
         # Until the catalog exists, the preferred leaders come from the settings.
         catalog = self._host.catalog or self._bootstrap

@@ -1,7 +1,7 @@
 """Removes a node from the cluster when it is stopped, so that scaling a Compose service down removes a node.
 
-Called by node.process.wiring if the node was started with --leave-on-stop. Invariant: the node keeps serving until the
-cluster has removed it. If that cannot happen, it stops as any other node does and keeps its replicas.
+Used only with --leave-on-stop. Invariant: the node keeps serving until the cluster has removed it. If the removal
+fails, the node shuts down normally and keeps its replicas.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _CHECK_S: Final = 0.2
 
 
 async def leave(host: NodeHost, tables: TableDaemon, clock: Clock, stop: asyncio.Event) -> None:
-    """Request this node's removal. Return when the removal or a signal sets `stop`, or when it cannot succeed."""
+    """Request this node's removal. Return once `stop` is set (by the removal or a signal), or the removal fails."""
     log.info("node_leaves")
     began_at = moving_at = clock.monotonic()
     change = catalog_pb2.ChangeNode(node_id=host.settings.node_id, change=catalog_pb2.REMOVE_NODE)

@@ -84,7 +84,7 @@ def entries_for(unsettled: Iterable[catalog_pb2.Table], applied: AppliedState) -
 
 
 def drops_of_retired(catalog: catalog_pb2.Catalog, applied: AppliedState) -> Iterator[log_pb2.LogEntry]:
-    """Yield one entry that drops the rows of all retired ids that the partition has not dropped yet."""
+    """Yield one entry that drops the rows of all retired table and index ids that the partition still has."""
     if ids := [one for one in catalog.retired_ids if one not in applied.dropped_tables]:
         yield log_pb2.LogEntry(drop_tables=[log_pb2.DropTable(table_id=one) for one in ids])
 
@@ -113,7 +113,7 @@ def _begin(table: catalog_pb2.Table, index: catalog_pb2.Index) -> log_pb2.BeginI
 
 
 def ids_to_drop(table: catalog_pb2.Table) -> Iterator[int]:
-    """Yield the ids of a deleted or archived table and all its indexes, or else those of its DELETING indexes."""
+    """Yield the ids whose rows must be dropped: a deleted or archived table with its indexes, and DELETING indexes."""
     # While the table has recordings, its final backup may still need the rows.
     is_deleting = table.state == catalog_pb2.TABLE_DELETING and not table.recordings
     is_deleting = is_deleting or _is_dropping_for_archival(table)
@@ -186,7 +186,7 @@ class ReportBook:
     settled: dict[int, data_pb2.SettledReplicas] = field(default_factory=dict)
 
     def take(self, report: data_pb2.NodeReport, now: float) -> bool:
-        """Record a report. Return True if it only repeats the node's previous one and needs no action."""
+        """Record a report. Return True if it only repeats the node's previous report and needs no action."""
         before = self.reports.get(report.node_id)
         has_facts = report.dropped or report.indexes or report.settled
         if before is not None and before.body == report and not has_facts and now - before.at <= REPORT_TIMEOUT_S:
@@ -207,7 +207,7 @@ class ReportBook:
     def drop_unknown_replicas(self, catalog: catalog_pb2.Catalog) -> None:
         """Discard reported replica sets that include a node that is not in the catalog.
 
-        The catalog would reject them forever, and they would hide reports with a lower generation.
+        The catalog would reject such a set forever, and the set would hide valid reports with a lower generation.
         """
         if self.settled:
             nodes = {node.id for node in catalog.nodes}
@@ -222,7 +222,7 @@ class ReportBook:
         alive = self.alive(now)
         if not alive:
             return 0
-        # Every node reports the same router, so use the highest version.
+        # Several nodes report each router, so use the highest version reported for it.
         routers: dict[str, int] = {}
         for report in alive:
             for router in report.routers:

@@ -16,7 +16,7 @@ from wire import catalog_pb2, data_pb2
 
 @dataclass(frozen=True, slots=True)
 class TransferLeadership:
-    """The leader itself must leave the group, so it first transfers leadership. The best target comes first."""
+    """The leader must leave the group, so it first transfers leadership. `targets` is ordered best first."""
 
     targets: tuple[str, ...]
 
@@ -41,12 +41,12 @@ def next_step(
 ) -> Step | None:
     """Return the leader's next step, or None if the members already match the catalog.
 
-    There is never more than one extra voter, because a fourth already raises the quorum to three. Among the departing
-    voters, a lagging one is removed first, because it makes a quorum harder to reach.
+    There is never more than one extra voter, because a fourth voter already raises the quorum to three. Among the
+    departing voters, a lagging voter is removed first, because it makes a quorum harder to reach.
 
     A `lost` voter is removed just before its successor is promoted. Otherwise every quorum of the four voters would
-    need the successor. It is removed earlier if the successor `is_rebuilding`, because a rebuild needs the confirmation
-    of every voter (replication.log.marks).
+    need the successor. The lost voter is removed earlier if the successor `is_rebuilding`, because a rebuild needs the
+    confirmation of every voter (replication.log.marks).
     """
     wanted = wanted_replicas(partition)
     voters, learners = membership.voters, membership.learners
@@ -98,8 +98,9 @@ def settled(
 
 
 def missing_from_catalog(known: Membership, partition: catalog_pb2.Partition) -> data_pb2.SettledReplicas | None:
-    """Return the replica set `known` if a recovery made the catalog lose it (docs/decisions/0012)."""
-    # A catalog that loses more splits than it skips ids reuses a child's id, so `known` may be another partition's.
+    """Return the voters of `known` if the catalog lost that change in a quorum-loss recovery (docs/decisions/0012)."""
+    # A recovered catalog may reuse a child's id if it lost more splits than it skipped ids. For a child, `known` may
+    # therefore belong to another partition.
     if partition.parent or known.index <= partition.generation:
         return None
     return data_pb2.SettledReplicas(partition=partition.id, replicas=known.voters, generation=known.index)
@@ -108,7 +109,7 @@ def missing_from_catalog(known: Membership, partition: catalog_pb2.Partition) ->
 def replica_commands(
     catalog: catalog_pb2.Catalog, reported: dict[int, data_pb2.SettledReplicas]
 ) -> list[catalog_pb2.CatalogCommand]:
-    """Return the commands that record the reported replica sets that are newer than the catalog's."""
+    """Return a SetReplicas command for each reported replica set that is newer than the catalog's."""
     commands = []
     for partition in catalog.partitions:
         settled_replicas = reported.get(partition.id)

@@ -72,7 +72,7 @@ class ReplicaDaemon:
             self._query_unplaced(catalog)
 
     def _query_unplaced(self, catalog: catalog_pb2.Catalog | None) -> None:
-        """Query the membership of unplaced replicas. Leaders send only to members, so a removed one is not notified."""
+        """Query the membership of replicas that the catalog no longer lists. Leaders never notify a removed member."""
         for group_id in self._host.replicas.unplaced:
             partition = partition_of(catalog, group_id)
             if partition is not None:

@@ -1,7 +1,7 @@
 """Sends a node's reports to the catalog's leader, and adopts any newer catalog in a response.
 
 Invariant: every known node is tried eventually, because all of the catalog's replicas may have moved while this node
-was down. Any node responds with its catalog if that is newer.
+was down. Every node, leader or not, responds with its catalog if that is newer than the sender's.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class ReportSender:
         return False
 
     def _candidates(self, known: list[str]) -> list[str]:
-        """Return the likely leaders, followed by one other node that changes after each failed search."""
+        """Return the likely catalog leaders, then one other node, which rotates after each failed search."""
         host = self._host
         group = host.replicas.groups.get(CATALOG_PARTITION)
         record = find(host.catalog, CATALOG_PARTITION) if host.catalog is not None else None

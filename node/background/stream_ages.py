@@ -1,8 +1,8 @@
 """Determines which stream records have outlived their retention, even if wall clocks are wrong. Pure.
 
 Both a record's timestamp and the leader's wall clock can be wrong. A record is therefore trimmed only after this
-process has known it for the whole retention period, by its monotonic clock. Records from before the first sample have
-only their timestamps. They are compared with the steady clock, after a grace period for correcting a wrong clock.
+process has known it for the whole retention period, by its monotonic clock. For records older than the first sample,
+the timestamp is compared with the steady clock instead, but only after GRACE_S, so that a wrong clock can be corrected.
 """
 
 from __future__ import annotations

@@ -14,13 +14,13 @@ from topology.catalog.stream_changes import RECORDING
 from topology.placement.assignment import CATALOG_PARTITION
 from wire import catalog_pb2, data_pb2, log_pb2
 
-# Records may outlive their retention by 1/96 of it (15 minutes in 24 hours), so that each trim deletes many.
+# Records may outlive the retention period by 1/96 (15 minutes in 24 hours), so that each trim deletes many records.
 TRIM_SLACK = 96
 # Per stream and partition. At this limit, the open shard does not roll over until old shards are trimmed.
 SHARDS_MAX = 1000
 # A history that exceeds its size limit is trimmed to this fraction of the limit.
 TRIMMED_TO = 0.9
-# The outboxes of global tables may use this fraction of the history's size limit in addition to the limit.
+# The outboxes of global tables get extra space on top of the history's size limit: this fraction of that limit.
 OUTBOX_SHARE = 0.25
 
 
@@ -73,7 +73,10 @@ def trims_for_space(history: History, bytes_max: int) -> Iterator[log_pb2.Stream
 
 
 def trim_of_outboxes(history: History, bytes_max: int) -> log_pb2.StreamCommand | None:
-    """Trim the largest outbox if they exceed their limit. Writes never wait; a lagging region gets a full copy."""
+    """Return a command that trims the largest outbox if all outboxes together exceed their size limit, else None.
+
+    Writes never wait for outbox space. A region that misses trimmed changes receives a full copy of the table instead.
+    """
     if history.outbox_bytes <= bytes_max * OUTBOX_SHARE:
         return None
     largest = max(history.outboxes.values(), key=lambda outbox: outbox.size_bytes)

@@ -92,7 +92,7 @@ class TableDaemon:
         self._reported_at = -REPORT_INTERVAL_S
         # When this node's catalog was last known to be current: the send time of the last accepted report.
         self.confirmed_at = -math.inf
-        # The last catalog version with a non-routine change, and that catalog without its tables.
+        # The last catalog version with a non-routine change (`is_routine`), and that catalog without its tables.
         self._notable = (0, catalog_pb2.Catalog())
         self._disk = (-math.inf, data_pb2.DiskReport())
         host.manager.on_catalog_changed = self._catalog_changed
@@ -103,7 +103,7 @@ class TableDaemon:
         self._wake.set()
 
     def _catalog_changed(self) -> None:
-        """Wake up after a catalog change. Only leaders wake up for routine changes, which tests make constantly."""
+        """Wake up after a catalog change. Routine changes, which test suites make constantly, wake only leaders."""
         catalog = self._host.catalog or catalog_pb2.Catalog()
         rest = without_tables(catalog)
         # A catalog leader from an older release waits for every node's report.
@@ -118,7 +118,7 @@ class TableDaemon:
             self.changed()
 
     def router_advanced(self, before: int, version: int) -> None:
-        """Note that a router's catalog version rose from `before`, and wake up if something may be waiting for that."""
+        """Note that a router's catalog version rose from `before`, and wake up if a pending step may depend on it."""
         # The catalog's replicas are notified of each commit at once. Other nodes get a new catalog by reporting.
         must_ask = version > self._host.catalog_version and CATALOG_PARTITION not in self._host.replicas
         is_awaited = before < self._notable[0] or any(
@@ -233,7 +233,7 @@ class TableDaemon:
         for group_id, replica in host.replicas.items():
             if replica.state.lineage.splits:
                 report.splits.extend(unrecorded(host.catalog, group_id, replica.state.lineage))
-        # Until the catalog lists the child of a split, the parent's progress would be mistaken for that of both.
+        # Until the catalog lists the child of a split, the parent's progress would be taken to cover the child too.
         silent = {split.parent for split in report.splits}
         for group_id, state in self._led_partitions():
             if group_id in silent:
@@ -275,7 +275,7 @@ class TableDaemon:
         return self._disk[1]
 
     def _is_worth_sending(self, report: data_pb2.NodeReport, *, was_woken: bool) -> bool:
-        """Whether to send `report` now. The call is expensive, and creating a table wakes this node many times."""
+        """Whether to send `report` now. Sending is expensive, and creating a table wakes this node many times."""
         silent_s = self._clock.monotonic() - self._reported_at
         if not was_woken:
             return silent_s >= REPORT_INTERVAL_S or report != self._reported
@@ -290,9 +290,9 @@ class TableDaemon:
 
     # ------------------------------------------------------------------ on the catalog's leader
     def take_report(self, report: data_pb2.NodeReport) -> data_pb2.NodeReportReply:
-        """Record a node's report if this node leads the catalog. The reply includes the catalog if it is newer."""
+        """Record a node's report if this node leads the catalog. Any newer catalog is returned in the reply."""
         if report.cluster_id not in ("", self._host.settings.cluster_id):
-            # The sender is in another cluster, one of whose nodes used to have this address.
+            # The sender belongs to another cluster, in which a node used to have this node's address.
             return data_pb2.NodeReportReply()
         reply = data_pb2.NodeReportReply(accepted=self._leads_catalog())
         catalog = self._host.catalog

@@ -39,7 +39,6 @@ class UpgradeWatch:
     complete_since: float | None = None
 
     def is_due(self, catalog: catalog_pb2.Catalog, reports: Iterable[data_pb2.NodeReport], now: float) -> bool:
-        """Whether the level should now be raised automatically."""
         if catalog.level >= LEVEL or next(processes_behind(catalog, reports, LEVEL), ""):
             self.complete_since = None
             return False

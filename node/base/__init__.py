@@ -1,1 +1,1 @@
-"""What all parts of a node build on: interfaces to the process, budgets of memory and disk, and counters."""
+"""The foundations of a node: interfaces to the process, memory and disk budgets, and counters."""

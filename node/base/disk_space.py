@@ -1,8 +1,8 @@
 """Decides whether background jobs may write to disk now, and records the jobs that have to wait.
 
-Every job that adds data checks before each step. Invariant: jobs pause while a reserve is still free, which is enough
-for the flushes and compactions that their writes cause, on all nodes that share the file system. Client writes are
-never checked, and a node stops when a write fails.
+Every job that adds data checks before each step. Invariant: jobs pause while a reserve is still free. The reserve
+covers the flushes and compactions that the jobs cause, on all nodes that share the file system. Client writes are never
+checked, and a node stops when a write fails.
 """
 
 from __future__ import annotations
@@ -33,21 +33,20 @@ RETRY_S: Final = 0.5
 
 
 def has_free_space(folder: Path) -> bool:
-    """Whether the file system of `folder` would accept another write."""
     return free_bytes(folder) >= FREE_BYTES_MIN
 
 
 def file_system_of(folder: Path) -> str:
-    """A name that is equal for directories on one file system, even if they are in different containers."""
+    """Return an id for the file system of `folder`. It is the same in all containers that share the file system."""
     return f"{this_machine().id}:{folder.stat().st_dev}"
 
 
 class Gauge(NamedTuple):
-    """Measures a node's disk. The defaults describe an empty one without a limit."""
+    """Measures a node's disk. The defaults describe an empty disk of unlimited size."""
 
     file_system: str = ""
     free_bytes: Callable[[], int] = lambda: UNLIMITED_BYTES
-    # The table files of the store's largest column family, because RocksDB compacts one at a time.
+    # The size of the SST files of the largest column family. RocksDB compacts one family at a time.
     family_bytes: Callable[[], int] = lambda: 0
     memtable_bytes: Callable[[], int] = lambda: 0
     total_bytes: Callable[[], int] = lambda: UNLIMITED_BYTES
@@ -95,7 +94,7 @@ class DiskSpace:
 
     # ------------------------------------------------------------------ jobs
     def admit(self, job: str, shortage: str) -> bool:
-        """Return whether `job` may continue, which it may if `shortage` is empty. Otherwise record it as waiting."""
+        """Return True if `shortage` is empty, so that `job` may continue. Otherwise record `job` as waiting."""
         if shortage:
             self._waits[job] = (shortage, self._monotonic())
         else:
@@ -105,8 +104,8 @@ class DiskSpace:
     def admit_snapshot(self, *, is_peer_down: bool) -> bool:
         """Whether there is enough disk space to receive a snapshot chunk.
 
-        Jobs fill a disk up to its reserve, so a snapshot may use half of the reserve. It may use more while a peer is
-        down, because a quorum may depend on this replica.
+        Jobs fill a disk up to its reserve, so a snapshot may use half of the reserve. The snapshot may use more while a
+        peer is down, because a quorum may depend on this replica.
         """
         needed_bytes = self._writing_bytes()
         if not is_peer_down:
@@ -119,7 +118,7 @@ class DiskSpace:
             await asyncio.sleep(RETRY_S)
 
     def waiting_jobs(self) -> dict[str, str]:
-        """Return the reason why each job is waiting. Jobs that stopped checking were cancelled or moved, and expire."""
+        """Return why each job is waiting. A job that stops checking was cancelled or moved, so its entry expires."""
         now = self._monotonic()
         return {job: shortage for job, (shortage, at) in self._waits.items() if now - at < WAIT_SHOWN_S}
 

@@ -30,8 +30,6 @@ class Links(Protocol):
 
 
 class Loop(Protocol):
-    """The event loop operations that the host uses."""
-
     def call_soon(self, callback: Callable[[], None]) -> object:
         """Run `callback` after the callbacks that are already scheduled."""
         ...
@@ -62,7 +60,7 @@ def outcome_of(work: Callable[[], object]) -> object:
 
 
 def compute_at_once(work: Callable[[], object], ended: Callable[[object], None]) -> None:
-    """A Compute for callers without an event loop."""
+    """A Compute that runs `work` synchronously, for callers without an event loop."""
     ended(outcome_of(work))
 
 
@@ -89,11 +87,11 @@ class HostSettings:
     capacity: CapacitySettings = field(default_factory=CapacitySettings)
     splits: SplitSettings = field(default_factory=SplitSettings)
     partitions_max: int = PartitionSettings.model_fields["count_max"].default
-    # As in ClusterSettings.
+    # The zone in which leaders are preferred, as in ClusterSettings.
     leaders_az: str = ""
     # The memory limit for requests in flight and their responses (node.base.memory_budget).
     requests_bytes: int = 256 * 1024 * 1024
-    # The logs and the append windows of all groups together (node.base.memory_budget).
+    # The memory limits for the logs and the append windows of all groups together (node.base.memory_budget).
     logs_bytes: int = 1 << 40
     windows_bytes: int = 1 << 40
     # The number of Query and Scan pages that may be read concurrently.
@@ -103,8 +101,6 @@ class HostSettings:
 
 
 class ProcessOwner(Protocol):
-    """An object that can stop the node's process."""
-
     stop_process: Callable[[BaseException], None]
 
 

@@ -19,7 +19,7 @@ _MEMTABLES_SHARE = 0.30
 _LOGS_SHARE = 0.18
 _WINDOWS_SHARE = 0.10
 _REQUESTS_SHARE = 0.15
-# Full memtables wait to be flushed while the next ones fill, and the log and the items fill theirs at the same rate.
+# The peak number of memtables. Full ones wait for a flush while new ones fill, in both the log and the item family.
 _MEMTABLES = 6
 # A log can grow to this multiple of its usual size while a follower catches up (replication.raft.truncation).
 _LOG_GROWTH_FACTOR = 4
@@ -33,8 +33,6 @@ _WINDOW_BYTES_MIN = MIB // 4
 
 @dataclass(frozen=True, slots=True)
 class MemoryPlan:
-    """The memory limits of a node's parts."""
-
     memtable_bytes: int
     block_cache_bytes: int
     # Per group, as long as the node has no more groups than the cluster was founded with.
@@ -43,7 +41,7 @@ class MemoryPlan:
     # The limits for the logs and append windows of all groups together.
     logs_bytes: int
     windows_bytes: int
-    # Writes in flight and responses queued for routers, each counted once.
+    # The limit for writes in flight and responses queued for routers, not counting their copies.
     requests_bytes: int
     # The number of Query and Scan pages that may be read concurrently.
     pages_max: int
@@ -70,7 +68,7 @@ def plan(memory_bytes: int, settings: ClusterSettings, window_bytes: int) -> Mem
 
 
 def shared_by(groups: int, settings: ReplicationSettings, logs_bytes: int, windows_bytes: int) -> ReplicationSettings:
-    """Return the per-group settings for a node with `groups` groups. Splits can create more than the plan expected."""
+    """Return the per-group settings for a node with `groups` groups. Splits add groups beyond the initial plan."""
     return replace(
         settings,
         log_bytes_kept=_fitting(settings.log_bytes_kept, logs_bytes / groups, _LOG_BYTES_MIN),

@@ -1,7 +1,7 @@
 """Areas: the parts of a store that are encrypted, and how far the encryption of each has progressed. Pure.
 
 An area is either a whole column family (LOG, OUTBOX or HISTORY), or the rows of one table or index in one generation of
-a replica. Its name is the family's number, or the prefix of those rows. Each has an encrypted record in META.
+a replica. An area's name is the family's number or the rows' key prefix. Each area has an encrypted record in META.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ class Area:
     def __init__(self, layout: int, done_to: bytes) -> None:
         # One of keyspace.*_ROWS.
         self.layout = layout
-        # Below this key, rows are encrypted and their partition keys are hidden. From it on, keys are visible, and only
-        # the values that were written since the area began are encrypted.
+        # Rows below this key are encrypted and their partition keys are hidden. In the remaining rows, keys are
+        # visible, and only the values written since the area was created are encrypted.
         self.done_to = done_to
 
     def stored_bound(self, bound: bytes) -> bytes:

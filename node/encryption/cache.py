@@ -1,4 +1,4 @@
-"""Rows that gets and queries have decrypted recently. RocksDB's block cache holds only their ciphertext.
+"""Caches the rows that gets and queries have decrypted recently. RocksDB's block cache holds only ciphertext.
 
 Invariant: a row is found only by its exact stored key and value, so an entry is never stale and never hides damage.
 """
@@ -11,7 +11,7 @@ from node.encryption.rows import RowCipher
 
 # Larger rows would displace many others, and cost little to decrypt for their size.
 _ROW_BYTES_MAX: Final = 2048
-# Four bytes objects, two tuples and a slot of the dictionary.
+# The overhead per cached row: four bytes objects, two tuples and a dictionary slot.
 _ENTRY_BYTES: Final = 360
 
 

@@ -1,7 +1,7 @@
 """The keys of one store. They are kept in the file `keys` in its directory, wrapped by the root key.
 
-Loaded before the store is opened, so that a missing or wrong root key changes nothing. Invariant: a key is in the file,
-durably, before the first value is encrypted with it, and until the last one is gone.
+They are loaded before the store is opened, so that a missing or wrong root key changes nothing. Invariant: a key is
+durable in the file before it encrypts any value, and stays there until no value needs it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _IDS: Final = 256
 
 
 class StoreKeys:
-    """A store's data keys, of which there are none until it encrypts. Raises RootKeyUnavailable and StoreError."""
+    """A store's data keys. Empty until encryption starts. Methods raise RootKeyUnavailable or StoreError."""
 
     def __init__(self, file: SecretFile, root_key: RootKey) -> None:
         """Load the key file. Raises StoreDamaged if it was altered."""
@@ -33,7 +33,7 @@ class StoreKeys:
         self.keys: dict[int, bytes] = {}
         # The version of the root key that wraps `keys`.
         self.version = ""
-        # The version that the cluster uses or is about to use, if that is known. The first key is wrapped with it.
+        # The root key version that the cluster uses or is about to use, if known. It wraps the first data key.
         self.confirmed_version = ""
         try:
             text = file.read()
@@ -58,7 +58,7 @@ class StoreKeys:
         self.keys = {plain[at]: plain[at + 1 : at + 1 + KEY_BYTES] for at in range(0, len(plain), 1 + KEY_BYTES)}
 
     def add(self, version: str = "") -> None:
-        """Add a key for new values, and wrap all keys with this version of the root key."""
+        """Add a data key for new values, and wrap all data keys with `version` of the root key."""
         version = version or self.confirmed_version or self.root_key.versions()[-1]
         key_id = (next(reversed(self.keys), 0) + 1) % _IDS
         assert key_id not in self.keys, "old keys are retired before another one is added"

@@ -36,14 +36,12 @@ class FilePurger:
         self.is_waiting_for_scan = False
 
     def old_copies(self) -> list[str]:
-        """The stores that were set aside because of damage (node.storage.damaged_store) or by `trizone start
-        --rebuild`.
-        """
+        """Return the paths of stores set aside after damage or by `trizone start --rebuild`."""
         patterns = [f"{glob.escape(self._folder.name)}.{reason}-*" for reason in ("damaged", "lost")]
         return sorted(str(path) for pattern in patterns for path in self._folder.parent.glob(pattern))
 
     async def purge(self) -> None:
-        """Return when no file holds anything that was obsolete at the call, and the rest is durable.
+        """Remove from all files the data that is obsolete now, and make the live data durable.
 
         Waits while the disk is short of space. Raises StoreError.
         """
@@ -71,7 +69,7 @@ class FilePurger:
         await self._flush()
         old = self._live_tables()
         while old & self._live_tables():
-            # The smallest first, because each may free the space that the next one needs.
+            # Compact the smallest family first, because each compaction may free the space that the next one needs.
             for family in sorted(Family, key=lambda one: table_bytes(self._store, one)):
                 await self._compactor.compact(family, JOB)
         # A scan in progress, such as that of a backup, keeps the files that it started with.
@@ -84,12 +82,12 @@ class FilePurger:
             self.is_waiting_for_scan = bool(obsolete) and polls * _POLL_S >= self._stall_timeout_s
 
     async def _purge_logs(self) -> None:
-        """Cycle through the recycled log files. RocksDB truncates each to its new contents when it leaves it."""
+        """Cycle through the recycled log files. RocksDB cuts off a file's old tail when it switches to the next."""
         for _ in range(len(self._names("[0-9]*.log")) + 1):
             await self._flush()
 
     async def _purge_manifest(self) -> None:
-        """Force a new manifest by flushing a very long key, which takes the current one past its size limit."""
+        """Force a new manifest by flushing a very long key, which pushes the current manifest past its size limit."""
         old = self._names("MANIFEST-*")
         while old & self._names("MANIFEST-*"):
             await self._flush(_FILLER * MANIFEST_BYTES_MAX)

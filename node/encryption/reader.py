@@ -153,7 +153,6 @@ class DecryptingReader:
             yield (key, stored) if area is None else self.plain_row(cipher, area, key, stored)
 
     def plain_row(self, cipher: RowCipher, area: Area, key: bytes, stored: bytes) -> tuple[bytes, bytes]:
-        """Return the plaintext key and value of a stored pair in `area`."""
         if is_encrypted(stored) or key < area.done_to:
             return self._decrypted(cipher, key, stored)
         return key, stored

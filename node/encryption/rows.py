@@ -5,7 +5,7 @@
 
 In the form HIDDEN_KEY, two zero bytes take the place of the partition key, which moves into the ciphertext. The ring
 hash alone determines the order of partition keys, so rows keep their order. No plaintext value starts with either form
-byte, and no partition key with two zero bytes.
+byte, and no partition key starts with two zero bytes.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def hidden_key(key: bytes, end: int) -> bytes:
 
 
 def hidden_bound(layout: int, bound: bytes) -> bytes:
-    """The stored form of the start or end of a scan."""
+    """Translate a scan's start or end key into the stored form in which partition keys are hidden."""
     if layout == keyspace.OPAQUE_ROWS or len(bound) <= _HASH_END:
         return bound
     end = partition_key_end(layout, bound)
@@ -62,13 +62,13 @@ class RowCipher:
         self._ciphers: dict[int, Aead] = {}
         self._key_id = -1
         self._visible_header = self._hidden_header = b""
-        # The start is random and never stored, so a crash or a restored disk cannot make the counter repeat.
+        # The first nonce is random and never stored, so a crash or a restored disk cannot make the counter repeat.
         start = random_bytes(NONCE_BYTES)
         self._high = start[:_HIGH_BYTES]
         self._low = int.from_bytes(start[_HIGH_BYTES:], "big")
 
     def use_keys(self, keys: dict[int, bytes]) -> None:
-        """Encrypt with the last of `keys`. Earlier keys stay usable for decryption, for scans that are in progress."""
+        """Encrypt with the last of `keys` from now on. Older keys can still decrypt, for scans that are in progress."""
         for key_id, key in keys.items():
             for form in (HIDDEN_KEY, VISIBLE_KEY):
                 self._ciphers[form << 8 | key_id] = aes_gcm(derive_key(key, bytes([form])))

@@ -1,8 +1,8 @@
 """A store that encrypts the rows that its replicas mark as encrypted (docs/decisions/0037).
 
-It wraps the node's real store, and passes everything through until it is given the first log entry or record that calls
-for encryption. It does not rely on the catalog, because a node that was down receives entries and snapshots before its
-catalog has their table. Invariant: an area's record is written in the same batch as the rows that it describes.
+It wraps the node's real store, and passes everything through until the first log entry or record that requires
+encryption. It does not rely on the catalog, because a node that was down may receive a table's entries and snapshots
+before its catalog lists the table. Invariant: an area's record is written in the same batch as the area's rows.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class EncryptedStore(DecryptingReader):
         self._inner = inner
         self._put = inner.put
         self._write_batch = inner.write_batch
-        # The areas as they will be after the batch, and the names of those that the batch changes.
+        # The areas as they will be after the current batch. `_changed` names the areas that the batch changes.
         self._next_areas = dict(self.areas)
         self._changed: list[bytes] = []
         # The ranges of DATA that the batch deletes.
@@ -86,7 +86,7 @@ class EncryptedStore(DecryptingReader):
         self._inner.delete(family, key)
 
     def delete_range(self, family: Family, start: bytes, end: bytes) -> None:
-        """A range of DATA must consist of whole tables, or of whole ring hashes within one table."""
+        """Delete a key range. In DATA, it must cover whole tables, or whole ring hashes within one table."""
         if family is _DATA:
             self._cleared.append((start, end))
             for name in [name for name in self._next_areas if len(name) == _HEAD and start <= name < end]:
@@ -139,8 +139,8 @@ class EncryptedStore(DecryptingReader):
     def _add_table(self, cipher: RowCipher, name: bytes, layout: int) -> None:
         if name in self._next_areas:
             return
-        # Rows with partition keys are never in the batch when their mark arrives (node.machine.encryption). Others may
-        # be.
+        # The batch never holds a table's keyed rows when its mark arrives (node.machine.encryption). It may hold opaque
+        # rows, which `_is_empty` cannot see.
         if layout != keyspace.OPAQUE_ROWS and self._is_empty(name):
             self._set_area(cipher, name, Area(layout, END))
         else:
@@ -164,9 +164,7 @@ class EncryptedStore(DecryptingReader):
         self.to_rewrite = dict.fromkeys(self._next_areas, b"")
 
     def request_step(self, ended: Callable[[], None]) -> None:
-        """Rewrite some rows right after the next batch. At any other time, the batch might hold newer values of
-        them.
-        """
+        """Rewrite some rows right after the next batch is written, when no newer value of a row can be pending."""
         self._step_ended = ended
 
     def _rewrite_step(self, cipher: RowCipher) -> None:

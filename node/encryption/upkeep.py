@@ -100,9 +100,7 @@ class EncryptionUpkeep:
         return ""
 
     def follow(self, tables: Iterable[pb.Table], *, is_catalog_confirmed: bool) -> None:
-        """Start any purge, rewrite or rotation that is due. An unconfirmed catalog may be stale, so it rotates no
-        key.
-        """
+        """Start any purge, rewrite or key rotation that is due. Keys are rotated only if the catalog is confirmed."""
         catalog = self._host.catalog
         if catalog is None or not catalog.encryption.root_key_id or self._is_working:
             return
@@ -111,7 +109,7 @@ class EncryptionUpkeep:
         purging = {table.table_id: table for table in tables if table.encryption == pb.ENCRYPTION_PURGING}
         self._system_tables = {one for one, table in purging.items() if table.region == SYSTEM_REGION}
         self._purged.intersection_update(purging)
-        # A node without replicas has not started to encrypt, but its files may still hold data of former replicas.
+        # Purge even if the node has no replicas and never started to encrypt: its files may hold former replicas' data.
         due = {one for one in (purging.keys() - self._purged) | self._replayed() if self._is_final(one)}
         version = self._next_version(catalog.encryption.root_key_id) if is_catalog_confirmed else ""
         if due or version or self._store.to_rewrite or len(self._keys.keys) > 1:
@@ -132,7 +130,9 @@ class EncryptionUpkeep:
         return {one for replica in self._host.replicas.values() for one in replica.state.encryption.to_purge}
 
     def _forget_outdated(self) -> None:
-        """Unmark purged tables for which a replica has since applied the final mark, or may still write plaintext."""
+        """Stop counting a table as purged if a replica has since applied its final mark or may still write
+        plaintext.
+        """
         if self._purged:
             self._purged = {one for one in self._purged - self._replayed() if self._is_final(one)}
 
@@ -174,7 +174,7 @@ class EncryptionUpkeep:
             if len(self._keys.keys) > 1:
                 await self._offload(self._keys.retire_old)
             log.info("store_rewritten", tables=sorted(tables), root_key=self._keys.version)
-        # A replica that has arrived in the meantime may have replayed plaintext, so the purge has to be repeated.
+        # A replica that was added during the purge may have replayed plaintext. In that case the purge is repeated.
         if all(replica in applied for replica in self._host.replicas.values()):
             self._purged |= tables
         self._is_working = False

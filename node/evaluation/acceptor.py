@@ -1,7 +1,7 @@
 """One of the three Paxos acceptors of a strongly consistent global table's journal. Pure.
 
-Invariants: a ballot is promised at most once, so no two proposers share one. A closed acceptor never reopens, because
-it no longer honors its promises.
+Invariants: a ballot is promised at most once, so no two proposers share a ballot. A closed acceptor never reopens,
+because it no longer honors its promises.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class Acceptor:
         if slot >= head.last.slot:
             head.last.slot, head.last.ballot = slot, entry.ballot
         head.size_bytes += entry.size_bytes - self._entry(slot).size_bytes
-        # The body has its own row, because a new proposer reads only the request ids of thousands of entries.
+        # The body has its own row, because a new proposer reads thousands of entries only for their request ids.
         self.changes[_body_row(slot)], entry.body = entry.body, b""
         self.changes[_entry_row(slot)] = entry.SerializeToString()
 

@@ -25,10 +25,10 @@ def json_work(encoded: bytes) -> int:
 
 
 def expression_work(expressions: bytes) -> tuple[int, int]:
-    """Estimate the work of `Operation.expressions` alone, and the number of passes that they may make over an item."""
+    """Return the estimated work of `Operation.expressions` without an item, and their number of passes over an item."""
     # The router puts the expression texts first. There are at most two, unless translated from legacy parameters.
     texts = expressions[: 2 * EXPRESSION_BYTES_MAX].partition(b'"names":')[0].partition(b'"values":')[0]
     passes = 1 + (texts.count(b"(") + texts.count(b",")) // _TERMS_PER_PASS
-    # Each line of a translation is a clause or an action.
+    # In an expression translated from legacy parameters, each line is a clause or an action.
     parsed_bytes = len(texts) + 8 * expressions.count(b"\\n")
     return _WORK_PER_PARSED_BYTE * parsed_bytes + passes * json_work(expressions), passes

@@ -1,6 +1,6 @@
 """Evaluates one page of a Query or Scan in one partition, in slices. Reads the store but never writes.
 
-Each slice starts a new scan where the previous one ended. No iterator outlives a slice, so none pins memory or files,
+Each slice starts a new scan where the previous slice ended. No iterator outlives a slice, so none pins memory or files,
 and a read simply continues after a snapshot is installed. Each slice sees one consistent state, which is never older
 than that of the previous slice.
 
@@ -9,9 +9,9 @@ of a filter is unpredictable. The clock is checked between entries. If one entry
 take too long, slices only gather records, and `evaluate` filters them in a thread.
 
 Invariant: entries are evaluated in key order, each is counted before it is filtered, and the entry that fills the page
-is part of it. `last_key` is set exactly when the item or byte limit ended the page, even if no entry follows. The
-exception is when the range has no possible key left: DynamoDB omits the key then too, and refuses to continue from such
-a key (dynamo.queries.start_keys).
+is included. `last_key` is set exactly when the item or byte limit ended the page, even if no entry follows. The
+exception is a range with no possible key left: DynamoDB also omits the last key in that case, and rejects it as a start
+key (dynamo.queries.start_keys).
 """
 
 from __future__ import annotations
@@ -81,8 +81,8 @@ class Page:
 class RangeReader:
     """Reads one page of a range. Call `step` until `is_done`, then `page`.
 
-    If `is_expensive` is set after a step, call `evaluate` before the next one. It does not use the store, so it can run
-    in any thread. Raises ValidationException for expressions that the router should have rejected.
+    If `is_expensive` is set after a step, call `evaluate` before the next step. `evaluate` does not use the store, so
+    it can run in any thread. Raises ValidationException for expressions that the router should have rejected.
     """
 
     def __init__(self, rows: Rows, operation: data_pb2.Operation, monotonic: Callable[[], float]) -> None:
@@ -224,7 +224,7 @@ class RangeReader:
 
     @property
     def is_expensive(self) -> bool:
-        """Whether there is work for `evaluate` that should be done now, and not on the event loop."""
+        """Whether `evaluate` must run now, in a thread."""
         if self.is_done:
             return bool(self._deferred) or self._needs_thread(self._last_record)
         return self._deferred_bytes >= PAGE_BYTES_MAX

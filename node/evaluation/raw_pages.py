@@ -1,6 +1,6 @@
 """Reads one page of a table's stored rows, undecoded, for the archive or for another region.
 
-Invariant: a base page carries the time of the state that it shows, so it is never taken to be older than it is.
+Invariant: a base page carries the time of the state that it was read from, so readers never mistake it for older data.
 """
 
 from __future__ import annotations

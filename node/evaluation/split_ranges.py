@@ -39,12 +39,12 @@ def _keys_in(operation: data_pb2.Operation) -> Iterable[bytes]:
 
 
 def has_moved_part(request: data_pb2.Transaction, partition: int, end: bytes) -> bool:
-    """Whether a partition's part of a transaction has an item or a token from the hash `end` on."""
+    """Whether the share of `request` for `partition` has an item key or an idempotency token at or above `end`."""
     keeps_token = request.HasField("token") and request.partitions[0] == partition
     return (keeps_token and request.token.key >= end) or any(action.key >= end for action in request.actions)
 
 
 def must_ask_parent(lineage: Lineage, operation: data_pb2.Operation) -> bool:
-    """Whether the parent may have applied a client's write, which another router sent there before the split."""
+    """Whether another router may have sent this client write to the parent before the split, so that it was applied."""
     is_older = operation.issued_at < lineage.record.birth_time
     return is_older and operation.owner != data_pb2.ROUTER and operation.moved_from != lineage.parent

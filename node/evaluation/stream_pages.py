@@ -1,7 +1,7 @@
 """Reads one page of a stream shard from a replica's applied state.
 
 Applied records are committed and equal on all replicas, so no quorum is needed. Invariant: a lagging replica returns
-fewer rows, but never reports a shard as ended or trimmed before that is committed.
+fewer rows, but reports a shard as ended or trimmed only after the end or trim is committed.
 """
 
 from __future__ import annotations

@@ -47,7 +47,7 @@ _RETURNS_AFTER: Final = data_pb2.RETURN_UPDATED_OLD | data_pb2.RETURN_UPDATED_NE
 
 
 class Decision:
-    """The result of evaluating a write. If `changes` is set, `item` is the record to store, or None to delete it."""
+    """The result of evaluating a write. If `changes` is set, `item` is the record to store, or None for a deletion."""
 
     __slots__ = (
         "changes",
@@ -108,7 +108,7 @@ def depends_on_item(operation: data_pb2.Operation) -> bool:
 
 
 def measure_put(old: bytes | None) -> Decision | None:
-    """Return a plain put's decision if the replaced item is large enough to raise its cost, else None. Hot path."""
+    """Return a Decision for a plain put if the replaced item `old` exceeds one write unit, else None. Hot path."""
     size = _size(old)
     return Decision(OK, changes=True, old_size=size) if size > WRITE_UNIT_BYTES else None
 
@@ -116,7 +116,7 @@ def measure_put(old: bytes | None) -> Decision | None:
 def decide_write(operation: data_pb2.Operation, old: bytes | None, indexes: Iterable[IndexDefinition] = ()) -> Decision:
     """Evaluate a PUT, UPDATE, DELETE, CHECK or EXPIRE against the record `old`, which is None if there is no item.
 
-    `indexes` are the table's indexes. An update is rejected if it gives one of their key attributes an invalid value.
+    `indexes` are the table's indexes. An update is rejected if it gives an index key attribute an invalid value.
     """
     if operation.kind == data_pb2.EXPIRE:
         return _decide_expiry(data_pb2.Expiry.FromString(operation.item), old)
@@ -194,7 +194,9 @@ def _update(
 
 
 def _literal_names(update: Update, bindings: Bindings) -> frozenset[str]:
-    """Return the top-level attributes whose new type follows from the request: ADD, or SET to a value or arithmetic."""
+    """Return the top-level attributes whose new type the request alone fixes: by ADD, or SET to a value or
+    arithmetic.
+    """
     names: set[str] = set()
     for node in update.nodes:
         elements = node.path.elements

@@ -60,7 +60,7 @@ class FaultInjector:
         self._schedule_actions([rule.machine for rule in new if rule.HasField("machine")])
 
     def _schedule_actions(self, faults: list[pb.MachineFault]) -> None:
-        """Schedule kills, pauses and stalls. Their totals are capped, because they cannot be ended early."""
+        """Schedule kills, pauses and stalls. The total durations are capped, because neither can be ended early."""
         stall_ms = min(sum(fault.stall_ms for fault in faults), STALL_MS_MAX)
         pause_ms = min(sum(fault.pause_ms for fault in faults), PAUSE_MS_MAX)
         if any(fault.kill for fault in faults):
@@ -110,11 +110,9 @@ class FaultInjector:
         return [f"{active.rule.id}: {describe(active.rule)}" for active in self._plan.active()]
 
     def effects(self) -> list[str]:
-        """Return the description of each active rule, without its id."""
         return [describe(active.rule) for active in self._plan.active()]
 
     def describe(self) -> pb.FaultsReply:
-        """Return the active rules with their remaining time."""
         reply = pb.FaultsReply(node_id=self._node_id)
         now = self._real_clock.monotonic()
         for active in self._plan.active():

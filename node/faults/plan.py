@@ -64,8 +64,6 @@ class ActiveRule:
 
 
 class FaultPlan:
-    """The active fault rules of one node."""
-
     def __init__(self) -> None:
         self._active: dict[str, ActiveRule] = {}
 
@@ -93,7 +91,6 @@ class FaultPlan:
         self._active = {name: active for name, active in self._active.items() if name not in cleared}
 
     def expire(self, now: float) -> list[str]:
-        """Remove the expired rules and return their ids."""
         over = [name for name, active in self._active.items() if active.ends_at <= now]
         self.clear(over) if over else None
         return over
@@ -141,7 +138,6 @@ class FaultPlan:
 
 
 def matches(fault: pb.LinkFault, end: LinkEnd) -> bool:
-    """Whether `fault` applies to this link and direction."""
     wanted = fault.router if end.is_router else fault.peer
     return wanted in (ANY, end.name) and fault.direction in (pb.FAULT_DIRECTION_BOTH, end.direction)
 

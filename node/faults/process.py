@@ -32,8 +32,6 @@ if os.getppid() == node:
 
 
 class FileSizeLimit:
-    """The operating system's limit on the size of the files that this process writes."""
-
     def __init__(self) -> None:
         self._original: tuple[int, int] | None = None
 

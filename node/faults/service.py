@@ -45,7 +45,6 @@ class FaultService:
     async def set_rules(
         self, request: pb.SetFaultsRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> pb.FaultsReply:
-        """Replace the active rules, or add to them if `request.keep` is set."""
         await self._authenticate(context)
         try:
             self._injector.set(request.rules, keep=request.keep)
@@ -56,7 +55,6 @@ class FaultService:
     async def clear_rules(
         self, request: pb.ClearFaultsRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> pb.FaultsReply:
-        """Remove the rules with the given ids, or all rules if there are no ids."""
         await self._authenticate(context)
         self._injector.clear(request.ids)
         return self._injector.describe()

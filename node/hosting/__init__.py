@@ -1,1 +1,1 @@
-"""Holds the replicas of a node and drives them: catalog, routers, turns and syncs."""
+"""Holds and drives the replicas of a node: its catalog, its routers, its turns and its syncs."""

@@ -1,7 +1,7 @@
-"""Starts the replica of a child on the node that applies its parent's Split entry.
+"""Starts a child partition's replica on each node that applies the parent's Split entry.
 
-Implements node.machine.state.Births. Invariant: every voter whose log has the entry applies it, even if it is sent a
-snapshot, so a majority of the child's replicas start with its rows.
+Implements node.machine.state.Births. Invariant: every voter whose log has the Split entry applies it, even if the voter
+is then sent a snapshot. A majority of the child's replicas therefore start with the child's rows.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class ChildBirths:
 
     def begin(self, parent_id: int, split: log_pb2.Split) -> bool:
         store, journal = self._parts.store, self._replicas.groups[parent_id].journal
-        # A replica that joined later may still get the entry, if the log has not been truncated.
+        # A replica that joined after the split may still receive the entry, if the log has not been truncated.
         if self._parts.settings.node_id not in split.voters or not can_create_group(
             store, split.child, journal, split.index
         ):
@@ -51,7 +51,7 @@ class ChildBirths:
         self._parts.host.wake(split.child)
         log.info("partition_split", partition=parent_id, child=split.child, index=split.index)
         if parent.group.leader is not None:
-            # In this order, so that the followers have the child when its first message arrives.
+            # Send the commit first, so that the followers have created the child when its first message arrives.
             parent.group.leader.replicator.notify_of_commit(to_all=True)
             group.inherit_leadership(parent.group.term)
         child.on_ready_to_lead = partial(self._measure_pause, split.child, split.index, split.hybrid_time)
@@ -63,22 +63,26 @@ class ChildBirths:
             self.on_pause(((self._parts.hybrid_clock.reading() >> 16) - (split_time >> 16)) / 1000)
 
     def catch_up(self, parent_id: int, split: log_pb2.Split, snapshot_index: int) -> bool:
-        """Prepare for a snapshot of the parent that shows `split`. True if the parent's older state must be split."""
+        """Prepare to install a snapshot of the parent that was taken after `split`.
+
+        Return True if the caller must split the child off the parent's current, older state.
+        """
         store, parent = self._parts.store, self._replicas.groups[parent_id]
         journal = parent.journal
         parent.apply_through(split.index, split.term)
         if parent.applied_index >= split.index or not can_create_group(store, split.child, journal, split.index):
             return False
-        # Otherwise the mark of a disk that was lost long ago would keep the child's replica out of quorums at first.
+        # Inherit the parent's rebuild mark. Otherwise a disk that was lost long ago would keep the child's new replica
+        # out of quorums at first.
         inherit_mark(store, split.child, journal)
         follows_recovery = (
             snapshot_index - journal.last_index >= INDEXES_SKIPPED and parent.term - journal.last_term >= TERMS_SKIPPED
         )
         if not (follows_recovery and journal.has_lost_tail and FIRST_POSITION[0] < journal.last_index < split.index):
             return False
-        # All voters of the child may have forgotten the split, so the child starts from the rows in this log. Its
-        # own log then ends before the real split, and any replica that remembers the split is preferred.
-        # A Split entry in this log is not applied, because it may never have been committed.
+        # All voters of the child may have lost the split, so the child starts from the rows in this log. The child's
+        # log then ends before the real split, so an election prefers any replica that still has the split. A Split
+        # entry in this log is not applied, because it may never have been committed.
         unapplied = journal.entries[parent.applied_index + 1 - journal.first_index :]
         for command, index, term in unapplied:
             if command.startswith(REGULAR + SPLIT_ENTRY_START):
@@ -89,8 +93,7 @@ class ChildBirths:
     def apply_committed_splits(self) -> None:
         """Apply the committed splits on followers now, because a message has arrived for an unknown group."""
         for group_id, replica in list(self._replicas.items()):
-            # A leader may apply only during a turn, or it would evaluate writes against a store that lacks applied
-            # entries.
+            # A leader may apply only during a turn. Otherwise it would evaluate writes against a stale store.
             if not replica.group.is_leader and replica.group.apply_now(SPLIT_ENTRY_START):
                 replica.state.flush()
                 self._parts.host.wake(group_id)

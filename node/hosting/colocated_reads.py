@@ -1,8 +1,8 @@
 """Serves TransactGetItems in one round when this node leads all the partitions involved.
 
 It runs between two turns, when the store shows all partitions at the same instant. Invariant: the items are read first
-and leadership is confirmed afterwards, which proves that this node led all the partitions at that instant. In any
-doubtful case the response is TRANSACTION_CONFLICT, and the router falls back to the two-round protocol.
+and leadership is confirmed afterwards, which proves that this node led all the partitions at that instant. If a read
+cannot be proved current, it gets TRANSACTION_CONFLICT, and the router falls back to the two-round protocol.
 """
 
 from __future__ import annotations

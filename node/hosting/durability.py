@@ -1,4 +1,4 @@
-"""Tracks which write batches are synced, and holds back messages until the batch that they depend on is. Pure.
+"""Tracks which write batches are synced, and holds back each message until its batch is durable. Pure.
 
 Invariant 2: a message that depends on a journal write is sent only after the end of a sync that started after that
 write. A sync covers only the batches that were written before it started.
@@ -33,7 +33,6 @@ class Durability(Generic[Held]):
 
     @property
     def wants_sync(self) -> bool:
-        """Whether a written batch still has to be synced."""
         return self._written > self._synced
 
     def journal_changed(self) -> None:

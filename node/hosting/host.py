@@ -1,7 +1,7 @@
 """The entry points of a node: hands operations, peer messages, timer ticks and admin commands to its replicas.
 
 Built by node.process.wiring with a real store and gRPC links, and by the simulation with in-memory ones. The host only
-queues work and marks the groups that have some; node.hosting.turn_scheduler does the work. Invariant: an exception in
+queues work and marks the groups that need a turn; node.hosting.turn_scheduler does the work. Invariant: an exception in
 an entry point stops the process (`stops_process`).
 """
 
@@ -112,7 +112,7 @@ class NodeHost:
         self.wake, self.kick, self.session_dirty = turns.wake, turns.kick, turns.session_dirty
         for group_id, voters in self.replicas.at_start().items():
             self.manager.open(group_id, voters)
-        # The first turn writes what opening added to the batch: a first entry, or the deletion of a partial snapshot.
+        # Opening the groups may have added a first entry, or the deletion of a partial snapshot, to the batch.
         self._turns.kick()
 
     def leadership_changed(self, group_id: int) -> None:
@@ -229,13 +229,11 @@ class NodeHost:
 
     @stops_process
     def peer_connected(self, peer: str) -> None:
-        """Notify the groups that the stream to `peer` is up."""
         self.manager.connected_peers[peer] = None
         self._notify_groups(lambda group: group.peer_connected(peer))
 
     @stops_process
     def peer_disconnected(self, peer: str) -> None:
-        """Notify the groups that the stream to `peer` is down."""
         self.manager.connected_peers.pop(peer, None)
         self._notify_groups(lambda group: group.peer_disconnected(peer))
 
@@ -245,7 +243,7 @@ class NodeHost:
         self._notify_groups(lambda group: group.peer_lost(peer))
 
     def _notify_groups(self, notify: Callable[[RaftReplica], None]) -> None:
-        """Notify every group, even if the peer is not a member, because it may become one later."""
+        """Notify every group of a peer event, even if the peer is not a member, because it may become one later."""
         self.quiescence.end()
         for group_id, group in self._groups.items():
             notify(group)
@@ -291,7 +289,6 @@ class NodeHost:
 
     @property
     def catalog_version(self) -> int:
-        """The version of the newest catalog, or 0 if there is none."""
         return self._known_catalog.version
 
     @property
@@ -322,7 +319,6 @@ class NodeHost:
 
     # ------------------------------------------------------------------ administration
     def start_transfer(self, group_id: int, target: str | None) -> None:
-        """Start transferring the leadership of a group to another replica."""
         self.replicas[group_id].transfer.start(self._monotonic(), target)
         self._turns.wake(group_id)
 
