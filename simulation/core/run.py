@@ -83,7 +83,7 @@ class CoreRun:
         if self.knobs.may_lose:
             self._stopped = self._groups_that_may_stop()
         if self._stopped:
-            world.trace_event(f"groups that may stop: {sorted(self._stopped)}")
+            world.trace_event(f"groups that may stay unavailable: {sorted(self._stopped)}")
             cluster.checks.situations.add(GROUP_STOPPED)
         world.wait_until_resolved(self._pending_work, _HEALING_BOUND_S, _POLL_S)
         self._retry_until_served(_HEALING_BOUND_S, Action.READ, "in the end")

@@ -106,7 +106,9 @@ class DaxClients:
             response = await self._call(process, operation, request)
         except DynamoError as error:
             for write in writes:
-                self._world.trace_event("{} fails {}: {}", process.node_id, write, error.code, key=write.key)
+                self._world.trace_event(
+                    "{} could not complete {}: {}", process.node_id, write, error.code, key=write.key
+                )
                 if error.status != 500:
                     self._history.failed(write)
             raise

@@ -83,7 +83,7 @@ class History:
 
         An unacknowledged write that takes effect after the caches have stopped waiting for it counts as bypassing DAX.
         """
-        self._world.trace_event("the table has {} = {!r}", key, value, key=key)
+        self._world.trace_event("the table stores {} = {!r}", key, value, key=key)
         self._versions[key].append(value)
         if (write := self._by_value.get(value)) is None:
             return False

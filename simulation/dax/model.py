@@ -179,7 +179,7 @@ class _ModelRecord(_Client):
                 raise service_unavailable()
             if record.revision != self.database.record.revision + 1:
                 return False
-            self.database.world.trace_event("the record is {}", record)
+            self.database.world.trace_event("the leadership record is now {}", record)
             self.database.record = record
             return True
 

@@ -46,7 +46,7 @@ class _WatchedRecord:
         cluster.record_writes += 1
         is_written = await self._store.write(record)
         if is_written and record.epoch > previous.epoch:
-            cluster.world.trace_event(f"{record.leader} takes over from {previous}")
+            cluster.world.trace_event(f"{record.leader} takes over as leader; the previous record was {previous}")
             cluster.takeovers += 1
             # A member that takes over removes itself from the record's members, so an unchanged list means a
             # non-member.
@@ -167,7 +167,7 @@ class CacheCluster:
     def kill(self, node_id: str, down_s: float, *, is_silent: bool = False) -> None:
         """Kill the node if it is running, and restart it after `down_s`."""
         if (process := self.processes.pop(node_id, None)) is not None:
-            self.world.trace_event(f"{node_id} ends")
+            self.world.trace_event(f"{node_id} exits")
             self.database.end_process(process.host)
             self.network.died(node_id, is_silent=is_silent)
             self.world.at(down_s, partial(self.start, node_id))

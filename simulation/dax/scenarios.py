@@ -97,7 +97,7 @@ class Scenarios:
         if leader is None or len(cluster.processes) == 1:
             return
         how = self._rng.choice(list(_FAILOVER_S_MAX))
-        self._world.trace_event(f"the last failover: {how} {leader.node_id}")
+        self._world.trace_event(f"failover scenario: {how} the leader {leader.node_id}")
         if how == "pause":
             leader.life.pause(_FOREVER_S)
             del cluster.processes[leader.node_id]

@@ -44,7 +44,7 @@ class ForgetfulDisks:
             elif not self._loses_nothing(stores):
                 continue
             for victim, store in stores.items():
-                what = f"forgets the time since {moments[victim]:.6f}" if victim in moments else "loses its disk"
+                what = f"loses its writes since {moments[victim]:.6f}" if victim in moments else "loses its disk"
                 self._world.trace_event(f"{victim.node_id} {what}")
                 victim.continue_with(store, rng.uniform(*_RESTART_S), is_replaced=victim is lost)
             return

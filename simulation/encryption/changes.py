@@ -72,7 +72,7 @@ class KeyChanges:
     async def _run(self) -> None:
         if self._knobs.encryption in (Encryption.ALL_LATER, Encryption.KEY_LATER):
             await asyncio.sleep(self._rng.uniform(0.0, self._knobs.faults_end_s / 2))
-            self._cluster.world.trace_event("encryption is switched on")
+            self._cluster.world.trace_event("encryption is enabled")
             if self._knobs.encryption is Encryption.ALL_LATER:
                 await self._restart_routers_encrypting_all()
         while not self._is_stopped:

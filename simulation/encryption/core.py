@@ -28,5 +28,5 @@ def encrypt_all(cluster: Cluster, until_s: float) -> None:
             leader.host.replicas[CATALOG_PARTITION].propose_own(log_pb2.LogEntry(catalog_commands=[command]))
             leader.host.wake(CATALOG_PARTITION)
 
-        world.trace_event("encryption is switched on")
+        world.trace_event("encryption is enabled")
         leader.post(propose)

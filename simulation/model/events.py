@@ -44,7 +44,7 @@ def steps_from(state: State, rules: Rules) -> Iterator[Step]:
     if state.left.moves:
         wanted = MOVED if state.catalog.wanted == FOUNDERS else FOUNDERS
         after = state.spend("moves")._replace(catalog=state.catalog._replace(wanted=wanted))
-        yield Step(f"catalog: the parent is to move to {', '.join(wanted)}", after, True)
+        yield Step(f"catalog: the parent must move to {', '.join(wanted)}", after, True)
     if state.left.losses or state.left.cuts:
         used = tuple(node for node in NODES if node in FOUNDERS or state.replica(PARENT, node) != Replica())
         for node in used if state.left.losses else ():
@@ -70,7 +70,7 @@ def _power_returns(state: State) -> Iterator[Step]:
     node, state = state.undecided[0], state._replace(undecided=state.undecided[1:])
     outcomes = [(f"{node} is not affected", state)]
     for text, parent, child in _earlier_disks(node, state.replica(PARENT, node), state.replica(CHILD, node)):
-        outcomes.append((f"{node}'s disk is cut: {text}", _with_disk(state, node, parent, child)))
+        outcomes.append((f"{node}'s disk loses its tail: {text}", _with_disk(state, node, parent, child)))
     if all(replica.mark is not DISK_LOST for replica in state.groups[PARENT].replicas):
         outcomes.append((f"{node}'s disk is lost", _lose_disk(state, node)))
     for text, after in outcomes:

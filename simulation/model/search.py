@@ -88,7 +88,7 @@ def _trace(violation: str, number: int, states: list[State], found_from: list[in
         for node, replica in group.by_node().items():
             if log := replica.log:
                 lines.append(
-                    f"      {node}'s {name} is {replica.mark.name.lower()} and in term {replica.term}; its log ends at "
-                    f"{log.index} (term {log.term}) with the voters {', '.join(log.membership.voters) or 'unknown'}"
+                    f"      {node}'s {name} ({replica.mark.name.lower().replace('_', ' ')}) is in term {replica.term}; "
+                    f"its log ends at {log.index} (term {log.term}); voters: {', '.join(log.membership.voters) or 'unknown'}"
                 )
     return "\n".join(lines)

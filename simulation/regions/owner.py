@@ -84,7 +84,7 @@ class TableOwner:
 
     async def dissolve(self, survivor: str) -> None:
         """Turn a strong table into an ordinary one by removing all replicas except `survivor`."""
-        self._begin(f"keeps only {survivor}")
+        self._begin(f"removes all replicas except {survivor}")
         while (await self._describe(survivor)).get("Replicas"):
             await self._send(survivor, "UpdateTable", **self._all_but(survivor, "Delete"))
         self.counts["removed"] += len(self.replicas) - 1
@@ -107,7 +107,7 @@ class TableOwner:
 
     async def _add(self, region: str) -> None:
         source = self._rng.choice(list(self.replicas))
-        self._begin(f"adds {region} in {source}")
+        self._begin(f"asks {source} to add a replica in {region}")
         await self._wait(source, source, "ACTIVE")
         for add_to_digest in (region, *self.replicas):
             await self._wait(add_to_digest, region, "")
@@ -127,17 +127,17 @@ class TableOwner:
 
     async def _remove(self, region: str) -> None:
         remover = self._rng.choice([one for one in self.replicas if one != region])
-        how = self._rng.choice(("down", "severed", "up") if self._plan.has_short_leave_wait else ("up", "by itself"))
+        how = self._rng.choice(("down", "severed", "up") if self._plan.has_short_leave_wait else ("up", "DeleteTable"))
         if self._plan.has_short_leave_wait:
             # Wait first, because a new replica that is known only to the abandoned one would be lost with it.
             await self._all_active()
-        self._begin(f"removes {region} ({how}) in {remover}")
+        self._begin(f"removes the replica in {region} ({how}), and watches from {remover}")
         await self._wait(remover, remover, "ACTIVE")
         await self._wait(remover, region, "CREATING", "ACTIVE")
         removed = self.replicas.pop(region)
         if self._plan.has_short_leave_wait:
             self.abandoned.append(removed)
-        if how == "by itself":
+        if how == "DeleteTable":
             await self._wait(region, region, "ACTIVE")
             while await self._status(region, region) not in ("", "DELETING"):
                 await self._send(region, "DeleteTable")
@@ -150,7 +150,7 @@ class TableOwner:
     async def _remove_while_links_heal(self, region: str, remover: str, third: str) -> None:
         """Remove a replica while all links are cut, then restore its link to only one of the other two replicas."""
         await self._all_active()
-        self._begin(f"removes {region} (while links heal) in {remover}")
+        self._begin(f"asks {remover} to remove the replica in {region} while the links heal")
         links, removed = self._links, self.replicas.pop(region)
         links.cut.update(permutations(self._regions, 2))
         links.slow_shippers.add(region)
@@ -190,7 +190,7 @@ class TableOwner:
         self.counts["removed_lost"] += 1
 
     def _begin(self, what: str) -> None:
-        self.activity = f"the owner {what}"
+        self.activity = f"the table's owner {what}"
         self._world.trace_event(self.activity)
 
     async def _all_active(self) -> None:

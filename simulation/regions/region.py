@@ -86,7 +86,7 @@ class Region:
 
     def power_off(self) -> None:
         """Cut the power of every machine. Calls nest: power returns after the same number of `power_on` calls."""
-        self.cluster.world.trace_event("the power is off")
+        self.cluster.world.trace_event("the whole region loses power")
         self._outages += 1
         for machine in self.cluster.machines.values():
             machine.has_power = False

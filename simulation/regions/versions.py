@@ -70,7 +70,7 @@ class Versions:
             if outbox.stored.horizon > seen.horizon:
                 seen.horizon = outbox.stored.horizon
                 self.horizons += 1
-                world.trace_event("horizon {:x}", seen.horizon, group=replica.group.group_id)
+                world.trace_event("the horizon advances to {:x}", seen.horizon, group=replica.group.group_id)
             for position, _, row in outbox.rows_from(seen.position + 1):
                 seen.position = position
                 for place, (_, own_key, record, _) in enumerate(decode_changes(row)):
@@ -93,7 +93,7 @@ class Versions:
         for key, version in zip(map(TABLE_KEY.rehashed, shipment.rows.keys), shipment.rows.versions, strict=True):
             name, origin = name_of(key), self._origins.get((key, version))
             self._world.trace_event(
-                "{} sends {} of {} to {}", request.source, name, version.hex(), request.target, key=name
+                "{} sends {} (version {}) to {}", request.source, name, version.hex(), request.target, key=name
             )
             if origin is not None and (shipment.receiver_id, key, version) not in self._sent:
                 self._sent.add((shipment.receiver_id, key, version))

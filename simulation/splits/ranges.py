@@ -67,7 +67,7 @@ class RangeChecks:
         self.children[split.child] = parent
         self._fed[split.child], self._fed_at_birth[split.child] = dict(self._fed[parent]), dict(self._fed[parent])
         self._ranges[parent], self._ranges[split.child] = (first, split.first_hash), (split.first_hash, end)
-        self._world.trace_event(f"partition {parent} splits off {split.child}")
+        self._world.trace_event(f"partition {parent} splits and creates partition {split.child}")
 
     def leads(self, node_id: str, replica: Replica) -> None:
         """Check that a child's leader does not overlap its parent's newest leader, and resumes its index feeds."""

@@ -91,8 +91,8 @@ class Splitter:
         in_use = self._hashes_in_use(parent) if rng.random() < _AT_KEY_PROBABILITY else []
         first_hash = rng.choice(in_use) if in_use else splits.middle_of(catalog, parent)
         reply = await self._request_split(data_pb2.SplitRequest(partition=parent, first_hash=first_hash))
-        result = f"child {reply.child}" if reply.accepted else reply.reason
-        self._cluster.world.trace_event(f"split of {parent} at {first_hash.hex()}: {result}")
+        result = f"accepted with child {reply.child}" if reply.accepted else reply.reason
+        self._cluster.world.trace_event(f"request to split partition {parent} at {first_hash.hex()}: {result}")
         if reply.accepted:
             self._family = parent, reply.child
             await self._until("the plan is not in the catalog", lambda: self._has_plan(parent, first_hash))
