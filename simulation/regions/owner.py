@@ -222,7 +222,7 @@ class TableOwner:
         request["TableName"] = TABLE
         response = await clients.send(self._rng.choice(ROUTERS), action, request, None if is_describe else _TIMEOUT_S)
         if response.outcome is RequestOutcome.ERROR and not response.code.startswith(_REFUSALS):
-            raise self._world.violation(f"{region}: {action} {request} was answered {response.code}")
+            raise self._world.violation(f"{region}: {action} {request} returned {response.code}")
         if not (is_describe and response.is_ok):
             await _pause()
         return response

@@ -120,7 +120,7 @@ class RegionsRun:
     # ------------------------------------------------------------------ final checks
     def differences(self) -> Iterator[str]:
         """Describe each way in which the regions have not yet converged."""
-        yield from (f"{writers.name} waits for answers" for writers in self.owner.writers if writers.busy_workers)
+        yield from (f"{writers.name} waits for responses" for writers in self.owner.writers if writers.busy_workers)
         first = next(iter(self.owner.replicas.values())).region
         expected = first.rows(first.table().table_id)
         for name, region in self.regions.items():

@@ -122,7 +122,7 @@ class Backups(Transfers):
         while not _is_definite(response := await self.send(self.rng.randrange(2), action, request)):
             await self.pause()
         if not response.is_ok and not response.code.startswith(refusals):
-            raise self.violation(f"{action} {request} was answered {response.code}")
+            raise self.violation(f"{action} {request} returned {response.code}")
         return response
 
     async def _back_up(self) -> None:
@@ -187,7 +187,7 @@ class Backups(Transfers):
         refusals = "TableAlreadyExists", "TableInUse", "InvalidRestoreTime"
         response = await self._retry(action, *refusals, TargetTableName=name, **request)
         if "damage" in response.code:
-            raise self.violation(f"the archive loses nothing here, but {action} was answered {response.code}")
+            raise self.violation(f"the archive loses nothing here, but {action} returned {response.code}")
         if response.code.startswith(refusals[-1]):
             return
         while (status := (await self._retry("DescribeTable", TableName=name)).body["Table"]["TableStatus"]) != "ACTIVE":

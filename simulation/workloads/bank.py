@@ -76,7 +76,7 @@ class Bank(Workload):
             case RequestOutcome.UNKNOWN:
                 self._unknown[bank] += 1
             case RequestOutcome.ERROR:
-                raise self.violation(f"{request} was answered {response.code}")
+                raise self.violation(f"{request} returned {response.code}")
 
     async def _read(self, worker: int, bank: str, *, is_strong: bool) -> int | None:
         """Read and check a bank. Return its transfer count, or None if the read failed or found no item."""

@@ -119,7 +119,7 @@ class Workload:
         timeout_s = self.context.knobs.client_timeout_s * (4 if action in _SLOW_ACTIONS else 1)
         response = await self.clients.send(router_id, action, request, timeout_s, may_use_sdk=self.uses_sdk)
         if action in READS and response.outcome is RequestOutcome.UNKNOWN and "Internal" in response.code:
-            raise self.context.world.violation(f"a read was answered {response.code}: {action} {request}")
+            raise self.context.world.violation(f"a read returned {response.code}: {action} {request}")
         return response
 
     async def send_until(

@@ -98,7 +98,7 @@ class Counters(Workload):
 
     def _record_write(self, call: Call, response: ClientResponse) -> None:
         if response.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{call} was answered {response.code}")
+            raise self.violation(f"{call} returned {response.code}")
         if response.outcome is RequestOutcome.REFUSED:
             return
         if response.is_ok:

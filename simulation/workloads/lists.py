@@ -72,7 +72,7 @@ class Lists(Workload):
         }
         response = await self.send(worker, "UpdateItem", request)
         if response.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{append} was answered {response.code}")
+            raise self.violation(f"{append} returned {response.code}")
         if response.outcome is RequestOutcome.REFUSED:
             return
         self._appends.append(append)

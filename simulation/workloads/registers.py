@@ -179,7 +179,7 @@ class Registers(Workload):
     def check_not_rejected(self, response: ClientResponse, request: dict[str, Any]) -> None:
         """Raise Violation if a request failed with a permanent error, which is unexpected while the table exists."""
         if response.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{request} was answered {response.code}")
+            raise self.violation(f"{request} returned {response.code}")
 
     # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:

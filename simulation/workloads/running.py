@@ -101,7 +101,7 @@ class Workloads:
     def _pending_work(self, pending_cluster_work: Callable[[], str]) -> str:
         for workload in self:
             if workload.busy_workers:
-                return f"{workload.name} waits for answers"
+                return f"{workload.name} waits for responses"
         return pending_cluster_work() or next(filter(None, (workload.pending_work() for workload in self)), "")
 
     def add_to(self, report: Report) -> None:

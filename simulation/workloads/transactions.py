@@ -212,7 +212,7 @@ class Transactions(Workload):
         for began, response in tries:
             outcomes.add(response.outcome)
             if response.outcome is RequestOutcome.ERROR:
-                raise self.violation(f"{request} was answered {response.code}")
+                raise self.violation(f"{request} returned {response.code}")
             if response.outcome is RequestOutcome.FAILED:
                 self._record_failed_conditions(began, response, request)
         if RequestOutcome.OK in outcomes:
@@ -239,7 +239,7 @@ class Transactions(Workload):
         update = self._append(call, name, is_conditional=False)["Update"]
         response = await self.send(worker, "UpdateItem", {**update, "ReturnValues": "ALL_NEW"})
         if response.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{update} was answered {response.code}")
+            raise self.violation(f"{update} returned {response.code}")
         if response.is_ok:
             elements = _elements(response.body["Attributes"])
             call.returned_at, call.reads = self.clients.now, {name: elements[:-1]}
@@ -307,7 +307,7 @@ class Transactions(Workload):
         request = {"TransactItems": [{"Get": location.address} for location in locations]}
         response = await self.send(worker, "TransactGetItems", request)
         if response.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{request} was answered {response.code}")
+            raise self.violation(f"{request} returned {response.code}")
         if not response.is_ok:
             return False
         found = dict(zip(locations, (one.get("Item") for one in response.body["Responses"]), strict=True))

@@ -90,7 +90,7 @@ class Transfers(Workload):
         if response.is_ok:
             self._check_no_debt(response.body["Attributes"])
         elif response.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{request} was answered {response.code}")
+            raise self.violation(f"{request} returned {response.code}")
 
     async def _transfer(self, worker: int, rng: random.Random) -> None:
         """Transfer money to one or two accounts, sometimes on the condition that another account exists."""
@@ -143,7 +143,7 @@ class Transfers(Workload):
         if response.outcome is RequestOutcome.REFUSED:
             return
         if response.outcome is not RequestOutcome.FAILED:
-            raise self.violation(f"{request} was answered {response.code}")
+            raise self.violation(f"{request} returned {response.code}")
         for reason in response.body["CancellationReasons"]:
             if reason["Code"] == "ConditionalCheckFailed":
                 item = reason.get("Item")
@@ -159,7 +159,7 @@ class Transfers(Workload):
         request = {"TransactItems": [{"Get": self.address_of(account)} for account in accounts]}
         response = await self.send(worker, "TransactGetItems", request)
         if response.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"{request} was answered {response.code}")
+            raise self.violation(f"{request} returned {response.code}")
         if not response.is_ok:
             return False
         items = [one.get("Item") for one in response.body["Responses"]]

@@ -100,7 +100,7 @@ DEFECTS = [
     _case(record_what_changes_nothing, "changes nothing"),
     _case(take_old_images_from_the_store_alone, f"state differs between replicas|{_LOST}"),
     _case(record_no_deletes, _LOST),
-    _case(give_the_last_row_again, "out of order|is a duplicate|waits for answers"),
+    _case(give_the_last_row_again, "out of order|is a duplicate|waits for responses"),
     _case(skip_what_is_trimmed_in_silence, f"{_LOST}|but the stream ends with", retention_ms=500),
     _case(say_trimmed_to_who_missed_nothing, "but nothing after", retention_ms=3000),
     _case(trim_too_soon, "was trimmed after", retention_ms=5000),

@@ -84,7 +84,7 @@ def test_a_lease_that_never_ends_is_reported_with_the_shortest_trace():
         "0. a leads the parent in term 1, and b and c follow",
         "1. parent: b takes over from a in term 2, with the vote of c",
         "2. parent: b copies its log to c",
-        "a's parent is whole and in term 1; its log ends at 2 (term 1) with the voters a, b, c",
+        "a's parent (intact) is in term 1; its log ends at 2 (term 1); voters: a, b, c",
     ]
 
 
