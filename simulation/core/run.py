@@ -86,7 +86,7 @@ class CoreRun:
             world.trace_event(f"groups that may stay unavailable: {sorted(self._stopped)}")
             cluster.checks.situations.add(GROUP_STOPPED)
         world.wait_until_resolved(self._pending_work, _HEALING_BOUND_S, _POLL_S)
-        self._retry_until_served(_HEALING_BOUND_S, Action.READ, "in the end")
+        self._retry_until_served(_HEALING_BOUND_S, Action.READ, "after the faults")
         if not self._stopped and (left := cluster.leftover_data()):
             raise world.violation(left)
         self.clients.check()

@@ -82,7 +82,7 @@ class Region:
         """Return a reason if a router may still execute a write that its client has abandoned, or else ""."""
         routers = [router.process for router in self.cluster.routers.values()]
         is_idle = all(router is not None and router.core.dispatcher.state.idle for router in routers)
-        return "" if is_idle else "a router is down or still repeats operations"
+        return "" if is_idle else "a router is down or is still retrying operations"
 
     def power_off(self) -> None:
         """Cut the power of every machine. Calls nest: power returns after the same number of `power_on` calls."""

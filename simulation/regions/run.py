@@ -51,7 +51,7 @@ class RegionsRun:
             region.cluster.start()
             region.workers.begin()
         self.workloads.set_up()
-        self._finish("make the table", [self._begin(home, owner.create_table())])
+        self._finish("create the table", [self._begin(home, owner.create_table())])
         self.workloads.start()
         end_s = self.world.now + FAULTS_S
         changes = [] if self.plan.is_strong else [self._begin(home, owner.change_replicas(end_s))]
@@ -94,14 +94,14 @@ class RegionsRun:
         """Check that two regions can serve a strong table while `lost` is down. Sometimes remove all but one, too."""
         lost.power_off()
         left = [writers for writers in self.owner.replicas.values() if writers.region is not lost]
-        self._finish(f"go on without {lost.name}", [self._begin(one.region, one.write_and_read()) for one in left])
+        self._finish(f"continue without {lost.name}", [self._begin(one.region, one.write_and_read()) for one in left])
         is_back_first = self._rng.random() < 0.5
         if is_back_first:
             lost.power_on()
         if self._rng.random() < 0.4:
             survivor = self._rng.choice(left)
             self._finish("remove the others", [self._begin(survivor.region, self.owner.dissolve(survivor.region.name))])
-            self._finish("go on alone", [self._begin(survivor.region, survivor.write_and_read())])
+            self._finish("continue with one replica", [self._begin(survivor.region, survivor.write_and_read())])
         if not is_back_first:
             lost.power_on()
 

@@ -115,7 +115,7 @@ class Backups(Transfers):
                 await act()
         except Exception as error:
             # Nothing awaits this task, so only a violation makes the error visible.
-            raise self.violation(f"a client broke: {error!r}") from error
+            raise self.violation(f"a client failed: {error!r}") from error
 
     async def _retry(self, action: str, *refusals: str, **request: Any) -> ClientResponse:
         """Retry a request until it succeeds or fails with one of `refusals`. Raises Violation on any other error."""
@@ -139,7 +139,9 @@ class Backups(Transfers):
         for write in self._replay.writes[self._table.table_id]:
             item = decode_item(record_json(write.record)) if write.record and write.time_ms > moment_ms else {}
             if item.get("v", {}).get("S") in notes:
-                raise self.violation(f"{arn} of {moment_ms} lacks the acknowledged {item['v']} of {write.time_ms}")
+                raise self.violation(
+                    f"{arn} at {moment_ms} lacks the acknowledged write {item['v']} at {write.time_ms}"
+                )
         for item in _accounts(self._replay.table_at(self._table.table_id, moment_ms)):
             account = tuple(item["k"]["S"].split("/"))
             self._check_paid(account, item, paid[account])
@@ -167,7 +169,7 @@ class Backups(Transfers):
         earliest_ms, latest_ms = (round(window[f"{end}RestorableDateTime"] * 1000) for end in ("Earliest", "Latest"))
         self._reported_earliest_ms.add(earliest_ms)
         if len(self._reported_earliest_ms) > 1:
-            raise self.violation(f"the earliest time has moved: {sorted(self._reported_earliest_ms)}")
+            raise self.violation(f"the earliest restorable time has moved: {sorted(self._reported_earliest_ms)}")
         return earliest_ms, latest_ms
 
     async def _restore_to_random_time(self) -> None:
@@ -221,13 +223,15 @@ class Backups(Transfers):
             logged = self._replay.table_at(self._table.table_id, moment_ms)
             expected = {schema_of(table).rehashed(key): record for key, record in logged.items()}
             for key, _ in sorted(rows.items() ^ expected.items()):
-                raise self.violation(f"{name} has {rows.get(key)!r}, the logs at {moment_ms} {expected.get(key)!r}")
+                raise self.violation(
+                    f"{name} has {rows.get(key)!r}, but the logs at {moment_ms}: {expected.get(key)!r}"
+                )
             if len(self._replay.writes[table.table_id]) != self._writes_when_active[name].get(table.table_id):
-                raise self.violation(f"{name} was still loaded when it was ACTIVE")
+                raise self.violation(f"{name} became ACTIVE before all its items were loaded")
             if _index_names(table) != _index_names(self._table):
                 raise self.violation(f"{name} has the indexes {_index_names(table)}, not {_index_names(self._table)}")
             if differences := differences_in(table, states):
-                raise self.violation(f"{name} has other indexes: {differences}")
+                raise self.violation(f"the indexes of {name} do not match its items: {differences}")
 
 
 def _index_names(table: catalog_pb2.Table) -> list[str]:

@@ -72,7 +72,7 @@ class Bank(Workload):
                 item = response.body["Item"]
                 self._check_balances(bank, item)
                 if int(item[payer]["N"]) >= amount:
-                    raise self.violation(f"a transfer of {amount} from {payer} failed though there is enough: {item}")
+                    raise self.violation(f"a transfer of {amount} from {payer} failed despite sufficient funds: {item}")
             case RequestOutcome.UNKNOWN:
                 self._unknown[bank] += 1
             case RequestOutcome.ERROR:
@@ -94,14 +94,14 @@ class Bank(Workload):
         transfers = int(item["transfers"]["N"])
         if is_strong and transfers < done_before:
             raise self.violation(
-                f"a strong read of {bank} is not linearizable: {transfers} transfers, {done_before} were answered"
+                f"a strong read of {bank} is not linearizable: {transfers} transfers, {done_before} were acknowledged"
             )
         return transfers
 
     def _check_balances(self, bank: str, item: dict[str, Any]) -> None:
         balances = [int(item[account]["N"]) for account in ACCOUNTS]
         if sum(balances) != OPENING_BALANCE * len(ACCOUNTS) or min(balances) < 0:
-            raise self.violation(f"the money in {bank} is not what it was: {item}")
+            raise self.violation(f"{bank} has a wrong total or a negative balance: {item}")
 
     # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:

@@ -188,7 +188,7 @@ class Indexes(Registers):
     def pending_work(self) -> str:
         """Describe any index that is still being changed, built or updated, or return an empty string."""
         if not all(task.done() for task in self._changes):
-            return "changes of indexes are not accepted"
+            return "an index update has not been accepted"
         table = self._newest_table()
         if table is None:
             return "the indexed table is not there"

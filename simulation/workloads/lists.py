@@ -103,7 +103,7 @@ class Lists(Workload):
         for key, elements in self._final.items():
             appends = {append.element: append for append in self._appends if append.key == key}
             if len(set(elements)) != len(elements) or not set(elements) <= appends.keys():
-                raise self.violation(f"list {key} holds what nobody appended, or something twice: {elements}")
+                raise self.violation(f"list {key} has an element that was never appended, or one twice: {elements}")
             lost = [one for one in appends.values() if one.returned_at < math.inf and one.element not in elements]
             if lost:
                 raise self.violation(f"list {key} lost {lost}")
@@ -116,16 +116,16 @@ class Lists(Workload):
         first_return = math.inf
         for append in reversed(appends):
             if append.invoked_at > first_return:
-                raise self.violation(f"list {key}: {append} stands before one that was answered earlier")
+                raise self.violation(f"list {key}: {append} precedes an append that was acknowledged before it")
             first_return = min(first_return, append.returned_at)
 
     def _check_read(self, read: _Read) -> None:
         final = self._final[read.key]
         if read.elements != final[: len(read.elements)]:
-            raise self.violation(f"{read} shows no beginning of {final}")
+            raise self.violation(f"{read} is not a prefix of {final}")
         invoked = {append.element: append.invoked_at for append in self._appends if append.key == read.key}
         if any(invoked[element] > read.returned_at for element in read.elements):
-            raise self.violation(f"{read} shows what was appended later")
+            raise self.violation(f"{read} shows an element that was appended later")
         if read.is_strong:
             acknowledged = {
                 append.element

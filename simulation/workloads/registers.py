@@ -198,9 +198,9 @@ class Registers(Workload):
         for read in self.eventual:
             since = written.get(read.key, {}).get(read.observed)
             if read.observed is not None and (since is None or since > read.returned_at):
-                raise self.violation(f"an eventual read shows what nobody had written: {read}")
+                raise self.violation(f"an eventual read shows a value that had not been written: {read}")
             if read.observed is not None:
                 # The history alone would miss this, because an uncommitted write just has an unknown outcome.
                 committed_at = self.context.checks.committed_at.get(read.observed.encode(), math.inf)
                 if committed_at > read.returned_at:
-                    raise self.violation(f"an eventual read shows what was not committed by then: {read}")
+                    raise self.violation(f"an eventual read shows a value that was not committed by then: {read}")

@@ -65,7 +65,7 @@ class Workloads:
         """Wait until the workloads and the cluster are quiescent, and read the results. Call this after `stop`."""
         self.wait_until_resolved(lambda: self._pending_work(pending_cluster_work))
         bound_s = FINAL_READS_BOUND_S * self._knobs.pace + self._knobs.jobs_bound_s
-        self.complete({workload: workload.finish() for workload in self}, bound_s, "read what is there")
+        self.complete({workload: workload.finish() for workload in self}, bound_s, "read the final state")
 
     def check(self) -> None:
         """Call this only while the cluster is quiescent."""
@@ -96,7 +96,7 @@ class Workloads:
             world.run_until(world.now + _POLL_S * self._knobs.pace)
             if not pending_work():
                 return
-        raise self._cluster.world.violation(f"no rest {bound_s:.0f} s after the last fault: {pending_work()}")
+        raise self._cluster.world.violation(f"not quiescent {bound_s:.0f} s after the last fault: {pending_work()}")
 
     def _pending_work(self, pending_cluster_work: Callable[[], str]) -> str:
         for workload in self:

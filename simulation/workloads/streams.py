@@ -210,7 +210,7 @@ class Streams(Workload):
                 items = {change.key: self._items[change.key] for change in last}
             self._expect_none(consumer.arn, consumer.problems + check_chains(last) + check_ends(last, items))
         if not live.has_gaps and not late.has_gaps and live.changes != late.changes:
-            raise self.violation(f"{live.arn} has other records when it is read again")
+            raise self.violation(f"{live.arn} has different records when it is read again")
 
     def _expect_none(self, where: str, problems: list[str]) -> None:
         if problems:

@@ -85,7 +85,7 @@ class Tables(Workload):
             self._owned[worker] = self._new(worker)
             return
         if not response.is_ok:
-            raise self.violation(f"table {owned.name} is not there, and was not made: {response.code}")
+            raise self.violation(f"table {owned.name} is not there, but CreateTable returned {response.code}")
         table_id = response.body["TableDescription"]["TableId"]
         # A router with a stale catalog may still describe the previous table with this name.
         while not _is_active_with_id(await self.send(worker, "DescribeTable", {"TableName": owned.name}), table_id):
@@ -132,7 +132,7 @@ class Tables(Workload):
 
     def _check_served(self, owned: _WorkerTable, response: ClientResponse) -> None:
         if response.outcome is RequestOutcome.ERROR:
-            raise self.violation(f"table {owned.name} is ACTIVE and was answered {response.code}")
+            raise self.violation(f"table {owned.name} is ACTIVE, but a request returned {response.code}")
 
     def _call(self, owned: _WorkerTable, key: str, action: Action, value: str | None = None) -> Call:
         name = f"{owned.name}/{owned.generation}/{key}"
@@ -191,7 +191,7 @@ class Tables(Workload):
         # An eventual read may see an older table if both the router and the replica are cut off and missed its
         # deletion.
         if generation > owned.generation or (is_strong and generation < owned.generation):
-            raise self.violation(f"{owned.name}, the {owned.generation}. of its name, shows an item of another: {call}")
+            raise self.violation(f"{owned.name} (generation {owned.generation}) shows another table's item: {call}")
         if is_strong:
             self._calls.append(call)
 

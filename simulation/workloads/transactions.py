@@ -198,11 +198,11 @@ class Transactions(Workload):
             return
         again = await self.send(worker + 1, "TransactWriteItems", request)
         if again.outcome in (RequestOutcome.FAILED, RequestOutcome.ERROR):
-            raise self.violation(f"{call.describe()} was answered, and the same again with its token {again.code}")
+            raise self.violation(f"{call.describe()} committed, but a retry with its token returned {again.code}")
         other = {**request, "ReturnItemCollectionMetrics": "SIZE"}
         mismatch = await self.send(worker, "TransactWriteItems", other)
         if mismatch.is_ok or ("ParameterMismatch" not in mismatch.code and mismatch.outcome is RequestOutcome.ERROR):
-            raise self.violation(f"{call.describe()}: other parameters with its token were answered {mismatch}")
+            raise self.violation(f"{call.describe()}: other parameters with its token returned {mismatch}")
 
     def _record_tries(
         self, call: Transaction, tries: Iterable[tuple[float, ClientResponse]], request: dict[str, Any]
@@ -313,7 +313,7 @@ class Transactions(Workload):
         found = dict(zip(locations, (one.get("Item") for one in response.body["Responses"]), strict=True))
         found_at = [location for location in MOVING_LOCATIONS if found.get(location) is not None]
         if len(found_at) > 1 or (not found_at and set(MOVING_LOCATIONS) <= found.keys()):
-            raise self.violation(f"{call.describe()}: the list that wanders is at {found_at}")
+            raise self.violation(f"{call.describe()}: the moving list is at {found_at}")
         call.returned_at = self.clients.now
         for location, item in found.items():
             if item is not None or location not in MOVING_LOCATIONS:

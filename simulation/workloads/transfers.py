@@ -148,7 +148,7 @@ class Transfers(Workload):
             if reason["Code"] == "ConditionalCheckFailed":
                 item = reason.get("Item")
                 if item is None or int(item["cash"]["N"]) >= amount:
-                    raise self.violation(f"a transfer of {amount} failed though there is enough: {response.body}")
+                    raise self.violation(f"a transfer of {amount} failed despite sufficient funds: {response.body}")
             elif reason["Code"] not in self.harmless_reasons:
                 raise self.violation(f"{request} was cancelled: {response.body}")
 
@@ -189,7 +189,7 @@ class Transfers(Workload):
 
     def _check_paid(self, account: Account, item: dict[str, Any], least: int) -> None:
         if int(item["paid"]["N"]) < least:
-            raise self.violation(f"{account} is not linearizable: {least} transfers were answered before: {item}")
+            raise self.violation(f"{account} is not linearizable: {least} transfers were acknowledged before: {item}")
 
     # ------------------------------------------------------------------ final checks
     async def finish(self) -> None:

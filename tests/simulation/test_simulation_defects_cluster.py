@@ -139,7 +139,7 @@ DEFECTS = [
     Defect(
         defect=confirm_catalogs_unread,
         loads=(Load.TABLES,),
-        found_as="ACTIVE and was answered|is not there|serves catalog",
+        found_as="ACTIVE, but a request returned|is not there|serves catalog",
     ),
 ]
 
