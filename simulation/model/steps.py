@@ -152,12 +152,8 @@ class GroupSteps:
                 responsive.add(peer)
             yield from self._replicate(node, leader, log, peer, follower)
             may_promise = state.left.leases and self.group == PARENT and peer in membership.voters
-            if (
-                may_promise
-                and follower.mark is INTACT
-                and follower.term == leader.term
-                and not self._has_promised(peer)
-            ):
+            is_current = follower.mark is INTACT and follower.term == leader.term
+            if may_promise and is_current and not self._has_promised(peer):
                 after = state._replace(promises=state.promises | {(peer, node)})
                 yield Step(f"parent: {peer} grants {node} a lease", after)
         resigned = _follower(leader, leader.term)

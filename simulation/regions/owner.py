@@ -209,10 +209,8 @@ class TableOwner:
         return "ACTIVE" if status == "UPDATING" else status
 
     async def _describe(self, region: str) -> dict[str, Any]:
-        while (response := await self._send(region, "DescribeTable")).outcome not in (
-            RequestOutcome.OK,
-            RequestOutcome.ERROR,
-        ):
+        definite = RequestOutcome.OK, RequestOutcome.ERROR
+        while (response := await self._send(region, "DescribeTable")).outcome not in definite:
             pass
         return dict(response.body.get("Table", {}))
 

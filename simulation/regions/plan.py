@@ -50,11 +50,8 @@ class RegionsPlan:
 
 def draw_plan(rng: random.Random) -> RegionsPlan:
     """Choose the settings of a run. Each region gets an ordinary random cluster with a different partition count."""
-    is_strong, has_short_leave_wait, has_short_horizon = (
-        rng.random() < _STRONG_PROBABILITY,
-        rng.random() < 0.5,
-        rng.random() < 0.8,
-    )
+    is_strong = rng.random() < _STRONG_PROBABILITY
+    has_short_leave_wait, has_short_horizon = rng.random() < 0.5, rng.random() < 0.8
     shared = RegionSettings(
         token="known-to-all-regions",
         # Clocks jump by hours. With the default limit, such writes would be held back for longer than a run lasts.

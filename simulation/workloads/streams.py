@@ -90,9 +90,7 @@ class Streams(Workload):
         await concurrently(
             [self.make_table(STEADY, ("k",), StreamSpecification=wanted), self.make_table(SWITCHED, ("k",))]
         )
-        table = (await self.send_until("DescribeTable", {"TableName": STEADY}, lambda response: response.is_ok)).body[
-            "Table"
-        ]
+        table = (await self.send_until("DescribeTable", {"TableName": STEADY}, lambda one: one.is_ok)).body["Table"]
         arn = table["LatestStreamArn"]
         self.followed[STEADY][arn] = FollowedStream(self._consumer(arn), -math.inf, math.inf)
 
