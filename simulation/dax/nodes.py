@@ -48,8 +48,7 @@ class _WatchedRecord:
         if is_written and record.epoch > previous.epoch:
             cluster.world.trace_event(f"{record.leader} takes over as leader; the previous record was {previous}")
             cluster.takeovers += 1
-            # A member that takes over removes itself from the record's members, so an unchanged list means a
-            # non-member.
+            # A member removes itself from the record when it takes over, so an unchanged list means a non-member.
             if record.members == previous.members and not previous.is_settled:
                 write_s = cluster.settings.timeouts.operation_ms / 1000
                 cluster.history.outsider_took_over(write_s + (LEASE_WAIT_S if previous.leader else 0.0))

@@ -57,8 +57,8 @@ class LostDisks:
         if len(zone) > 1 and len(self._machines) == len(machine.founders) and self._may_lose_disk:
             machine.retire()
             if self._may_lose and self._randomness.random() < 0.8:
-                # Use another zone, or no group would be on both machines. Avoid a zone's only machine, which stops all
-                # such groups.
+                # Use another zone, or no group is on both. Losing a zone's only machine stops them all, so do it
+                # rarely.
                 zones = [one.az for one in self._machines.values()]
                 others = [one for one in self._machines.values() if one.az != machine.az]
                 self._randomness.choices(others, [zones.count(one.az) for one in others])[0].lose_disk()
@@ -116,8 +116,7 @@ class LostDisks:
     def lose_voter(self) -> None:
         """Destroy a voter's disk at the worst moment.
 
-        Isolate a leader until it has a successor, then wipe a voter of that election and reconnect it to the old
-        leader.
+        Isolate a leader until it has a successor, then wipe another voter and reconnect it to the old leader.
         """
         children = next(iter(self._machines.values())).checks.ranges.children
         group_id = self._randomness.choice((*self._groups, *children))

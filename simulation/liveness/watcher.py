@@ -27,8 +27,7 @@ class ProgressWatcher:
     def __init__(self, cluster: Cluster) -> None:
         self.workers: Workers | None = None
         self.are_regions_healthy: Callable[[], bool] = lambda: False
-        # The value at the latest sample, cached for the other regions because a snapshot is valid only when it is
-        # taken.
+        # Cached from the latest sample for other regions, because a snapshot is valid only when it is taken.
         self.can_run_workers = False
         self._view: ClusterSnapshot | None = None
         self._cluster = cluster

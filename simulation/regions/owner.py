@@ -176,9 +176,7 @@ class TableOwner:
             await self._send(remover, "UpdateTable", ReplicaUpdates=[{"Delete": {"RegionName": region}}])
 
     async def _lose(self, remover: str, region: str, *, is_down: bool) -> None:
-        """Remove an unreachable replica. It returns once `remover` abandons it, perhaps before the third region
-        knows.
-        """
+        """Remove an unreachable replica, which returns after it is abandoned, maybe before the third region knows."""
         self._links.severed.add(region)
         if is_down:
             self._regions[region].power_off()

@@ -205,8 +205,7 @@ class Backups(Transfers):
         await super().finish()
         await self._window_ms()
         while not (left := (await self._retry("ListBackups", BackupType="SYSTEM")).body["BackupSummaries"]):
-            # DeleteTable is refused while a backup is in progress, which can happen if a CreateBackup response was
-            # lost.
+            # A backup whose CreateBackup response was lost may still be in progress, and blocks DeleteTable.
             await self._retry("DeleteTable", "ResourceNotFound", "ResourceInUse", TableName=self.table)
             await self.pause()
         await self._restore_backup(left[0]["BackupArn"], self._acknowledged, self._done)

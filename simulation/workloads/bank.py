@@ -25,8 +25,7 @@ class Bank(Workload):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        # By bank: the number of acknowledged transfers, of transfers with an unknown outcome, and the final stored
-        # count.
+        # By bank: the counts of acknowledged transfers and of those with an unknown outcome, and the final count.
         self._done = dict.fromkeys(BANKS, 0)
         self._unknown = dict.fromkeys(BANKS, 0)
         self._final: dict[str, int] = {}

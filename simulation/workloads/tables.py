@@ -188,8 +188,7 @@ class Tables(Workload):
         call.returned_at = self.clients.now
         call.observed = item["text"]["S"] if item is not None else None
         generation = int(call.observed.partition(".")[0]) if call.observed is not None else owned.generation
-        # An eventual read may see an older table if both the router and the replica are cut off and missed its
-        # deletion.
+        # An eventual read may see an older table if the router and the replica both missed its deletion.
         if generation > owned.generation or (is_strong and generation < owned.generation):
             raise self.violation(f"{owned.name} (generation {owned.generation}) shows another table's item: {call}")
         if is_strong:
