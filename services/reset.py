@@ -62,7 +62,7 @@ async def reset(cluster: Cluster, request: ResetRequest, authorize: Callable[[],
 
     Raises DynamoError, StoreUnavailable, or any error from `authorize`.
     """
-    # With one router, a catalog copy that has the previous reset's tables also has all client changes since then.
+    # With a single router, a catalog copy that has the previous reset's tables is current for all client changes.
     if not (request.has_one_router and request.kept and request.kept.keys() <= cluster.copy.tables.by_id.keys()):
         await cluster.confirm()
     authorize()

@@ -1,6 +1,6 @@
 """Creates botocore sessions and clients for the servers in cluster.yaml. botocore is imported on first use.
 
-Invariant: the address always comes from the settings. So do the credentials, unless `credential_chain` allows those of
+Invariant: addresses and credentials come only from the settings, except that `credential_chain` allows credentials from
 the environment, ~/.aws or a metadata service.
 """
 

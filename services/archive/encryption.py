@@ -75,7 +75,6 @@ ObjectKey = UsableKey | str
 
 
 def is_encrypted(data: bytes) -> bool:
-    """Whether stored bytes start with the magic number of an encrypted object."""
     return data.startswith(_MAGIC)
 
 
@@ -121,7 +120,7 @@ class EncryptedArchive:
         write_key: ObjectKey | None = None,
         accepts_plaintext: bool = True,
     ) -> None:
-        """Objects are decrypted with the root key or `data_keys`. Without `write_key`, new objects are plaintext."""
+        """Decrypt objects with the root key or `data_keys`. Without `write_key`, store new objects as plaintext."""
         self.list, self.delete = store.list, store.delete
         self._store = store
         self._root_key = root_key
@@ -169,7 +168,7 @@ class EncryptedArchive:
                     return
                 data = self.decrypt(name, data)
             elif not self._accepts_plaintext:
-                # Encrypting it would make a forged object authentic.
+                # This plaintext object may be forged, and encrypting it would make it look authentic.
                 return
         except (ObjectMissing, Damaged):
             return

@@ -76,7 +76,7 @@ class FolderStore:
                 os.close(os.open(self._root, os.O_RDONLY | os.O_DIRECTORY))
             except FileNotFoundError:
                 if self._was_seen or self._root.is_symlink() or (self._seen_file and self._seen_file.exists()):
-                    # Raises, unless another thread has just created the directory.
+                    # stat() raises, unless another thread has just created the directory.
                     self._root.stat()
                 return False
         if self._seen_file and not self._was_seen:
@@ -148,7 +148,7 @@ class FolderStore:
             with suppress(OSError):
                 for folder in Path(name).parents[:-1]:
                     (self._root / folder).rmdir()
-            # Otherwise a power failure could bring back a manifest without its objects.
+            # Without a sync, a power failure could bring back a deleted manifest without its objects.
             self._sync_folders(name)
 
     def _check(self, name: str) -> None:
@@ -161,7 +161,7 @@ class FolderStore:
         folder = self._root
         with self._translated(), self._unless_missing():
             for part in Path(name).parts:
-                # On a case-sensitive disk, the second spelling rarely exists, so the directory is rarely listed.
+                # Check both spellings first. Both rarely exist on a case-sensitive disk, which saves the listing.
                 if part != part.swapcase() and all(os.path.lexists(folder / one) for one in (part, part.swapcase())):
                     spellings = [one for one in self._names_in(folder) if one.casefold() == part.casefold()]
                     if spellings and part not in spellings:
@@ -216,7 +216,7 @@ class FolderStore:
         """Sync all parent directories of `name`, because another writer may have created one and not synced it yet."""
         for folder in Path(name).parents:
             with self._unless_missing():
-                # The root comes last, and one flush of the drive covers all of them.
+                # The root is synced last, and its flush of the drive's cache covers the other directories too.
                 sync_folder(self._root / folder, flushes_drive=not folder.name)
 
     def _remove_partials(self, before_s: float) -> None:
@@ -236,7 +236,7 @@ class FolderStore:
             for entry in entries:
                 if entry.name.startswith(begin) and not entry.name.startswith(PARTIAL_PREFIX):
                     with self._unless_missing():
-                        # The trailing slash sorts a directory where the names inside it belong.
+                        # With a trailing slash, a directory sorts in the same position as the object names inside it.
                         if entry.is_dir():
                             found.append(ObjectInfo(f"{folder}{entry.name}/", 0))
                         elif entry.is_file() and not is_finder_file(entry.name):

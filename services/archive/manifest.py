@@ -72,7 +72,6 @@ class Manifest:
 
 
 def backup_root(backup_id: str) -> str:
-    """Return the common prefix of a backup's object names."""
     return f"backups/{backup_id}/"
 
 

@@ -16,7 +16,7 @@ def fraction_before(key: bytes) -> float:
 
 
 def rewound(store: ObjectStore, root: str, base: Run, changes: list[Run]) -> Iterator[Version]:
-    """Undo the changes that `base` includes. In `changes`, each change must be preceded by the item it replaced."""
+    """Yield the items of `base` as they were before `changes`, which must record each replaced item first."""
     for key, versions in groupby(merge_runs(store, root, [*changes, base]), key=key_of):
         if record := next(versions)[2]:
             yield key, 0, record

@@ -38,8 +38,6 @@ class Damaged(Exception):
 
 @dataclass(slots=True)
 class Run:
-    """The location and statistics of a run."""
-
     # Maps each segment (the name prefix of one writer) to its number of objects, in the order of writing.
     segments: dict[str, int] = field(default_factory=dict)
     versions: int = 0

@@ -1,7 +1,7 @@
 """An object store in a bucket of an S3-compatible server. botocore is imported at the first request.
 
-Invariants: the address always comes from the settings. So do the credentials, unless `s3.credential_chain` allows those
-of the environment, ~/.aws or a metadata service. Every wait has a timeout.
+Invariants: every wait has a timeout. The address and the credentials come only from the settings, except that
+`s3.credential_chain` allows credentials from the environment, ~/.aws or a metadata service.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ class S3Store:
                 client.head_bucket(Bucket=self._bucket)
             except client.exceptions.ClientError as error:
                 status: int = error.response["ResponseMetadata"]["HTTPStatusCode"]
-                # The key may be limited to one prefix. If it is invalid, the next request reports why; HEAD cannot.
+                # The access key may be limited to one prefix. If the key is invalid, the next request reports why.
                 if status not in (400, 403, 404):
                     raise
                 return status != 404
@@ -121,7 +121,7 @@ class S3Store:
     def open(self, name: str) -> BinaryIO:
         with self._translated(name):
             download = _Download(partial(self._server.client().get_object, **self._address(name)))
-        # The response is a web page. An import would parse it as data, and a check would report false damage.
+        # Reject a web page. An import would parse it as data, and a check would report false damage.
         if not download.is_object:
             download.close()
             raise self._not_s3()

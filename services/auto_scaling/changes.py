@@ -20,7 +20,7 @@ from services.auto_scaling.targets import Activity, Target
 from services.auto_scaling.tracking import Decision
 from services.global_tables.membership import group_of
 
-# The limit per target. Activities are stored in the catalog, which every process holds in memory.
+# The number of activities kept per target. They are stored in the catalog, which every process holds in memory.
 ACTIVITIES_MAX: Final = 20
 
 

@@ -29,7 +29,7 @@ from wire.levels import CAPACITY_LEVEL
 log = get_logger()
 
 EVALUATIONS_IN_FLIGHT_MAX: Final = 8
-# The time that another process needs to count and save a second, in addition to `capacity.save_interval_ms`.
+# How long another process takes to count and save one second of usage, beyond `capacity.save_interval_ms`.
 _SAVE_DELAY_MS: Final = 1500
 
 
@@ -108,7 +108,7 @@ class Scaler:
             if current is None or current.resource_number != target.resource_number:
                 return None
             decision = decide(current, window, demand, self._settings)
-            # A region that did not respond may need the capacity.
+            # Do not scale in if a region did not respond, because that region may need the capacity.
             if decision is None or (decision.capacity < current.capacity and not is_complete):
                 return None
             return plan_target(current, current.stored, self._cluster.clock.wall_ms(), decision)

@@ -60,7 +60,7 @@ def _registered(target: Target, request: Json, now_ms: int) -> Json:
         stored["SuspendedState"] = stored.get("SuspendedState", {}) | request["SuspendedState"]
     if not request.get("Tags"):
         return stored
-    # Another region may have registered the write target of a global table a moment ago.
+    # Allow tags on a global table's existing write target, which another region may have just registered.
     if target.stored and not (target.is_write and target.table.global_table is not None):
         raise validation(
             "The scalable target that you tried to tag already exists. To update tags on an existing scalable target, "

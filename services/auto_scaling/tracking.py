@@ -1,6 +1,6 @@
-"""Target tracking: computes the capacity that recent demand requires, and when it can next change. Pure.
+"""Target tracking: computes the capacity that recent demand requires, and when the capacity can next change. Pure.
 
-Invariant: a decision needs a period that began after the last activity, so only one process acts on the same periods.
+Invariant: a decision needs a period that began after the last activity, so two processes never act on the same data.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from services.auto_scaling.targets import CONFIGURATION, Activity, Target
 from services.capacity.minutes import Minute
 from topology.settings.capacity import CapacitySettings
 
-# Capacity is lowered once utilization is this many percentage points below the target, or half of the target.
+# Capacity is lowered once utilization is this many percentage points below the target, or at half of the target.
 SCALE_IN_MARGIN_PERCENT: Final = 20
 
 
@@ -47,8 +47,8 @@ def window_until(time_ms: int, settings: CapacitySettings) -> Window:
 def demand_in(window: Window, minutes: Sequence[Minute], *, is_write: bool) -> list[float]:
     """Return the demand in units per second for each period, oldest first.
 
-    Throttling caps consumption, so rejected units count too. Clients retry them many times, so they count only up to
-    the capacity, which is enough for each step to double it.
+    Throttling caps consumption, so rejected units count as demand too. Client retries inflate the rejected units, so
+    they count only up to the provisioned capacity. That still lets each scaling step double the capacity.
     """
     consumed, refused, capacity = ([0.0] * window.periods for _ in range(3))
     for minute in minutes:
@@ -85,7 +85,7 @@ def scale_in_from_ms(target: Target, settings: CapacitySettings) -> int | None:
         cooldown_s = policy[CONFIGURATION].get("ScaleInCooldown", 0) if last.after < last.before else 0
         times.append(last.at_ms + max(quiet_ms, cooldown_s * 1000))
     if target.activities and target.activities[-1].failure:
-        # One failed activity shows the user the limit on decreases. After that, wait until the limit allows another.
+        # The failed activity has already shown the user the limit on decreases. Wait until a decrease is allowed.
         resource = target.table.settings if target.index is None else index_settings(target.index)
         times += [target.activities[-1].at_ms + quiet_ms, next_decrease_ms(resource.get(HISTORY, {}))]
     return int(max(times))
@@ -115,7 +115,7 @@ def _last_change(target: Target) -> Activity | None:
 
 
 def _may_raise(target: Target, wanted: int, window: Window) -> bool:
-    """Whether scaling out is allowed now. As on AWS, only a larger step than the last one interrupts the cooldown."""
+    """Whether scaling out is allowed now. As on AWS, the cooldown allows only a larger increase than the last one."""
     last = _last_change(target)
     if last is None or target.policy is None:
         return True

@@ -42,7 +42,7 @@ async def begin_backup(
     if not table.is_active:
         raise DynamoError("TableInUseException", still_in_use(table.state, table.name).message)
     if table.global_table is not None and table.global_table.is_strong:
-        # Best effort, so that an isolated region can still back up the data that it has.
+        # Catching up is best effort, so that an isolated region can still back up the data that it has.
         await try_to_catch_up(cluster, table)
     now_ms = cluster.clock.wall_ms()
     manifest = Manifest(backup_id, name, "SYSTEM" if is_archival else "USER", now_ms, source_table(table, now_ms))

@@ -24,7 +24,7 @@ BUSY_SLOWDOWN: Final = 4
 
 
 class _GapInChanges(Exception):
-    """A base has pages that are newer than the snapshots, and needs changes that a pause left unrecorded."""
+    """The copy has read data newer than the snapshots, but the changes in between were lost to a recording pause."""
 
 
 async def copy_table(recording: Recording, shipper: Shipper) -> Base:
@@ -76,7 +76,7 @@ def _check_for_gap(base: Base, states: States) -> None:
 
 
 async def _rewind_to_opening(recording: Recording, shipper: Shipper, base: Base) -> Base:
-    """Rewind the first base to the recording's opening time, from which clients were promised restores."""
+    """Rewind the first base to when the recording opened, because clients may restore to any time since then."""
     chain, opened_time = recording.chain, await recording.partitions.opened_time()
     if base.valid_time == opened_time:
         return base
@@ -98,7 +98,7 @@ async def _objects(recording: Recording, shipper: Shipper, base: Base, after: by
         if size_bytes >= OBJECT_BYTES:
             yield versions
             versions, size_bytes = [], 0
-        # Old items are recorded until the copy ends, which slows down writers. A fast copy then helps them most.
+        # Recording old items slows down writers until the copy ends, so in that case do not slow the copy down.
         slowdown = BUSY_SLOWDOWN if shipper.is_cluster_busy and not recording.has_old_items else 1
         due_s = began_s + slowdown * page_bytes / cluster.settings.archive.copy_bytes_per_s
         await asyncio.sleep(max(0.0, due_s - cluster.clock.monotonic()))

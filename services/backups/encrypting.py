@@ -1,7 +1,7 @@
-"""The job that updates the catalog once the archive has no plaintext left of a table that is being encrypted.
+"""The job that waits until the archive has no plaintext of a newly encrypted table, and then updates the catalog.
 
-This job changes no objects. An object is encrypted by the only job that may delete it: its recording, or the upkeep
-job. Invariant: jobs that start after a table's encryption has begun write no plaintext, so the wait ends.
+This job changes no objects. Each object is encrypted by the only job that may delete it: its recording job, or the
+upkeep job. Invariant: jobs that start after a table's encryption has begun write no plaintext, so the wait ends.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ async def run(context: Context, _lease: Lease) -> None:
     woken_for: set[str] = set()
     while tables := _waiting_tables(cluster):
         recordings = await _recordings(cluster)
-        # Read the records after the recordings, so that no backup is missed: its record is added before its job ends.
+        # Read the backup records last. A record is added before its job ends, so no backup is missed.
         records = map(Backup.of, await cluster.jobs.all_of(BACKUP))
         readable = [one for one in records if is_to_be_encrypted(cluster, one) and "purged_ms" not in one.job.progress]
         if new := {one.job.id for one in readable} - woken_for:

@@ -23,7 +23,7 @@ async def expire_bases(recording: Recording, days: int) -> None:
         return
     earliest = end_of_ms(await agreed_time_ms(cluster) - kept_ms)
     if (base := chain.successor(earliest)) is not None:
-        # The base may have been damaged since its last check. Then only the older base can restore those times.
+        # Check the successor again. If it has been damaged, only an older base can restore the times after it.
         await recording.check_run(base.run)
         if not base.run.damage:
             recording.has_garbage |= chain.expire(earliest)

@@ -48,7 +48,6 @@ def data_key_of(table: TableInfo) -> UsableKey | None:
 
 
 def root_key_id(cluster: Cluster) -> str:
-    """Return the version of the root key that new objects are encrypted with."""
     return cluster.copy.tables.encryption.root_key_id
 
 
@@ -119,7 +118,7 @@ class RecordingKeys:
     """The keys of one recording under one lease. All methods may raise KeyUnavailable."""
 
     def __init__(self, cluster: Cluster, lease: Lease, *, follows_table: bool) -> None:
-        """Without `follows_table`, the recording keeps the data key that it started with, if it had one."""
+        """Unless `follows_table` is set, the recording keeps its initial data key when the table's key changes."""
         self._cluster = cluster
         self._lease = lease
         self._progress = lease.job.progress

@@ -32,7 +32,7 @@ async def finish_write(cluster: Cluster, write: Callable[..., T], /, *arguments:
         return await asyncio.shield(writing)
     except asyncio.CancelledError:
         is_cancelled = True
-        # Otherwise the object could be written after its folder was deleted, and would never be removed.
+        # Wait for the write, or the object could appear after its folder was deleted and never be removed.
         with suppress(StoreUnavailable, TimeoutError):
             await asyncio.wait_for(writing, PUT_S_MAX)
         raise

@@ -36,8 +36,6 @@ async def _with_retries(submit: Callable[[], Awaitable[T]]) -> T:
 
 
 class Partitions:
-    """Sends requests to the partitions about the stream of one recording."""
-
     def __init__(self, cluster: Cluster, stream_id: int) -> None:
         self._cluster = cluster
         self._stream_id = stream_id
@@ -59,7 +57,7 @@ class Partitions:
         return max(state.applied_time for state in (await self.states()).values())
 
     async def mark(self, partition: int, mark: data_pb2.RecordingMark, later_than: int = 0) -> None:
-        """Log a mark that affects only this partition's own rows or time, so a new child does not need it."""
+        """Log a mark in one partition. It affects only that partition's rows or time, so a new child can miss it."""
         cluster, item = self._cluster, mark.SerializeToString()
         send = partial(cluster.submit, data_pb2.RECORDING_MARK, partition, self._stream_id, item, issued_at=later_than)
         while True:

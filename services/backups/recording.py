@@ -59,7 +59,6 @@ class Recording:
         return await self._keys.store(self.table)
 
     async def write_key(self) -> ObjectKey | None:
-        """Return the key that new objects are encrypted with."""
         await self.store()
         return self._keys.current
 
@@ -121,7 +120,7 @@ class Recording:
         self.chain.replace(runs, await self.write_run(root, merge_runs(await self.store(), root, runs)))
 
     async def compact(self) -> None:
-        """Run all due merges. Long tasks call this: the chain must fit in one item, and a replay opens all runs."""
+        """Run all due merges, so that the chain fits in one item and a replay does not open too many runs."""
         while runs := self.chain.next_merge():
             try:
                 await self.merge(runs)
@@ -138,7 +137,6 @@ class Recording:
         self.progress["checked_ms"] = began_ms
 
     async def check_run(self, run: Run) -> None:
-        """Verify the objects of one run, and record any damage."""
         damage = ""
         for name in run.names(self.chain.root):
             if damage := await find_damage(self.cluster, await self.store(), [name]):

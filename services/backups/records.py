@@ -48,13 +48,11 @@ class Backup:
 
 
 def job_of(kind: str, manifest: Manifest, checked_ms: int = 0) -> Job:
-    """Build the job that represents a backup in the job table."""
     spec = {"table_arn": in_own_account(manifest.table["TableArn"]), "manifest": manifest.to_json()}
     return Job(kind, manifest.backup_id, spec, {"checked_ms": checked_ms}, is_active=kind == TAKE_BACKUP)
 
 
 async def wake_upkeep(cluster: Cluster) -> None:
-    """Make the upkeep job examine the backup records now."""
     await cluster.jobs.wake(UPKEEP)
 
 

@@ -29,7 +29,7 @@ async def run(context: Context, lease: Lease) -> None:
     cluster, job = context.cluster, lease.job
     await cluster.confirm()
     recording = Recording(context, lease, recovery_root(cluster, job.id))
-    # Check this first, so that disabling recovery frees the nodes even while the archive is unreachable.
+    # Check `_is_needed` first, so that disabling recovery frees the nodes even while the archive is unreachable.
     if "manifest" not in job.progress and await _is_needed(recording):
         shipper = Shipper(recording, is_eager=True)
         async with shipper.following(), asyncio.TaskGroup() as group:

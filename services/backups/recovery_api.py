@@ -33,7 +33,7 @@ _SECONDS_MAX: Final = 253_402_300_799
 
 
 def to_ms(seconds: float) -> int:
-    """Convert a request's timestamp to milliseconds, clamping it. Allows for doubles that are slightly too low."""
+    """Convert a request's timestamp to milliseconds, clamped to the valid range. Tolerates floating-point error."""
     return math.floor(max(0, min(seconds, _SECONDS_MAX)) * 1000 + 0.001)
 
 
@@ -83,7 +83,6 @@ class RecoveryWindow:
 
 
 def recovery_root(cluster: Cluster, job_id: str) -> str:
-    """Return the prefix of the objects that a recovery job writes to the archive."""
     return f"recovery/{cluster.cluster_id}/{job_id}/"
 
 

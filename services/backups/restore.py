@@ -67,7 +67,7 @@ def next_rows(versions: Iterator[Version], target: KeySchema) -> tuple[list[tupl
     if not rows:
         return None
     last_key = rows[-1][0]
-    # The source's hash key may no longer be known. Rehashing one key shows whether it equals the target's.
+    # The source's hash key may no longer be known, so rehash one item key to find out if the target's differs.
     if target.rehashed(last_key) != last_key:
         rows = [(target.rehashed(key), record) for key, record in rows]
     return rows, last_key

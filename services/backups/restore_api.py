@@ -66,7 +66,7 @@ async def _inherited_key(cluster: Cluster, region: str, table: Json) -> str:
         return ""
     if split_table_name(table["TableArn"], region)[0] != region:
         raise validation("Invalid Request: sseSpecificationOverride must be provided for cross-region restores")
-    # A cluster may be able to read another cluster's backup without having its key for new tables.
+    # If another cluster took the backup, its KMS key may be usable for reading but not for new tables.
     arn = await find_key(cluster, region, table["TableName"], table["SSEDescription"]["KMSMasterKeyArn"])
     return arn or AWS_MANAGED_ALIAS
 

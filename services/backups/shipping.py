@@ -37,9 +37,11 @@ def _sorted_versions(rows: list[bytes]) -> Iterator[Version]:
 
 
 def reachable_time(newest: int, wall_ms: int) -> int:
-    """Return how far the nodes' clocks may be advanced to close a time. A router's wrong clock must not move them.
+    """Return the latest hybrid time to which closing may advance the nodes' clocks, given their `newest` time.
 
-    After a clock is set back, hybrid time stands still, maybe for hours. Clients were promised the next whole second.
+    A router's wrong clock must not move the nodes' clocks. After the wall clock is set back, hybrid time can stand
+    still for hours. The limit is then rounded up to a whole second, because clients were told that they can restore to
+    it.
     """
     newest_ms = newest >> 16
     return end_of_ms(newest_ms + -newest_ms % 1000 if newest_ms > wall_ms + 1000 else newest_ms)
@@ -98,7 +100,7 @@ class Shipper:
         return self._is_eager and (is_time or 2 * sum(sizes) >= RUN_BYTES)
 
     async def close_opening(self) -> None:
-        """Wait until the chain has all changes needed to bring the partitions' snapshots to the same point in time."""
+        """Wait until the chain has every change up to the time at which the last partition began to record."""
         await self.close(end_of_ms(await self._partitions.opened_time() >> 16))
 
     async def close(self, time: int) -> None:

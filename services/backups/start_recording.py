@@ -20,7 +20,8 @@ from wire.levels import DEFERRED_ROWS_LEVEL
 
 # Each recording may store another copy of every write.
 RECORDINGS_OF_TABLE_MAX: Final = 50
-# Longer than an election takes. A backup should not include writes that a client makes after the response.
+# How long to wait for all partitions to record, so that a backup has no writes from after the response. This is longer
+# than an election takes.
 OPENING_MS_MAX: Final = 10_000
 
 

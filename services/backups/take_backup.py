@@ -81,7 +81,7 @@ async def seal(recording: Recording, shipper: Shipper, manifest: Manifest, time_
     if is_own:
         # Encrypt now, while there are almost no objects to read.
         await recording.encrypt()
-    # Close the opening time before the copy, while few changes have to be shipped for it.
+    # Ship the changes up to the opening time before the copy, while there are still few of them.
     await shipper.close_opening()
     while "manifest" not in recording.progress:
         base = chain.current_base or await copy_table(recording, shipper)
@@ -115,7 +115,7 @@ async def publish(recording: Recording) -> None:
     if "manifest" in progress:
         manifest = Manifest.from_json(progress["manifest"])
         await recording.lease.save()
-        # Once an earlier attempt has added the record, the objects belong to upkeep, which may have encrypted them.
+        # If an earlier attempt added the record, leave the objects alone: the upkeep job may have encrypted them.
         if await cluster.jobs.get(BACKUP, manifest.backup_id) is None:
             found = await names_below(cluster, backup_root(manifest.backup_id))
             await delete_objects(cluster, sorted(set(found).difference(manifest.object_names())))

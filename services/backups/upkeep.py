@@ -30,7 +30,7 @@ log = get_logger()
 
 POLL_MS: Final = 60_000
 CATALOG_POLL_S: Final = 1.0
-# How long a deleted backup's record is kept: longer than a router takes from reading a manifest to adding its record.
+# How long a deleted backup's record is kept. This must outlast a router's concurrent adoption of the manifest.
 TOMBSTONE_MS: Final = 60_000
 
 
@@ -53,7 +53,7 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 async def _sleep(cluster: Cluster, lease: Lease, seconds: float, encrypts_all: bool) -> None:
-    """Sleep, but stop early if `encrypts_all` changes, since that may involve no table that would wake this job."""
+    """Sleep, but stop early if `encrypts_all` changes, because that change alone may not wake this job."""
     until_s = cluster.clock.monotonic() + seconds
     while not lease.stopping.is_set() and encrypts_all == cluster.copy.tables.encryption.encrypts_all:
         left_s = until_s - cluster.clock.monotonic()
@@ -67,7 +67,7 @@ async def _purge(cluster: Cluster, backup: Backup) -> None:
     if "purged_ms" in job.progress:
         is_due = cluster.clock.wall_ms() - job.progress["purged_ms"] >= TOMBSTONE_MS
         if is_due and not await _may_be_published_again(cluster, job.id):
-            # The recovery job may have rewritten the manifest, which would then be adopted as a backup.
+            # Delete the manifest again. If the recovery job has rewritten it, it would be adopted as a backup.
             await delete_objects(cluster, [manifest_name(job.id)])
             await cluster.jobs.discard(job)
     elif not await readers_of(cluster, job.id):
@@ -89,7 +89,7 @@ def is_to_be_encrypted(cluster: Cluster, backup: Backup) -> bool:
     table = tables.find(*split_table_name(manifest.table["TableArn"], ""))
     if table is not None and table.uuid == manifest.table["TableId"]:
         return table.encryption != NOT_ENCRYPTED
-    # The cluster that made an adopted backup may have another root key, and could no longer read it.
+    # Leave an adopted backup in plaintext, because the cluster that made it may have a different root key.
     return tables.encryption.encrypts_all and not backup.job.spec.get("is_adopted")
 
 

@@ -37,7 +37,7 @@ def encode_buckets(buckets: Buckets) -> str:
     # orjson crashes the process if it is given a compiled dataclass.
     members = {one.name: getattr(buckets, one.name) for one in fields(buckets)}
     if not buckets.children:
-        # Older releases reject this field. None of them is still running once a partition has split.
+        # Older releases reject this field. It is set only after a split, and by then no older release is running.
         del members["children"]
     return orjson.dumps(members, option=orjson.OPT_NON_STR_KEYS).decode()
 

@@ -41,8 +41,6 @@ class RangePeriod(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Load:
-    """Either the reads or the writes of a table or global index in a time window."""
-
     # None for the base table.
     index: str | None
     is_write: bool
@@ -89,14 +87,14 @@ class Diagnosis:
     # The units that frozen buckets started with, if they are still frozen.
     frozen_units: float | None = None
     key: KeyShare | None = None
-    # False if `key` is only the hottest one in the overloaded key range.
+    # False if `key` is the hottest key of the overloaded key range, but not of the whole table or index.
     is_hottest: bool = True
-    # The share of `key` covers only the minutes with throttling, and the window has others.
+    # Whether the share of `key` covers only part of the active minutes, namely the minutes with throttling.
     is_partial: bool = False
 
 
 def diagnose(loads: Sequence[Load]) -> Diagnosis:
-    """Diagnose the worst load. Real throttling ranks above estimated throttling, then more events above fewer."""
+    """Diagnose the worst load. Real throttling outranks estimated throttling, and then the most events win."""
     for is_enforced in (True, False):
         refusals = [
             (load, [one for one in load.seconds if one.refused_by and one.is_enforced == is_enforced]) for load in loads

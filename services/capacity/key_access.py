@@ -31,7 +31,7 @@ def require_items(authorizer: Authorizer, caller: Caller, table: TableInfo) -> N
 
 
 def _require_scan(authorizer: Authorizer, caller: Caller, table: TableInfo, need: Need, partition_keys: int) -> None:
-    # A Scan request names no partition key, so conditions on keys would not block it. But a report can expose any key.
+    # Check every possible partition key: a Scan would bypass conditions on keys, but a report can expose any key.
     places = ("first", "second", "third", "fourth")[:partition_keys]
     open_keys = frozenset(("dynamodb:leadingkeys", *(f"dynamodb:{one}partitionkeyvalues" for one in places)))
     authorizer.require(caller, [Need(need.action, need.resource, need.context, open_keys)])

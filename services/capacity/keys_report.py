@@ -28,8 +28,6 @@ _STEPS_S: Final = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class History:
-    """The recorded consumption and hot keys of a table or one of its global indexes."""
-
     index: IndexDefinition | None
     # May include minutes before the report's window.
     minutes: Sequence[Minute]

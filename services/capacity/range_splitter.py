@@ -90,7 +90,7 @@ class RangeSplitter:
                 log.info("split_planned", partition=partition, reason="throttling", table_id=range_id.table_id)
 
     async def _total_rate(self, range_id: RangeId, since_ms: int) -> float:
-        """Return a key range's recent rate across all processes. Usage before `since_ms` belongs to a larger range."""
+        """Return a key range's recent rate across all processes, ignoring usage from before a split at `since_ms`."""
         cluster, length_s = self._cluster, self._sustained_s
         now_s = cluster.clock.wall_ms() // 1000
         # Other processes have not saved their last seconds yet.

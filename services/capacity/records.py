@@ -26,20 +26,18 @@ from topology.catalog.tables import TableInfo
 Kind = Literal["numbers", "keys"]
 KINDS: Final[tuple[Kind, ...]] = ("numbers", "keys")
 
-# There are at most six rankings in a record.
+# The size limit for each ranking of a record. A record has at most six rankings.
 RANKING_BYTES_MAX: Final = 40_000
 # The hottest keys are always stored, and further ones only if they have a noticeable share.
 TOP_KEYS: Final = 25
 SHARE_MIN: Final = 1 / 128
-# A read returns about this many key ranges for each flow, and keys for each ranking, divided among its minutes.
+# The approximate totals that a read returns over all its minutes: key ranges per flow, and keys per ranking.
 READ_RANGES_MAX: Final = 4096
 READ_KEYS_MAX: Final = 32_768
 _RANGES_MIN: Final = 2
 
 
 class Record(NamedTuple):
-    """The numbers or the keys of one tally."""
-
     # The item's sort key: `KIND/MINUTE/WRITER/NUMBER`.
     name: str
     data: str
@@ -50,7 +48,7 @@ class Record(NamedTuple):
 
 
 def name_at(kind: Kind, time_ms: int) -> str:
-    """Return a sort key between the records of the minutes that start before `time_ms` and all later ones."""
+    """Return the sort key that separates the records of minutes starting before `time_ms` from later records."""
     return f"{kind}/{max(0, time_ms):014}"
 
 

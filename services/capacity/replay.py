@@ -19,8 +19,6 @@ from topology.settings.capacity import CapacitySettings
 
 
 class Second(NamedTuple):
-    """Either the reads or the writes of one second with activity."""
-
     time_s: int
     capacity: Capacity
     rules: Rules
@@ -45,9 +43,9 @@ class Second(NamedTuple):
 def would_throttle(
     minutes: Sequence[Minute], settings: CapacitySettings, partitions: int, created_at_ms: int
 ) -> dict[int, tuple[dict[Limit, int], dict[Limit, int]]]:
-    """Estimate the throttled read and write events by limit, keyed by each minute's `start_ms`. Each counts once.
+    """Estimate each minute's throttled read and write events by limit, keyed by `start_ms`. An event counts once.
 
-    Pass `capacity.burst_s` of earlier minutes too. A long history is slow to process, so call this in a thread.
+    `minutes` should start `capacity.burst_s` early. A long history is slow to process, so call this in a thread.
     """
     totals = {minute.start_ms: (Counter[Limit](), Counter[Limit]()) for minute in minutes}
     for is_write in (False, True):

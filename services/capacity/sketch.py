@@ -16,7 +16,7 @@ from typing import Final
 from router.capacity.usage import Sample, Usage
 
 KEYS_MAX: Final = 128
-# The limit per drain. Each table is sampled separately, so the cost would otherwise grow with the busy tables.
+# The sample limit per drain. Each table is sampled separately, so the cost would grow with the number of busy tables.
 SAMPLES_MAX: Final = 1536
 # Python's memory use for an entry (excluding the bytes of its key), and for an empty sketch.
 _ENTRY_BYTES: Final = 320
@@ -66,7 +66,6 @@ class Sketch:
             entry.bound += weight
 
     def trim(self, keys_max: int) -> None:
-        """Evict the keys that are least likely to be hot."""
         if len(self._entries) > keys_max:
             ranked = sorted(self._entries.items(), key=lambda pair: pair[1].bound, reverse=True)
             self._floor = ranked[keys_max][1].bound

@@ -28,9 +28,9 @@ async def describe_throttling(cluster: Cluster) -> Json:
 
 
 async def set_throttling(cluster: Cluster, request: Json, own_region: str) -> Json:
-    """Set the `state` of one `table`, or of all tables. Returns the same as `describe_throttling`.
+    """Set the `state` of one `table`, or of all tables. Returns the report of `describe_throttling`.
 
-    The state `default` removes the switch. With `keep_tables`, the cluster's switch does not replace those of tables.
+    The state `default` removes the switch. With `keep_tables`, setting the cluster's switch keeps per-table switches.
     """
     given = checked_request(request)
     await cluster.confirm()

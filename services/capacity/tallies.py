@@ -42,7 +42,6 @@ def add_counts(sums: dict[_K, _N], counts: Iterable[tuple[_K, _N]]) -> None:
 
 
 def add_events(flow: Flow, events: int, smallest: float, largest: float) -> None:
-    """Add `events` events to a flow, and update its smallest and largest event size."""
     if events:
         flow.smallest = min(flow.smallest, smallest) if flow.events else smallest
         flow.largest = max(flow.largest, largest)
@@ -63,8 +62,6 @@ def key_names(table: TableInfo, index: IndexDefinition | None) -> tuple[tuple[st
 
 
 class Tally:
-    """This process's counts for one minute of a table or global index."""
-
     def __init__(self, table: TableInfo, index: IndexDefinition | None, start_ms: int, number: int) -> None:
         self.table, self.index = table, index
         self.resource_id = table.table_id if index is None else index.index_id
@@ -163,11 +160,9 @@ class Tallies:
     def add(
         self, table: TableInfo, index: IndexDefinition | None, usage: Usage, at_ms: int, *, is_enforced: bool
     ) -> None:
-        """Add a table's or index's usage for the second that contains `at_ms`."""
         self._change(table, index, at_ms, lambda tally: tally.add(usage, at_ms, is_enforced=is_enforced))
 
     def add_requests(self, table: TableInfo, metric: tuple[str, str], samples: Samples, at_ms: int) -> None:
-        """Add to a request metric of this table, in the minute that contains `at_ms`."""
         self._change(table, None, at_ms, lambda tally: tally.add_requests(metric, samples, at_ms))
 
     def _change(
@@ -193,7 +188,7 @@ class Tallies:
         self.size_bytes = sum(tally.size_bytes for tally in self._tallies.values())
 
     def _shed(self, goal_bytes: int) -> None:
-        """Shrink to `goal_bytes` by dropping saved tallies, then cooler keys, all keys, and the oldest minutes."""
+        """Shrink to `goal_bytes`. Drop saved tallies first, then cold keys, then all keys, then the oldest minutes."""
         self.discard(lambda tally: tally.is_saved)
         sketches = [sketch for tally in self._tallies.values() for sketch in tally.sketches.values()]
         for keys_max in (KEYS_MIN, 0):

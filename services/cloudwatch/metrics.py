@@ -25,8 +25,6 @@ _UNITS: Final = {"SuccessfulRequestLatency": "Milliseconds", "ReturnedBytes": "B
 
 
 class Metric(NamedTuple):
-    """A metric of one table or global index."""
-
     namespace: str
     name: str
     # The Operation dimension, optionally followed by " Name=Value" for one more (see router.counts.Subject).
@@ -148,7 +146,7 @@ def _tracked_since_ms(resource: Resource) -> int:
 def _capacities(
     current: Capacity, flows: Mapping[int, Flow], starts: range, known_ms: int
 ) -> Iterator[tuple[int, int]]:
-    """Yield (minute, capacity) pairs, newest first. An idle minute gets a later capacity if that was set before it."""
+    """Yield (minute, capacity) pairs, newest first. Idle minutes whose capacity cannot be inferred are skipped."""
     known = current
     for start_ms in starts:
         since_ms = max(known.changed_at_ms, known_ms)

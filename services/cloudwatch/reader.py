@@ -49,7 +49,6 @@ class MetricReader:
 
     @property
     def is_exhausted(self) -> bool:
-        """Whether further metrics should be left to the next page."""
         return self._minutes_read >= MINUTES_PER_PAGE_MAX
 
     async def periods(self, wanted: Json, unit: str | None, window: Window) -> Series:

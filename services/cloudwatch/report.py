@@ -95,7 +95,7 @@ def _periods(rule: Rule, minutes: Sequence[KeyMinute], window: Window) -> dict[i
         for ranking, factor in _RANKINGS[rule.has_sort_key, rule.is_throttled].items():
             period.total += factor * minute.totals.get(ranking, 0.0)
             for hot in minute.keys.get(ranking, ()):
-                # A Query has no sort key.
+                # Skip keys that lack an attribute. The key recorded for a Query has no sort key.
                 if all(name in hot.attributes for name in names):
                     key = tuple(str(text) for name in names for text in hot.attributes[name].values())
                     weights[key] = weights.get(key, 0.0) + factor * hot.weight

@@ -24,7 +24,7 @@ from services.cloudwatch.report import METRICS, ORDERS, report
 from services.cloudwatch.rules import Rule, rules_in
 from services.jobs.cluster import Cluster
 
-# CloudWatch allows 100 for other rules.
+# The limit for DynamoDB's rules. CloudWatch allows 100 contributors for other rules.
 CONTRIBUTORS_MAX: Final = 25
 _CONTRIBUTORS_DEFAULT: Final = 10
 RULES_PER_PAGE_MAX: Final = 500

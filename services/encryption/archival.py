@@ -61,7 +61,7 @@ async def continue_archival(cluster: Cluster, table: TableInfo) -> None:
     else:
         problem = deepcopy(table.key_problem)
         problem.archival = pb.ARCHIVAL_DROPPING
-        # The catalog rejects this until nothing reads or rewrites the rows any more.
+        # The catalog rejects this command while anything still reads or rewrites the rows.
         await set_key_problem(cluster, table, problem)
 
 

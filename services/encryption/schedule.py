@@ -25,12 +25,12 @@ def _may_be_archived(table: TableInfo) -> bool:
     # Nothing could decrypt the backup of a table whose key is unknown.
     if table.key_problem is None or table.has_unknown_key:
         return False
-    # A replica has to leave its global table first, which a strongly consistent one cannot do alone.
+    # A replica must leave its global table first, and a strongly consistent replica cannot leave on its own.
     return table.global_table is None or not table.global_table.is_strong
 
 
 class CheckSchedule:
-    """Tracks when each table's key is due, in monotonic time. Updates the job's saved `refused_ms` in place."""
+    """Tracks the next check of each table's key, in monotonic time. Updates the job's `refused_ms` in place."""
 
     def __init__(self, settings: KmsSettings, refused_ms: dict[str, int]) -> None:
         self._settings = settings

@@ -91,7 +91,7 @@ def _shares_keys(table: TableInfo) -> bool:
 
 
 async def _change_keys_of_replicas(cluster: Cluster, table: TableInfo, key_id: str) -> None:
-    # A customer managed key belongs to one region, so those are set with ReplicaUpdates.
+    # A customer managed key belongs to one region, so it must be set per replica with ReplicaUpdates.
     if key_id not in ("", AWS_MANAGED_ALIAS):
         raise key_for_each_replica()
     arns = await keys_of_replicas(cluster, table, dict.fromkeys(replicas_of(group_of(table)), key_id))

@@ -107,7 +107,7 @@ async def _new_job(cluster: Cluster, call: Call, request: Json, claim: TokenClai
     keys = [[attribute.name, attribute.type] for attribute in table.key_schema.attributes]
     spec = {"table_arn": arn, "source": source, "asked": description, "keys": keys, **claim.spec_members}
     if table.key_schema.hash_key:
-        # The worker cannot compute it: the table, and with it the hash key, may be deleted before the export ends.
+        # Store the key range, because the table and its hash key may be deleted before the worker could compute it.
         spec["key_range"] = [bound.hex() for bound in key_range]
     return Job(EXPORT, export_id, spec)
 

@@ -29,8 +29,6 @@ _PARAMETERS: Final = ParameterNames(("ProjectionExpression", "FilterExpression",
 
 
 class ExportFilter:
-    """Selects the items and attributes to export."""
-
     def __init__(self, specification: Json, key_schema: KeySchema) -> None:
         """Parse the specification. Raises ValidationException."""
         encoded = orjson.dumps(specification)
@@ -53,11 +51,9 @@ class ExportFilter:
                 check_key_paths(expression.paths, read.names, key_schema, ())
 
     def accepts(self, record: bytes) -> bool:
-        """Whether the record matches the FilterExpression."""
         condition = self._read.filter
         return condition is None or matches(condition, decode_item(record_json(record)), self._bindings)
 
     def image(self, record: bytes) -> Item:
-        """Decode the record and apply the ProjectionExpression."""
         item, projection = decode_item(record_json(record)), self._read.projection
         return item if projection is None else project(projection, item, self._bindings)

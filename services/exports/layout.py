@@ -25,8 +25,6 @@ def _instant(seconds: float) -> str:
 
 
 class Layout:
-    """The object names and manifests of one export, derived from its ExportDescription."""
-
     def __init__(self, description: Json) -> None:
         self._description = description
         self._period: Json = description.get("IncrementalExportSpecification", {})

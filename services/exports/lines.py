@@ -43,8 +43,6 @@ class Line(NamedTuple):
 
 
 class Lines:
-    """Formats items as the lines of one export, according to its ExportDescription."""
-
     def __init__(self, description: Json, key_schema: KeySchema, key_range: KeyRange | None = None) -> None:
         """`key_range` overrides the filter's own range, which is wrong if `key_schema` lacks the table's hash key."""
         self._key_schema = key_schema

@@ -50,7 +50,7 @@ class Cursors:
         }
 
     def cover(self, partition_map: PartitionMap) -> None:
-        """Give every partition a cursor. This must happen before a parent's feed uses the map's smaller range."""
+        """Give every partition a cursor. Call this before a parent's feed switches to its smaller, post-split range."""
         for partition in partition_map.splits:
             if partition not in self.by_partition:
                 self.by_partition[partition] = self._inherited(partition_map.parents.get(partition, 0))
@@ -61,9 +61,9 @@ class Cursors:
         return Cursor() if cursor is None or cursor.epoch < 0 else replace(cursor, position=0, awaited_parent=parent)
 
     def skip_to(self, partition: int, position: int) -> None:
-        """Skip a partition's outbox up to `position`, because a copy replaces it.
+        """Skip a partition's outbox up to `position`, because a full copy replaces those writes.
 
-        That copy lacks the descendants' ranges, so descendants that were waiting for those writes start a copy too.
+        The copy does not cover the ranges of descendants, so descendants that awaited those writes start a copy too.
         """
         cursor = self.by_partition[partition]
         cursor.position, cursor.awaited_parent = position, 0
@@ -93,7 +93,6 @@ class Cursors:
 
 
 def peer_key(member: catalog_pb2.Member) -> str:
-    """Return the member's key in `progress["peers"]`."""
     return f"{member.id:016x}"
 
 

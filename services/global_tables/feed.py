@@ -30,7 +30,7 @@ SAMPLES_MAX: Final = 2048
 
 
 class _PositionSample(NamedTuple):
-    """When the outbox was seen to reach a position. Positions are no measure of time: remote clocks advance them."""
+    """When the outbox was seen to reach a position. Remote clocks advance positions, so they cannot measure lag."""
 
     position: int
     monotonic_s: float
@@ -89,8 +89,8 @@ class Feed:
         """Send up to one outbox page and one copy page. Returns whether more is ready to be sent."""
         sender, cursor, partition = self._sender, self.cursor, self.partition
         if cursor.epoch != sender.epoch:
-            # Fence removed regions first. The copy forwards writes that such a region sent only here, and would miss
-            # any that arrived later.
+            # Fence removed regions first. The copy forwards the writes that a removed region sent only to this region,
+            # and would miss any that arrived later.
             await merge_into(
                 self._cluster, sender.outbox_id, partition, self._splits, data_pb2.Merge(epoch=sender.epoch)
             )

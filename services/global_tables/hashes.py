@@ -17,7 +17,6 @@ INLINE_KEYS_MAX: Final = 256
 
 
 def public_key(schema: KeySchema, own: bytes) -> bytes:
-    """Convert a local item key to the public hash."""
     return _public(schema).rehashed(own) if schema.hash_key else own
 
 
@@ -27,12 +26,10 @@ def own_key(schema: KeySchema, public: bytes) -> bytes:
 
 
 async def public_rows(schema: KeySchema, rows: data_pb2.VersionedRows, offload: RunBlocking) -> data_pb2.VersionedRows:
-    """Convert the keys of local rows to the public hash."""
     return await _converted(_public(schema), rows, offload) if schema.hash_key else rows
 
 
 async def own_rows(schema: KeySchema, rows: data_pb2.VersionedRows, offload: RunBlocking) -> data_pb2.VersionedRows:
-    """Convert the keys of received rows from the public hash to the table's."""
     return await _converted(schema, rows, offload) if schema.hash_key else rows
 
 

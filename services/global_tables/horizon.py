@@ -38,8 +38,8 @@ async def advance_horizon(sender: Sender, progress: Json) -> None:
 async def _is_settled(sender: Sender, time: int) -> bool:
     group = sender.group
     members = [*sender.peers, *(member for member in group.members if member.id == group.own_id)]
-    # Query each member twice. After its first response, a member may add a replica and copy an item to it before
-    # another member's delete arrives.
+    # Query each member twice. After its first response, a member may add a replica and copy an item to that replica
+    # before another member's delete of the item arrives.
     for member in 2 * members:
         if await sender.send(member, SETTLE, clock=time) != members_digest(group):
             return False

@@ -22,7 +22,7 @@ from topology.catalog.global_tables import find_departure, own_member
 from topology.settings.cluster import DAY_MS
 from wire import catalog_pb2 as pb
 
-# How long to retry closing a journal. A witness has no job that could close its own.
+# How long to retry closing a journal. A witness has no job, so it cannot close its own journal.
 CLOSING_MS_MAX: Final = 7 * DAY_MS
 
 

@@ -213,7 +213,7 @@ def _add_members(cluster: Cluster, group: pb.GlobalTable, joining: dict[str, Jso
 async def _respond_when_joined(cluster: Cluster, table: TableInfo, status: str = "") -> Json:
     """Wait for the new members to join, and return the response.
 
-    The tables are already serving, and writes that a client makes after the response must be versioned.
+    The wait is needed because the tables already serve clients, and every write after the response must be versioned.
     """
 
     def have_joined() -> bool:

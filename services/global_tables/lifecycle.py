@@ -45,7 +45,7 @@ class Membership:
         self._tasks: list[asyncio.Task[None]] = []
         wait_ms = context.settings.regions.leave_wait_ms
         self._leave_wait_s = wait_ms / 1000
-        # Allow one more step, because the last contact can be that much later than the last recorded one.
+        # Add one contact step, because the last contact can be that much later than the last recorded contact.
         wait_s = (wait_ms + contact_step_ms(wait_ms)) / 1000
         self._wait_for_leavers, self._wait_for_heirs = QuietTimer(wait_s), QuietTimer(wait_s)
 
@@ -112,13 +112,14 @@ class Membership:
         if self._leaving is not None and await self._may_end(shipper, table, group, lost):
             updates.append(pb.Member(id=own.id, state=pb.MEMBER_GONE))
         for one in peers if own.state == pb.MEMBER_ACTIVE else ():
-            # Prefer the source's copy: a client that added a replica expects it to have that region's earlier writes.
+            # Count this member's copy only if the source is not serving. A client that added a replica expects it to
+            # have the source region's earlier writes.
             if one.state == pb.MEMBER_CREATING and one.source_id not in serving and shipper.has_copied(one.id):
                 updates.append(pb.Member(id=one.id, is_copied=True))
         return updates
 
     def _are_leavers_unreached(self, group: pb.GlobalTable) -> bool:
-        """Whether all heirs responded for the whole wait, and neither they nor this member reached a leaving member."""
+        """Whether, for the whole wait, all ACTIVE peers responded and no remaining member reached a leaving one."""
         leaving = _leaving_ids(group) - {group.own_id}
         heirs = [self._gossip[one.id].attempts for one in heirs_of(group)]
         observed = leaving, group.hand_over_contact_ms, [(one.contact_ms, one.failures) for one in heirs]
@@ -126,7 +127,7 @@ class Membership:
         return self._wait_for_leavers.is_over(observed, polled, self._cluster.clock.monotonic())
 
     async def _may_end(self, shipper: Shipper, table: TableInfo, group: pb.GlobalTable, lost: set[int]) -> bool:
-        """Whether this leaving member has handed over its writes, or cannot reach any heir that could take them."""
+        """Whether this leaving member has handed over its writes, or cannot reach any ACTIVE peer to take them."""
         own, heirs = own_member(group), heirs_of(group)
         lacking = {one.id for one in heirs if not shipper.has_handed_over(one.id, epoch_of(group))}
         if not lacking or not (own.is_copied or own.table_uuid):
@@ -142,9 +143,9 @@ class Membership:
         return is_cut_off
 
     async def _end_through(self, table: TableInfo, heir: pb.Member) -> None:
-        """Have an heir that holds all writes record this member's departure first.
+        """Have `heir`, an ACTIVE peer that holds all writes, record this member's departure first.
 
-        That obliges the heir to copy the writes to the other heirs that lack them, even if it is about to leave too.
+        `heir` must then copy the writes to the ACTIVE peers that lack them, even if it is about to leave too.
         """
         ended = group_of(table)
         own_member(ended).state = pb.MEMBER_GONE

@@ -22,7 +22,7 @@ Edit = Callable[[pb.GlobalTable], None]
 
 
 def merge_member(group: pb.GlobalTable, received: pb.Member) -> None:
-    """Merge a member's state into `group`. For a known member, `update` needs only the id and the changed fields."""
+    """Merge a member's state into `group`. For a known member, `received` needs only the id and changed fields."""
     known = find_member(group, received.id)
     if known is None:
         group.members.append(received)
@@ -37,11 +37,10 @@ def merge_member(group: pb.GlobalTable, received: pb.Member) -> None:
 def lost_leaver_updates(group: pb.GlobalTable, lost_ids: Set[int], *, is_unreached: bool) -> list[pb.Member]:
     """Return the updates that mark the leaving peers in `lost_ids` as unreachable, or as gone.
 
-    `lost_by` records only that a member failed to reach the leaving one at some point, and the link may have healed
-    since. Marking a peer as gone therefore also requires `is_unreached`: all remaining members have just confirmed that
-    they had no contact during the whole wait.
+    `lost_by` records only that a member once failed to reach the leaving peer, and the link may have healed since. So a
+    peer is marked as gone only if `is_unreached`: no remaining member had contact with it during the whole wait.
     """
-    # Unreachable heirs must agree too, because this member may be the one that is cut off.
+    # Unreachable ACTIVE peers must agree too, because this member may be the one that is cut off.
     heirs = {one.id for one in heirs_of(group)}
     updates = []
     for one in peers_of(group):
@@ -67,7 +66,7 @@ def contact_step_ms(leave_wait_ms: int) -> int:
 
 
 def record_contact(group: pb.GlobalTable, peer_id: int, now_ms: int, leave_wait_ms: int) -> None:
-    """Record the time of contact with a peer, if one side is leaving and the other is its heir."""
+    """Record the time of contact with a peer, if one side is leaving and the other is ACTIVE."""
     peer = find_member(group, peer_id)
     if (
         peer is None
@@ -91,7 +90,7 @@ def merge_group(group: pb.GlobalTable, received: pb.GlobalTable) -> None:
             merge_member(group, member)
         join_settings(group, received.settings)
     elif nearest.id != sender.id:
-        # A region that is now gone added the sender. No tombstones were kept for it, so it could never converge.
+        # The sender was added by a region that is now gone. No tombstones were kept for it, so it cannot converge.
         merge_member(group, sender)
         merge_member(group, pb.Member(id=sender.id, state=pb.MEMBER_GONE, keeps_table=True))
 
@@ -127,7 +126,7 @@ def next_membership(table: TableInfo, edit: Edit) -> pb.SetMembership | None:
     own, settings = own_member(group), dict(table.settings)
     failed = settings.pop(FAILED_REPLICAS, {})
     failed = failed | {one.region: one.failure for one in group.members if one.failure and one.id in sourced}
-    # Clear the failure if another region has added that replica since, or it would reappear on its removal.
+    # Clear a failure if another region has since added that replica, or it would reappear after the replica's removal.
     made = {one.region for one in heirs_of(group)}
     if failed := {region: why for region, why in failed.items() if region not in made}:
         settings[FAILED_REPLICAS] = failed

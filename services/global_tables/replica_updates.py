@@ -69,7 +69,7 @@ async def _create(caller: Caller, cluster: Cluster, table: TableInfo, wanted: Re
 
     def plan(now: TableInfo) -> TableChange:
         if (now.key, now.key_problem, bool(now.encryption)) != (table.key, table.key_problem, bool(table.encryption)):
-            # The new regions were prepared for the encryption that the table had before.
+            # The table's encryption has changed since the new regions were prepared.
             raise still_in_use(now.state, now.name)
         rules.check_addition(now, wanted, cluster.settings.partitions.count_limit)
         if now.global_table is None:

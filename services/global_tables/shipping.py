@@ -54,7 +54,6 @@ class Shipper:
             await (asyncio.sleep(POLL_S) if sender is None else self._ship(sender))
 
     def has_copied(self, member_id: int) -> bool:
-        """Whether the peer has received a complete copy of this replica."""
         return member_id in self._cursors and self._cursors[member_id].have_copied()
 
     async def seal(self) -> None:

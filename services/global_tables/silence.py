@@ -52,7 +52,7 @@ class QuietTimer:
         self._ends_s = math.inf
 
     def is_over(self, observed: object, attempts: Iterable[Attempts], now_s: float) -> bool:
-        """Whether `observed` was unchanged for the whole wait, and each of these peers was tried again afterwards."""
+        """Whether `observed` was unchanged for the whole wait, and each peer in `attempts` was tried after the wait."""
         if observed != self._observed:
             self._observed, self._ends_s = observed, now_s + self._wait_s
         return now_s >= self._ends_s and all(one.last_s >= self._ends_s for one in attempts)

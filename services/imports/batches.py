@@ -50,7 +50,6 @@ class Stopped(Exception):
 
 
 def modified_error(what: str) -> ImportFailed:
-    """Return the error for input that changed while it was being read."""
     return ImportFailed("ObjectModifiedInS3DuringImport", f"{what} changed while the input was being read")
 
 
@@ -75,7 +74,6 @@ class Batch:
 
     @property
     def end(self) -> Position:
-        """The position at which the next batch starts."""
         objects, records, etag = self.start
         return Position(objects + 1) if self.is_last else Position(objects, records + len(self.records), etag)
 
@@ -103,8 +101,6 @@ def _progress_bytes(verified_bytes: int, parsed_bytes: int) -> int:
 
 
 class _ObservedStream:
-    """Wraps a stream, and passes the data of every read to a callback."""
-
     def __init__(self, stream: IO[bytes], on_read: Callable[[bytes], None]) -> None:
         self._stream, self._on_read = stream, on_read
 
@@ -199,7 +195,7 @@ class Batcher:
         return tally.md5.hexdigest()
 
     def _parse_ahead(self, name: str) -> Generator[bool]:
-        """Parse a few records for each step of `_verify`, and yield whether one of them ends the file.
+        """Parse a few records for each step of `_verify`, and yield whether a fault has made the rest unreadable.
 
         Otherwise a small file that unpacks to one endless line would be read to its end just for the checksum.
         """

@@ -34,7 +34,6 @@ _CANCELLED: Final = ("CANCELLED", "RequestCancelled", "The bulk operation was ca
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """Continue the bulk put from its saved progress until it has an outcome or is stopped."""
     if "outcome" not in lease.job.progress:
         with suppress(Stopped):
             await _BulkPut(context, lease).run()

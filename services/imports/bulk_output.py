@@ -24,7 +24,7 @@ from services.jobs.cluster import Cluster
 from services.jobs.leases import Lease
 
 FILE_BYTES_MAX: Final = 4 << 20
-# Manifest rows collect in the job's item, whose size is limited. Every PART_ROWS rows move to a part in the bucket.
+# Manifest rows collect in the job's item, whose size is limited. Each full set moves to a part file in the bucket.
 PART_ROWS: Final = 50
 _FOLDERS: Final = {"ERROR": "errors", "CONDITION_CHECK_FAILURE": "condition-check-failures"}
 

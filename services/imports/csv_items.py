@@ -107,7 +107,6 @@ class _Columns:
         return any(stripped) and (stripped != self._names or len(fields) == 1)
 
     def entry(self, line: int, fields: list[str], row: str) -> Entry | InputFault:
-        """Convert a row into an item, or into a fault if it does not match the header."""
         count, wanted = len(fields), len(self._names)
         if not self._fields_min <= count <= wanted:
             advice = "quote values that contain the delimiter" if count > wanted else "empty fields must be included"

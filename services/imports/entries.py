@@ -21,7 +21,6 @@ class Place(NamedTuple):
         return f"line {self.line}, column {self.column}" if self.line else f"byte {self.column}"
 
     def after(self, text: str) -> Place:
-        """Return the location just after `text`, given that `text` starts at this location."""
         last = max(text.rfind("\n"), text.rfind("\r"))
         if last < 0:
             return Place(self.line, self.column + len(text))
@@ -29,8 +28,6 @@ class Place(NamedTuple):
 
 
 class InputFault(NamedTuple):
-    """A part of an input file that is not a valid item, with the reason."""
-
     place: Place
     reason: str
     text: str = ""

@@ -55,8 +55,6 @@ class Metered(io.BufferedIOBase):
 
 
 class FileReader(NamedTuple):
-    """Parses and validates the files of one job."""
-
     input_format: str
     rules: ItemRules
     csv: CsvOptions | None = None

@@ -38,7 +38,6 @@ class Intake:
 
     @property
     def position(self) -> Position:
-        """The position after the last batch that was counted."""
         return Position(*self._progress.get("position", ()))
 
     @contextmanager
@@ -85,7 +84,6 @@ class Intake:
         return bucket
 
     def begin(self, bucket: ObjectStore, reader: FileReader, records_max: int, bytes_max: int) -> None:
-        """Start reading at the saved position."""
         compression = self._source.get("InputCompressionType", "")
         # Save the encoding, because a position is valid only in the encoding in which it was counted.
         encoding = self._progress.setdefault("encoding", self._context.settings.s3.import_encoding)
@@ -127,7 +125,6 @@ class Intake:
         await self._lease.save()
 
     async def end(self, status: str, code: str = "", message: str = "") -> None:
-        """Save the job's final status and outcome."""
         # StartTime comes from another machine's clock, which may be ahead.
         ended_s = max(self._lease.job.spec["asked"]["StartTime"], self._context.clock.wall_ms() / 1000)
         failure = {"FailureCode": code, "FailureMessage": message} if code else {}

@@ -32,7 +32,6 @@ _INVALID_ITEMS: Final = "ItemValidationError"
 
 
 async def run(context: Context, lease: Lease) -> None:
-    """Continue the import from its saved progress until it has an outcome or is stopped."""
     if "outcome" not in lease.job.progress:
         with suppress(Stopped):
             await _Import(context, lease).run()
@@ -115,7 +114,7 @@ class _Import:
                 await self._cluster.offload(bucket.put, name, json_lines(rows))
                 return {"error_files": number + 1}
             except StoreUnavailable:
-                # The source bucket may be read-only. If the first file fails, all error files go to the archive.
+                # The source bucket may be read-only. If the first write fails, all error files go to the archive.
                 if number:
                     raise
         if self._loader.table().encryption:

@@ -80,7 +80,7 @@ def read_objects(
 
 
 def _take_object(text: Text, decoder: json.JSONDecoder, begun: str = "") -> Entry | InputFault:
-    """Consume one JSON object. `begun` substitutes for the start of the object if that was already consumed."""
+    """Consume one JSON object. If its start was already consumed, `begun` is the text to use for that start."""
     for window, is_all in text.windows():
         safe_end = len(window) + 1 if is_all else len(window) - _AHEAD_CHARACTERS
         try:

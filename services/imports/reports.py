@@ -16,7 +16,6 @@ def json_lines(rows: Iterable[Json]) -> bytes:
 
 
 def report_row(bucket: str, name: str, index: int, fault: InputFault) -> Json:
-    """Build the report line that explains why a record was not written."""
     line, column = fault.place
     location: Json = {"inputSourceArn": _arn(bucket, name), **({} if fault.ends_file else {"itemIndex": index})}
     location |= {"line": line, "column": column} if line else {"byte": column}
@@ -28,7 +27,6 @@ def error_rows(bucket: str, batch: Batch) -> list[Json]:
 
 
 def manifest_row(bucket: str, name: str, status: str, records: int = 0, etag: str = "") -> Json:
-    """Build the manifest line that shows how much of an object was processed."""
     ranges = [[0, records - 1]] if records else []
     return {
         "inputSourceArn": _arn(bucket, name),

@@ -70,7 +70,7 @@ class Text:
         self.place = Place()
         detected, mark_bytes = encoding_of(head)
         self._option = named.option
-        # An encoding meant for other files must not garble a UTF-8 file. The first non-ASCII bytes decide.
+        # The user's encoding may be meant for other files. Use UTF-8 if the first non-ASCII bytes are valid UTF-8.
         self._may_be_utf8 = bool(named.name) and (detected, mark_bytes) == ("utf-8", 0)
         self._use(codec_name(named.name) if self._may_be_utf8 else detected)
         self._stream = stream

@@ -33,7 +33,6 @@ class Detour:
         self.was_taken = False
 
     def change(self, services: Services) -> Services:
-        """Return a copy of `services` that submits through this detour."""
         return replace(services, port=self, capacity=services.capacity.through(self))
 
     def submit(self, pending: Pending) -> None:
@@ -54,7 +53,7 @@ class Skipping(Detour):
     def __init__(self, services: Services, entries: int) -> None:
         super().__init__(services)
         self._entries = entries
-        # An operation that finds its table replaced starts another batch.
+        # Keyed by batch, because an operation that finds its table replaced starts another batch.
         self._skipped: dict[Batch, list[BatchPart]] = {}
 
     def change(self, services: Services) -> Services:

@@ -57,7 +57,7 @@ class Effects:
             call.metric = relay.metric
 
     async def inject(self, rule: Rule, call: LoggedCall, request: dict[str, Any], facts: RequestFacts) -> Result:
-        """Run a request with the rule's fault. The injector has already held the followers or waited."""
+        """Run a request with the rule's fault. The injector has already applied any delay or follower hold."""
         services = self._cluster.services
         detour: Detour
         match rule.kind:

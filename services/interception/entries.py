@@ -182,7 +182,6 @@ def _is_sum(value: Operand | Arithmetic) -> bool:
 
 
 def _text(entry: Json) -> str:
-    """Format an entry as one human-readable line."""
     keys, index, units = entry["keys"], entry["index"], entry["capacity_units"]
     about = [", ".join(entry["tables"]) + (f"/{index}" if index else "")]
     about.append(_key_text(keys[0]["key"]) if len(keys) == 1 else f"{len(keys)} keys" if keys else "")

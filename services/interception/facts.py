@@ -58,12 +58,10 @@ class RequestFacts:
 
 
 def digest_of(data: bytes) -> str:
-    """Return the CRC-32 of `data` as eight hexadecimal digits."""
     return f"{zlib.crc32(data):08x}"
 
 
 def delivery_shape(function: str) -> str:
-    """Return the shape digest shared by all deliveries to a stream function."""
     return digest_of(ascii((INVOKE_FUNCTION, function)).encode())
 
 

@@ -83,7 +83,7 @@ class Injector:
 
     async def remove(self, rule_id: str) -> None:
         self._end(rule_id)
-        # Release only after a lagging rule, because another router may be holding the followers for its own rule.
+        # Release the followers only if this rule held them, because another router may hold them for its own rule.
         if rule_id in self._ended and self._ended[rule_id].rule.kind in LAGGING:
             await self._release_unless_needed()
 

@@ -78,7 +78,6 @@ def _parts(operation: str, request: Json) -> Iterable[Part]:
 
 
 def _unwrapped(entries: object) -> list[Json]:
-    """Return the inner objects of a list such as `[{"Put": {...}}, {"Delete": {...}}]`."""
     return [inner for entry in as_list(entries) for inner in as_object(entry).values() if isinstance(inner, dict)]
 
 

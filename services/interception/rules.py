@@ -118,8 +118,6 @@ def _contradiction(rule: Rule) -> str:
 
 
 class RuleState:
-    """The state of one rule on one router."""
-
     def __init__(self, rule: Rule, expires_at_s: float) -> None:
         self.rule = rule
         self.expires_at_s = expires_at_s

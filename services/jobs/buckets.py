@@ -16,12 +16,12 @@ _S3_ALGORITHMS: Final = {"": "", "AES256": "AES256", "KMS": "aws:kms"}
 def check_bucket(bucket: Json, level: int) -> None:
     """Validate the part of a request that names a bucket. Raises ValidationException."""
     if level < BUCKET_OPTIONS_LEVEL and any(bucket_options(bucket)):
-        # An older worker would ignore them.
+        # An older worker would ignore these options.
         raise validation(needs_finished_upgrade("S3BucketOwner, S3SseAlgorithm and S3SseKmsKeyId"))
     if "S3SseKmsKeyId" in bucket and sse_algorithm(bucket) != "KMS":
         raise validation("S3SseKmsKeyId can only be specified when S3SseAlgorithm is KMS")
     for name in ("S3BucketOwner", "S3SseKmsKeyId"):
-        # These are sent in HTTP headers.
+        # These values are sent in HTTP headers.
         if not all("!" <= character <= "~" for character in bucket.get(name, "")):
             raise validation(f"{name} must consist of ASCII characters without spaces")
 

@@ -19,7 +19,7 @@ from runtime.system.lifeline import TiedProcess
 
 
 class Child:
-    """Starts a child process. This blocks on the disk, so use a thread. Garbage collection kills the child."""
+    """A child process, killed when this object is garbage collected. The constructor blocks, so use a thread."""
 
     def __init__(self, command: Sequence[str], **options: Any) -> None:
         """`options` are passed to Popen. Raises OSError."""

@@ -52,8 +52,6 @@ class AwaitedCall:
 
 
 class LocalClient:
-    """A DynamoDB client that calls the router's operations directly, without a connection."""
-
     def __init__(self, operations: Operations, region: str = SYSTEM_REGION) -> None:
         self._operations = operations
         self._region = region

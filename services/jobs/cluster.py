@@ -117,7 +117,7 @@ class Cluster:
         await call.response
 
     def authorize_again(self, call: Call, request: Json) -> None:
-        """Repeat authorization, as the table may have been replaced. Do not await between this and the lookup."""
+        """Authorize again, as the table may have been replaced. Do not await before looking up the table."""
         if call.caller.is_checked:
             self.services.authorize(operation_of(call), call, request)
 

@@ -32,8 +32,6 @@ class JobList:
 
 
 class Context:
-    """The cluster, the data directory and the job list, as seen by one worker."""
-
     def __init__(self, cluster: Cluster, folder: Path, router_id: str, router: RouterChannel | None = None) -> None:
         """`router` is set only if fault injection is enabled."""
         self.router = router

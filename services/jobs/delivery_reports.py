@@ -34,8 +34,6 @@ class DeliveryReport(NamedTuple):
 
 
 class RouterChannel(asyncio.Protocol):
-    """The worker's end of the socket."""
-
     def __init__(self, timeout_s: float = RESPONSE_TIMEOUT_S) -> None:
         self._timeout_s = timeout_s
         self._pending: deque[asyncio.Future[bool]] = deque()

@@ -25,7 +25,7 @@ Work = Callable[[Context, Lease], Awaitable[None]]
 
 @dataclass(frozen=True, slots=True)
 class UrgentWork:
-    """Short work that a queued job needs before its turn. It sets `Lease.stopping` to requeue the job."""
+    """Short work that a queued job needs while it waits. `run` sets `Lease.stopping` to requeue the job."""
 
     is_due: Callable[[Context, Job], bool]
     run: Work

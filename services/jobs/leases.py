@@ -25,8 +25,6 @@ class LeaseLost(Exception):
 
 
 class LeaseWatch:
-    """Tracks lease renewals, to decide which leases a worker may take. Pure."""
-
     def __init__(self, owner: str) -> None:
         self._owner = owner
         self._since_s: dict[tuple[str, str, int], float] = {}

@@ -86,7 +86,6 @@ def job_id_in(arn: str) -> str:
 
 
 def jobs_in(jobs: Iterable[Job], region: str, table_arn: str | None = None) -> list[Job]:
-    """Return the jobs of a region's tables, or only of the table `table_arn`."""
     return [
         job
         for job in jobs

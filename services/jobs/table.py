@@ -153,7 +153,7 @@ class JobTable:
             raise service_unavailable("Too many jobs are being created concurrently")
 
     async def put(self, job: Job) -> bool:
-        """Add a job without waking workers, for inactive jobs and those in the catalog. Returns False if it exists."""
+        """Add a job without waking workers. Use for inactive jobs and catalog jobs. Returns False if it exists."""
         await self.create()
         try:
             await self._call("PutItem", Item=_item(**asdict(job)), ConditionExpression="attribute_not_exists(id)")
@@ -234,9 +234,9 @@ class JobTable:
 
     @asynccontextmanager
     async def _waking_workers(self) -> AsyncIterator[None]:
-        """Wake the workers by changing the job table's revision, which the catalog sends to every router.
+        """Wake the workers before and after the block, in case this process dies right after the block's write.
 
-        This avoids polling for work. It is also done before the write, because this process may die right after it.
+        Waking changes the job table's revision, which the catalog sends to every router, so no polling is needed.
         """
         await self._touch()
         yield

@@ -8,7 +8,6 @@ INDEX_MEMBERS = ("LocalSecondaryIndexes", "GlobalSecondaryIndexes")
 
 
 def picked(source: Json, *names: str) -> Json:
-    """Return a dictionary with those of the named members that `source` has."""
     return {name: source[name] for name in names if name in source}
 
 

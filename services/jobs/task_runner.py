@@ -27,8 +27,6 @@ _ARN_MEMBERS: Final = (
 
 
 class TaskRunner:
-    """Starts a task for each call, with the handler of its operation."""
-
     def __init__(
         self, handlers: Mapping[str, Handler], cluster: Cluster, operations: Operations, tasks: TaskOwner
     ) -> None:

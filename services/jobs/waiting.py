@@ -12,7 +12,6 @@ CHECK_S: Final = 0.25
 
 
 async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> None:
-    """Wait until the event is set or the timeout expires."""
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             await event.wait()

@@ -31,7 +31,7 @@ FAILURE_PAUSE_S: Final = 5.0
 CRASH_REASON_CHARACTERS_MAX: Final = 200
 EXPIRY_S: Final = 3600.0
 STORE_PAUSE_S: Final = 1.0
-# The idle timeout in multiples of `timeouts.operation_ms`. A router needs less from waking workers to writing the job.
+# The idle timeout, in multiples of `timeouts.operation_ms`. It outlasts a router's delay between wake-up and job write.
 IDLE_OPERATIONS: Final = 4
 
 
@@ -62,7 +62,7 @@ class Worker:
             lease.stopping.set()
 
     async def run(self) -> int:
-        """Run jobs until there has been no work for a while. Return the catalog version then, or 0 after `stop`."""
+        """Run jobs until there has been no work for a while. Return the last catalog version, or 0 after `stop`."""
         context, now_s = self._context, self._context.clock.monotonic
         idle_s = IDLE_OPERATIONS * context.settings.timeouts.operation_ms / 1000
         busy_s, indicators = now_s(), work_indicators(context.copy)
@@ -144,7 +144,7 @@ class Worker:
         for owner_id in sorted(wanted.keys() - self._added):
             job = Job.from_catalog(wanted[owner_id])
             if await context.jobs.get(job.kind, job.id) is None:
-                # The job may instead have finished and been removed, if this copy of the catalog is outdated.
+                # Refresh the catalog, because the job may have finished and been removed since this copy was read.
                 await context.cluster.confirm()
                 if owner_id in jobs_in_catalog(context.copy):
                     await context.jobs.put(job)

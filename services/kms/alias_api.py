@@ -13,13 +13,12 @@ from services.kms.pages import page_of
 from services.kms.port import KmsRefused
 from services.kms.store import Alias, KeyStore
 
-# Concurrent requests can exceed these slightly.
+# Concurrent requests can exceed these limits slightly.
 ALIASES_MAX: Final = 2000
 ALIASES_PER_KEY_MAX: Final = 50
 
 
 async def _target(store: KeyStore, region: str, request: Json) -> tuple[str, Key]:
-    """Validate a request to create or update an alias, and return the alias name and its target key."""
     name = checked_alias_name(request["AliasName"])
     if names.is_alias(names.local_name(region, request["TargetKeyId"])):
         raise errors.invalid("Aliases must refer to keys. Not aliases")

@@ -24,8 +24,6 @@ _HEADER: Final = struct.Struct(">B16sQ")
 
 
 class Material(NamedTuple):
-    """Identifies the key material of one generation of a key."""
-
     secret_id: str
     generation: int
 

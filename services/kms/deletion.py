@@ -27,7 +27,7 @@ from topology.base.job_kinds import KMS_DELETION
 # Poll at least this often, because the wall clock may jump and a deletion may be cancelled.
 _POLL_MS_MAX: Final = 60_000
 _POLL_MS_MIN: Final = 100
-# The job's minimum run time, in units of `timeouts.operation_ms`. It gives the waking router time to change the key.
+# The job's minimum run time, in units of `timeouts.operation_ms`, so that the router that woke it can update the key.
 _LINGER_OPERATIONS: Final = 4
 
 

@@ -42,7 +42,7 @@ async def store_in_archive(cluster: Cluster, arn: str) -> None:
 
 
 async def _write(cluster: Cluster, key: Key) -> None:
-    """Write a key's copy until it matches the stored key, which may be rewrapped or deleted concurrently."""
+    """Write a key's archive copy, and repeat if the stored key was rewrapped or deleted concurrently."""
     written = ""
     while key.state != DELETED and key.wrapped_secret != written:
         written = key.wrapped_secret
@@ -54,7 +54,6 @@ async def _write(cluster: Cluster, key: Key) -> None:
 
 
 async def delete_from_archive(cluster: Cluster, key: Key) -> None:
-    """Delete the copy of a customer's key, if there is one."""
     await cluster.offload(cluster.stores.archive.delete, _PREFIX + key.id)
 
 

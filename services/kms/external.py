@@ -40,7 +40,9 @@ _KEY_ERROR_CODES: Final = frozenset(
 
 
 def is_key_error(status: int, code: str, message: str) -> bool:
-    """Whether an error concerns the key. Only a denial by the key's policy does; others may be due to credentials."""
+    """Whether an error concerns the key. An access denial counts only if the key's policy caused it, rather than the
+    credentials.
+    """
     is_revoked = code == "AccessDeniedException" and "resource-based policy" in message
     return status == 400 and (is_revoked or code in _KEY_ERROR_CODES)
 
@@ -73,7 +75,7 @@ class ExternalKms:
         try:
             return self._plaintext_in(await self._call(region_of(arn), "decrypt", request))
         except KmsRefused as error:
-            # This code gets tables archived, but a KMS also uses it for keys that are not pending deletion.
+            # This error code leads to archival, but a KMS also returns it for keys that are not pending deletion.
             if error.code != "KMSInvalidStateException":
                 raise
             if state in _STATES_WITHOUT_MATERIAL:
@@ -88,7 +90,7 @@ class ExternalKms:
         return metadata
 
     async def _check_state(self, arn: str) -> str:
-        """Return the key's state. Raises KmsRefused if it is disabled or pending deletion, unlike moto itself."""
+        """Return the key's state. Raises KmsRefused if the key is disabled or pending deletion, which moto ignores."""
         state = str((await self.describe_key(region_of(arn), arn)).get("KeyState"))
         if state == "Disabled":
             raise KmsRefused("DisabledException", f"{arn} is disabled.")

@@ -24,7 +24,7 @@ from services.kms.table_keys import check_tables
 
 log = get_logger()
 
-# Concurrent requests can exceed it slightly.
+# Concurrent requests can exceed this limit slightly.
 KEYS_MAX: Final = 1000
 _WINDOW_DAYS_MIN: Final = 7
 _WINDOW_DAYS_MAX: Final = 30
@@ -119,7 +119,7 @@ async def enable_key(cluster: Cluster, region: str, request: Json) -> Json:
 
 async def disable_key(cluster: Cluster, region: str, request: Json) -> Json:
     key = await _change(cluster, region, request, Key.disabled)
-    # No job watches the tables of an enabled key, so the client has to retry if this fails.
+    # No job watches these tables until this check marks them, so let an error make the client retry.
     await check_tables(cluster, key.arn)
     return {}
 

@@ -82,7 +82,6 @@ def merged_tags(present: Mapping[str, str], tags: Sequence[Json]) -> dict[str, s
 
 
 def checked_alias_name(name: str) -> str:
-    """Return `name` if it is a valid alias name that is not reserved for AWS."""
     if not name.startswith(names.ALIAS_PREFIX):
         raise errors.invalid(
             'Alias must start with the prefix "alias/". '

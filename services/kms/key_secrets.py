@@ -44,7 +44,6 @@ async def unwrap(cluster: Cluster, arn: str, wrapped_secret: str) -> bytes:
 
 
 async def rewrap(cluster: Cluster, version: str, key: Key) -> str:
-    """Return the key's secret, wrapped by the given version of the root key."""
     if version_of(b64decode(key.wrapped_secret)) == version:
         return key.wrapped_secret
     return await _wrap(cluster, version, key.arn, await unwrap(cluster, key.arn, key.wrapped_secret))

@@ -20,7 +20,7 @@ from services.kms.permissions import labels_of
 from services.kms.store import KeyStore
 
 REFRESH_INTERVAL_S: Final = 5.0
-# An older copy is dropped, so that requests fail rather than use stale labels. AWS allows the same delay.
+# Labels older than this are dropped, so that requests fail rather than use stale ones. AWS allows the same delay.
 AGE_S_MAX: Final = 300.0
 
 

@@ -38,7 +38,6 @@ def managed_key_id(cluster_id: str, region: str) -> str:
 
 
 def is_managed_key(cluster_id: str, arn: str) -> bool:
-    """Whether this is the ARN of an AWS managed key of this cluster's built-in KMS."""
     found = _ARN.fullmatch(arn)
     return found is not None and arn == key_arn(found["region"], managed_key_id(cluster_id, found["region"]))
 

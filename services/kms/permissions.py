@@ -112,7 +112,7 @@ class _Needs:
         keys = request_tag_keys(tags) or tag_name_keys(name for name in request.get("TagKeys", ()) if name)
         keys = {**keys, **_member_keys(operation, request)}
         if operation in _WITHOUT_KEY:
-            # A request for any other kind of key is refused later.
+            # CreateKey is authorized as for a built-in symmetric key, because other kinds are rejected later.
             self._add(operation, "*", {**keys, **_BUILT_IN_KEY} if operation == "CreateKey" else keys)
             if tags:
                 self._add("TagResource", "*", keys)
@@ -131,7 +131,7 @@ class _Needs:
             await self._add_cryptographic(operation, "")
         else:
             arn = await self._add_on_key(operation, request["KeyId"], {**keys, **_alias_keys(request["KeyId"])})
-            # Other operations reject aliases, and the alias of the AWS managed key never changes.
+            # Only DescribeKey accepts an alias here. The alias of the AWS managed key is never repointed.
             if arn and operation == "DescribeKey" and request["KeyId"] != AWS_MANAGED_ALIAS:
                 request["KeyId"] = arn
 

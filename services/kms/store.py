@@ -89,7 +89,6 @@ class KeyStore:
         return key
 
     async def stored_keys(self) -> list[Key]:
-        """Return the stored keys of all regions."""
         return [self._current(record) for record in await self._jobs.all_of(KMS_KEY)]
 
     async def add(self, key: Key) -> bool:

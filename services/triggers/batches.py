@@ -37,7 +37,6 @@ class DeliveryPolicy:
 
 
 def written_ms_of(sequence_number: int) -> int:
-    """Return the time of the change with this sequence number."""
     return sequence_number // PLACES >> 16
 
 
@@ -72,7 +71,6 @@ def event_of(batch: Sequence[Record]) -> bytes:
 
 
 def pause_s(failures: int) -> float:
-    """Return the backoff delay after this many consecutive failures."""
     return min(PAUSE_S_MAX, PAUSE_S_MIN * (1 << min(failures - 1, 16)))
 
 
@@ -140,7 +138,7 @@ class Lane:
     def records_to_discard(self, now_ms: int, horizon: int) -> tuple[list[Record], str]:
         """Return the records at the start of the batch that must be discarded, and Lambda's name for the reason.
 
-        Records before the sequence number `horizon` were trimmed. They were already read, so they get one attempt.
+        A record before the sequence number `horizon` has been trimmed from the stream, and gets only one attempt.
         """
         policy, batch = self._policy, self.batch()
         if 0 <= policy.retries_max < self.attempts:

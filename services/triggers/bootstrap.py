@@ -36,8 +36,6 @@ _LIBRARY_FOLDERS = {Path(os.__file__).parent.name, *_PACKAGE_FOLDERS}
 
 
 class LambdaContext:
-    """The `context` argument that Lambda passes to a handler."""
-
     client_context = tenant_id = None
 
     def __init__(self, arn: str, deadline_ms: int) -> None:

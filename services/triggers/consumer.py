@@ -40,7 +40,6 @@ class StreamConsumer:
                 consumer.wake()
 
     def retry_now(self) -> None:
-        """End all backoff delays. Called when the receiver has changed."""
         for consumer in self._running.values():
             consumer.retry_now()
 

@@ -24,8 +24,6 @@ from topology.settings.functions import is_url
 
 @dataclass(frozen=True, slots=True)
 class Discarded:
-    """Records of one lane that are being discarded, with the reason."""
-
     shard_id: str
     records: list[Record]
     condition: str

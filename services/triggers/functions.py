@@ -45,8 +45,6 @@ UPKEEP_S: Final = 1.0
 
 @dataclass(frozen=True, slots=True)
 class _Shared:
-    """The state that all mappings of one worker share."""
-
     processes: ProcessLimit
     emulators: dict[str, asyncio.Lock] = field(default_factory=dict)
 
@@ -126,8 +124,6 @@ async def _maintain_pool(pool: ProcessPool, consumer: StreamConsumer, status: Tr
 
 
 class _Function:
-    """The Receiver that filters records and invokes a function with them."""
-
     def __init__(self, context: Context, job: Job, names: Names, invoke: Invoke, status: TriggerStatus) -> None:
         self._clock = context.clock
         self._job = job

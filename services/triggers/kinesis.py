@@ -60,8 +60,6 @@ async def run(context: Context, lease: Lease) -> None:
 
 
 class _Kinesis:
-    """The Receiver that sends records to a Kinesis stream."""
-
     def __init__(self, context: Context, lease: Lease, status: TriggerStatus) -> None:
         self._copy = context.copy
         self._settings = context.settings.kinesis

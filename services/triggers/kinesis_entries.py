@@ -14,8 +14,8 @@ from runtime.clock import Clock
 from runtime.json_type import Json
 from services.triggers.batches import DeliveryFailure, Record
 
-# For this long after a rejection, a request has at most one record per item. A rejected entry then has no later entry
-# for the same item that Kinesis would receive twice.
+# For this long after a rejection, a request has at most one record per item. Otherwise resending a rejected entry would
+# also require resending the item's later entries, and Kinesis would receive them twice.
 CAUTION_S: Final = 10.0
 
 # Sends one PutRecords request. Returns an error code for each entry, which is empty if the entry was accepted.
@@ -55,7 +55,6 @@ class EntrySender:
         return failure and replace(failure, taken=taken)
 
     def forget(self, records: list[Record]) -> None:
-        """Stop tracking records that were delivered or discarded."""
         self._accepted.difference_update(records)
 
     async def _send_once(self, entries: list[Record]) -> DeliveryFailure | None:

@@ -26,7 +26,7 @@ def advance_checkpoints(checkpoints: Mapping[str, str], shards: Sequence[Mapping
         shard, parent = one["ShardId"], one.get("ParentShardId")
         if shard not in finished and (parent in finished or (parent not in parents and not orphans_wait)):
             first = int(one["SequenceNumberRange"]["StartingSequenceNumber"])
-            # `first` is past any trimmed records. After a parent, start at place 0 so that GetRecords reports the gap.
+            # `first` skips trimmed records. A later shard starts at place 0 instead, so GetRecords reports the gap.
             kept.setdefault(shard, str(first - first % PLACES if checkpoints else first))
     return kept
 
@@ -34,7 +34,7 @@ def advance_checkpoints(checkpoints: Mapping[str, str], shards: Sequence[Mapping
 def missed_shards(before: Mapping[str, str], after: Mapping[str, str], shards: Sequence[Mapping[str, Any]]) -> set[str]:
     """Return the trimmed, unread parents of the shards that have a checkpoint in `after` but not in `before`.
 
-    Reading the child does not always reveal the gap: the missed records can be in a partition that it was split from.
+    Reading a child shard does not always reveal the gap, because the missed records can be in the parent partition.
     """
     if not before:
         return set()

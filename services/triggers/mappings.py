@@ -28,7 +28,7 @@ MAPPINGS_MAX: Final = 100
 
 
 class Mappings:
-    """Every operation takes the region and the request, and raises DynamoError with one of Lambda's error codes."""
+    """The operations on event source mappings. Each raises DynamoError with one of Lambda's error codes."""
 
     def __init__(self, cluster: Cluster, names: Names) -> None:
         self._copy = cluster.copy
@@ -74,7 +74,7 @@ class Mappings:
     async def delete(self, region: str, request: Json) -> Json:
         job = await self._find(region, request)
         await self._jobs.remove(job)
-        # The mapping is gone either way, and the next deletion tries again.
+        # The mapping is already deleted. If this cleanup fails, the next deletion repeats it.
         with suppress(DynamoError):
             await self._remove_unowned_states()
         return configuration(job) | {"State": "Deleting"}

@@ -21,7 +21,6 @@ def name_in(arn: str) -> str:
 
 
 def qualifier_in(function_arn: str) -> str:
-    """Return the version or alias in a function's ARN, or "" if it has none."""
     return "".join(function_arn.split(":")[7:])
 
 

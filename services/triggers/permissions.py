@@ -57,7 +57,7 @@ def needs_of(operation: str, region: str, request: Json, stored: Json) -> Iterat
     functions = [stored["FunctionArn"]] if stored else []
     if operation in (_CREATE, _UPDATE) and "FunctionName" in request:
         functions.append(specs.function_arn(request["FunctionName"], region))
-    # Whatever account, version or alias an ARN names, it means this cluster's function of that name.
+    # A function ARN refers to this cluster's function of that name, regardless of its account, version or alias.
     for name in dict.fromkeys(name for one in functions for name in (specs.qualified_name(one), name_in(one))):
         arn = f"arn:aws:lambda:{region}:{own_account()}:function:{name}"
         yield Need(f"lambda:{operation}", resource, keys | {"lambda:functionarn": (arn,)})

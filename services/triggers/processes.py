@@ -41,8 +41,6 @@ def _modification_times(files: Iterable[str]) -> dict[str, int]:
 
 
 class _Output:
-    """Reads a process's output and passes it to a callback."""
-
     def __init__(self, pipe: IO[bytes], printed: Callable[[bytes], None]) -> None:
         self._pipe = pipe
         self._printed = printed
@@ -197,7 +195,6 @@ class ProcessLimit:
             await self.end(next(iter(self.idle_since_s)))
 
     async def end(self, process: _Process) -> None:
-        """Stop a process if it is idle."""
         if self.idle_since_s.pop(process, None) is not None:
             await process.end()
 
@@ -231,7 +228,7 @@ class ProcessPool:
             try:
                 yield process
             except BaseException:
-                # Otherwise its late response would be mistaken for the response to the next call.
+                # Stop the process, or its late response would be mistaken for the response to the next call.
                 await process.end()
                 raise
             self._sources = self._sources | process.sources
@@ -255,7 +252,6 @@ class ProcessPool:
         return now != before
 
     async def end_idle(self, idle_s: float = IDLE_S_MAX) -> None:
-        """Stop the processes that have had no call for this long."""
         before_s = self._clock.monotonic() - idle_s
         await asyncio.gather(
             *(self._limit.end(process) for process in self._idle() if self._limit.idle_since_s[process] <= before_s)

@@ -24,8 +24,6 @@ _CREDENTIAL_FILES: Final = ("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "B
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """Everything needed to start a process for one function."""
-
     command: list[str]
     folder: Path
     environment: Mapping[str, str] = field(repr=False)

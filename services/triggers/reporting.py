@@ -16,14 +16,12 @@ Send = Callable[[list[Record]], Awaitable[DeliveryFailure | None]]
 
 
 class Reporter:
-    """Reports the deliveries of one event source mapping."""
-
     def __init__(self, router: RouterChannel, spec: Json, status: TriggerStatus, clock: Clock) -> None:
         self._router = router
         self._status = status
         self._clock = clock
         self._names = name_in(spec["FunctionArn"]), region_of(spec), spec["EventSourceArn"].split("/")[1]
-        # A window's state must be saved with its checkpoint, so nothing may be awaited after its call.
+        # No duplicates with tumbling windows: nothing may be awaited between a call and the update of its checkpoint.
         self._may_repeat = not spec.get("TumblingWindowInSeconds")
 
     async def deliver(self, send: Send, batch: list[Record]) -> DeliveryFailure | None:

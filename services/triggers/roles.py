@@ -11,8 +11,6 @@ from topology.settings.yaml_lines import InvalidFile
 
 
 class FunctionRole:
-    """Issues temporary credentials of one role."""
-
     def __init__(self, access_file: Path, role: str, function_name: str) -> None:
         self.access_file = access_file
         self._role = role

@@ -32,7 +32,7 @@ POLL_S: Final = 0.05
 # A shard that has had no record for QUIET_S is polled at Lambda's own rate, so that idle triggers cost little.
 QUIET_POLL_S: Final = 0.25
 QUIET_S: Final = 10.0
-# A write gets its time before it is committed. A window stays open this long after its end for writes in flight.
+# A write is timestamped before it commits, so a window stays open this long after its end for writes in flight.
 WINDOW_GRACE_MS: Final = 2000
 # A page below this size cannot be full, even if it has the smallest possible records.
 SHORT_PAGE_BYTES: Final = 2000
@@ -61,8 +61,6 @@ class Receiver(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """The state that the shard consumers of one stream share."""
-
     context: Context
     lease: Lease
     policy: DeliveryPolicy
@@ -75,8 +73,6 @@ class Delivery:
 
 
 class ShardConsumer:
-    """Delivers one shard from its checkpoint to its end."""
-
     def __init__(self, delivery: Delivery, shard_id: str) -> None:
         # Records before this sequence number have been trimmed from the stream.
         self.horizon = 0
@@ -100,7 +96,6 @@ class ShardConsumer:
         return max([0, *(now_ms - lane.records[0].written_ms for lane in self._lanes if lane.records)])
 
     def wake(self) -> None:
-        """Wake the sender of every lane, so that it reevaluates its state."""
         for signal in self._signals.values():
             signal.set()
 
@@ -190,7 +185,7 @@ class ShardConsumer:
         client, arn = self._delivery.context.client, self._lease.job.spec["EventSourceArn"]
         with suppress(DynamoError):
             following = await client.next_sequence_number(arn, self._shard_id, self._clock.wall_ms())
-            # The reader is in the leader's last row, and the empty page says that it is at the end of that row.
+            # The reader has reached the leader's last row, and the empty page shows that it has finished that row.
             if max(self._unread, self.horizon) > following - PLACES:
                 self._read_until_ms = until_ms
                 self.wake()

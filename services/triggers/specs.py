@@ -77,7 +77,6 @@ def mapping_id_in(request: Json) -> str:
 
 
 def region_of(spec: Json) -> str:
-    """Return the mapping's region, which is the region of its stream."""
     return str(spec["EventSourceArn"].split(":")[3])
 
 
@@ -86,7 +85,6 @@ def patterns_of(spec: Json) -> list[str]:
 
 
 def destination_of(spec: Json) -> str:
-    """Return the ARN of the failure destination, or "" if there is none."""
     return str(spec["DestinationConfig"].get("OnFailure", {}).get("Destination", ""))
 
 
@@ -163,7 +161,6 @@ def state_of(job: Job) -> str:
 
 
 def configuration(job: Job) -> Json:
-    """Build the mapping's EventSourceMappingConfiguration."""
     return {name: value for name, value in job.spec.items() if name != "Tags"} | {
         "UUID": job.id,
         "EventSourceMappingArn": mapping_arn(region_of(job.spec), job.id),

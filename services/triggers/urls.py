@@ -39,7 +39,7 @@ def error_of(response: Response) -> str:
     if not isinstance(document, dict):
         return ""
     texts = [document[name] for name in ("errorType", "errorMessage") if isinstance(document.get(name), str)]
-    # Some runtimes omit one of the two members. A single one next to unrelated members is an ordinary result.
+    # Some runtimes omit errorType or errorMessage. If unrelated members accompany only one of them, it is not an error.
     is_error = len(texts) == 2 or document.keys() <= _ERROR_MEMBERS
     return ": ".join(filter(None, texts)) if is_error else ""
 
@@ -76,7 +76,7 @@ class UrlFunction:
         for path in list(self._paths):
             async with self._emulator if path == EMULATOR_PATH else nullcontext():
                 response = await self._endpoints[path].post(event)
-            # With an error type, a 404 is Lambda's own "function not found": no other function may get the event.
+            # A 404 with an error type is Lambda's "function not found". Another path could reach a different function.
             if response.status != 404 or response.headers.get("x-amzn-ErrorType"):
                 self._paths.sort(key=path.__ne__)
                 break

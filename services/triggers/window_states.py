@@ -22,7 +22,7 @@ _KIND: Final = {"S": "window state"}
 
 
 class WindowStates:
-    """Every method raises DynamoError when the cluster does not respond."""
+    """Reads and writes window states. Every method raises DynamoError if the cluster does not respond."""
 
     def __init__(self, client: LocalClient) -> None:
         self._client = client

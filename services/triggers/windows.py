@@ -35,8 +35,6 @@ _EMPTY_STATE: Final = b"{}"
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """An open window as it is saved."""
-
     start_ms: int
     end_ms: int
     # The sequence numbers of the window's first and last record. They are strings, like checkpoints.
@@ -58,8 +56,6 @@ def state_in(result: bytes) -> bytes | None:
 
 
 class Windows:
-    """The state that the shard windows of one mapping share."""
-
     def __init__(
         self,
         job: Job,
@@ -109,7 +105,7 @@ class ShardWindow:
             self._state = await self._windows.states.read(self._window.state_name)
 
     def is_over(self, delivered_until_ms: float) -> bool:
-        """Whether the final call comes next, given that all records written before that time are finished."""
+        """Whether the final call comes next, given that all records before `delivered_until_ms` are finished."""
         window = self._window
         if window is None:
             return False
@@ -117,7 +113,6 @@ class ShardWindow:
         return is_reconfigured or len(self._state) > STATE_BYTES_MAX or delivered_until_ms >= window.end_ms
 
     def wait_s(self, now_s: float) -> float:
-        """Return the time until the final call may be retried."""
         return max(0.0, self._retry_s - now_s)
 
     def retry_now(self) -> None:

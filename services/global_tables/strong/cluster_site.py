@@ -81,7 +81,7 @@ class ClusterSite:
         return self._cluster.clock.monotonic()
 
     def timeout_s(self) -> float:
-        """Return half the operation timeout, leaving the rest for a second proposer, plus time for injected delays."""
+        """Return half the operation timeout, plus time for injected delays. The other half is for a second proposer."""
         patience_ms = self._cluster.settings.timeouts.operation_ms / 2
         if links := self._cluster.copy.region_links:
             pairs = combinations([member.region for member in self._members], 2)
@@ -123,7 +123,7 @@ class ClusterSite:
 
     async def try_writes(self, writes: Sequence[data_pb2.Operation]) -> dict[int, pb.TriedWrite]:
         while True:
-            # A trial changes nothing, so all of it can be repeated with the new map.
+            # Evaluating writes changes nothing, so it is safe to start over with the new partition map.
             with suppress(PartitionMoved):
                 return await self._try_by_one_map(writes)
 

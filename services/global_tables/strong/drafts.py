@@ -15,8 +15,6 @@ from wire import journal_pb2 as pb
 
 
 class Draft:
-    """The journal entry that a proposer assembles in one round."""
-
     def __init__(self, receipts: Receipts, ballot: int, *, is_full: bool) -> None:
         """If `is_full`, the journal has reached its size limit and new writes are rejected."""
         self._receipts = receipts

@@ -31,7 +31,7 @@ BASE_CHECK_INTERVAL_S: Final = 1.0
 # The number of submissions in flight, for small and for large writes.
 SUBMISSIONS_MAX: Final = 8
 LARGE_SUBMISSIONS_MAX: Final = 4
-# A write is queued only if, after the expected wait, it has this multiple of a submission's duration left.
+# A write is queued only if its time left after the expected wait is at least this many submission durations.
 TIME_RESERVE_FACTOR: Final = 1.5
 # These limits apply to each lane.
 WAITING_MAX: Final = 8192
@@ -75,7 +75,7 @@ class _Write:
 
 
 class _Lane:
-    """A queue of writes waiting for a carrier, which is a task that sends one submission at a time to completion."""
+    """A queue of writes. Its carriers are tasks that each send one submission at a time and wait for the results."""
 
     def __init__(self, carriers_max: int) -> None:
         self.waiting: deque[_Write] = deque()
@@ -90,7 +90,7 @@ class _Lane:
 
     @property
     def wait_s(self) -> float:
-        """How long a new write is expected to wait for a carrier."""
+        """How long a new write is expected to wait in the queue."""
         if self.carriers < self.carriers_max:
             return 0.0
         return self.carry_s * (self._submissions + 1) / self.carriers_max
@@ -112,7 +112,6 @@ class _Lane:
 
 
 def _submission_fraction(write: _Write) -> float:
-    """Return the fraction of a submission's capacity that a write uses."""
     return min(1.0, max(write.size_bytes / SUBMISSION_BYTES_MAX, 1 / BATCH_WRITES_MAX))
 
 
@@ -122,7 +121,7 @@ class Forwarder:
         self._quorum = quorum
         self._small, self._large = _Lane(SUBMISSIONS_MAX), _Lane(LARGE_SUBMISSIONS_MAX)
         self._base_checked_s = -math.inf
-        # By member index, the member's ballot that this region last tried to take over from.
+        # For each member index, the ballot that this region last tried to preempt.
         self._preempted: dict[int, int] = {}
 
     def write(self, operation: data_pb2.Operation, deadline_s: float, ended: Callable[[WriteOutcome], None]) -> None:
@@ -149,7 +148,7 @@ class Forwarder:
                 began_s, batch = self._site.now_s(), lane.next_batch()
                 self._add_carrier(lane)
                 await self._carry(batch)
-                # A refusal is quick, but it means that the proposer's queue is too long already.
+                # A refusal is quick but means that the proposer is overloaded, so count it as a slow submission.
                 is_served = any(write.has_result for write in batch)
                 seconds = self._site.now_s() - began_s if is_served else max(lane.carry_s, self._site.timeout_s())
                 lane.carry_s += (seconds - lane.carry_s) / lane.carriers_max
@@ -192,10 +191,10 @@ class Forwarder:
         return []
 
     def _successor(self, failed_ballot: int) -> int:
-        """Return the index of the member that should take over from `failed_ballot`, normally the local one.
+        """Return the index of the member that should take over from `failed_ballot`, normally the local member.
 
         If the failed proposer has won a newer ballot since an earlier takeover, it may be cut off from this region
-        only. The third replica is then chosen, because both may be able to reach it.
+        only. In that case, choose the third replica, which both regions may be able to reach.
         """
         site, rival = self._site, failed_ballot % MEMBER_COUNT
         if not failed_ballot or self._preempted.setdefault(rival, failed_ballot) >= failed_ballot:
@@ -208,7 +207,7 @@ class Forwarder:
         after_slot = 0
         failed_member: int | None = None
         while writes := self._drop_expired(writes):
-            # A write in doubt has no time limit: rejecting it gains nothing, as only its result resolves it.
+            # Send no time limit for a write in doubt. Only its result resolves the doubt, so rejecting it is useless.
             time_left_ms = 0
             if not any(write.in_doubt for write in writes):
                 after_slot = quorum.chosen.slot

@@ -1,6 +1,6 @@
 """The job of a strong table's replica, which applies and trims the journal and drops old item versions.
 
-Once a replica has its base, only eventually consistent reads, indexes and streams depend on the job.
+Once a replica has its initial data, only eventually consistent reads, indexes and streams depend on the job.
 """
 
 from __future__ import annotations
@@ -106,7 +106,7 @@ class _Follower:
         self._members = ordered_members(table.global_table)
         roles = roles_of(cluster, table)
         self._site, self._quorum, self._learner = roles.site, roles.quorum, roles.learner
-        # By member index: the last error, and a slot that the member lacks with the time at which that was noticed.
+        # Both are keyed by member index: the last error, and (a slot that the member lacks, when that was noticed).
         self._problems: dict[int, str] = {}
         self._lacking: dict[int, tuple[int, float]] = {}
         self._horizon = BASE_SLOT
@@ -154,7 +154,7 @@ class _Follower:
         }
 
     async def drop_old_versions(self) -> None:
-        """Drop the item versions that all replicas have applied. A copy needs newer ones to include deletes."""
+        """Drop the item versions that all replicas have applied. Copies need the newer versions to transfer deletes."""
         horizon = min(self._quorum.heads[index].applied_slot for index in self._site.replica_members)
         if horizon > self._horizon:
             await drop_versions(self._cluster, outbox_id_of(self._cluster, self._table), horizon)

@@ -32,7 +32,6 @@ class Learner:
 
     @property
     def applied_slot(self) -> int:
-        """The highest slot that the local replica is known to have applied."""
         return max(self._applied_slot, self._quorum.heads[self._site.own_index].applied_slot)
 
     async def apply(self, entries: Sequence[pb.JournalEntry]) -> None:
@@ -80,7 +79,7 @@ class Learner:
         # Choose at random, because the most advanced replica may have failed since it last reported.
         source = self._site.rng.choice(sources)
         slot = heads[source].applied_slot
-        # Current routers present their ring as one partition. Older releases count their real ones.
+        # Current routers report the whole ring as one partition. Older releases report their real partition count.
         request, partitions, failures = pb.CopyRequest(), 1, 0
         while request.partition_place < partitions:
             try:

@@ -47,7 +47,7 @@ async def _copy(cluster: Cluster, call: RegionCall) -> bytes:
     table = _replica(cluster, call.target, request)
     outbox_id, schema = outbox_id_of(cluster, table), table.key_schema
     rows = await _rows_after(cluster, outbox_id, own_key(schema, request.after))
-    # The whole ring counts as the last partition. The place is above 0 only if an older router has begun this copy.
+    # Report the whole ring as the last partition. `partition_place` is above 0 only if an older router began the copy.
     page = pb.CopyPage(rows=await public_rows(schema, rows, cluster.offload), partitions=request.partition_place + 1)
     return page.SerializeToString()
 

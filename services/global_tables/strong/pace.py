@@ -27,7 +27,6 @@ class Pace:
         self._large_items: dict[bytes, int] = {}
 
     def record_round(self, seconds: float, size_bytes: int, timeout_s: float) -> None:
-        """Record the duration and entry size of a completed round, and adjust the budget."""
         self.round_s = max(seconds, DECAY * self.round_s)
         target_s = timeout_s / ROUNDS_PER_TIMEOUT
         if self.round_s > target_s:
@@ -43,7 +42,6 @@ class Pace:
                 del self._large_items[next(iter(self._large_items))]
 
     def size_of(self, write: data_pb2.Operation) -> int:
-        """Return the number of bytes that a write is expected to need in an entry."""
         return max(write.ByteSize(), self._large_items.get(write.key, 0))
 
     def is_in_time(self, time_left_s: float, timeout_s: float) -> bool:

@@ -116,7 +116,6 @@ class StrongPort:
 
 
 def roles_of(cluster: Cluster, table: TableInfo) -> Roles:
-    """Return the Paxos roles for a strong table in the process that owns `cluster`."""
     port = cluster.services.port
     assert isinstance(port, StrongPort), "server.core has wired it"
     return port.roles_of(table)

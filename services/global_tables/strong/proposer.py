@@ -28,7 +28,7 @@ log = get_logger()
 
 WAITING_MAX: Final = 256
 WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
-# Reached only while a single replica applies the journal. Trimming then would lose writes if that replica failed.
+# This limit is reached only if just one replica applies the journal. Trimming then could lose writes if it failed.
 JOURNAL_BYTES_MAX: Final = 8 << 30
 LOSSES_MAX: Final = 1024
 # The round trips that a rival proposer needs to take over and get an entry chosen.
@@ -93,7 +93,7 @@ class Proposer:
         )
 
     def _classify(self, submission: pb.Submission) -> _QueuedSubmission:
-        """Select a submission's small writes, if any. Its large writes then get no result and are resubmitted."""
+        """Select the writes to attempt. If any are small, the large writes get no result and are resubmitted."""
         in_flight = {write.request_id for one in self._taken for write in one.writes}
         small: list[data_pb2.Operation] = []
         small_bytes = all_bytes = 0
@@ -211,8 +211,8 @@ class Proposer:
         while last and receipts.last_slot < last.slot:
             for entry in await quorum.read(receipts.last_slot, last.slot, with_bodies=False):
                 receipts.add(entry, site.now_s())
-        # Evict old receipts now. Competing proposers may get only one entry each, and unless it advances `forgotten`,
-        # each takeover would read more of the journal.
+        # Evict old receipts now. Competing proposers may get only one entry chosen each. Unless that entry advances
+        # `forgotten`, each takeover reads more of the journal than the last.
         receipts.evict(site.now_s())
         await self._learner.catch_up(receipts.last_slot)
         self._ballot, self._receipts, self._served_s = ballot, receipts, site.now_s()
@@ -267,7 +267,7 @@ class Proposer:
             self._pace.record_write(to_try[place].key, outcome.ByteSize())
         if to_try:
             taken = draft.add_tried(tried, self._pace.budget_bytes)
-            # Adapt the trial size. With small writes to large items, most of a full trial would be discarded.
+            # Adapt the number of writes evaluated per round. If items are large, few of them fit into an entry.
             self._tried_max = min(BATCH_WRITES_MAX, 2 * (taken if taken < len(to_try) else self._tried_max))
 
     async def _round(self) -> None:

@@ -43,7 +43,7 @@ class Quorum:
         self.ballot = 0
         self.chosen = pb.SlotBallot(slot=BASE_SLOT)
         self.round_trip_s = 0.0
-        # From the last entry that this process got chosen. An entry that is merely accepted may still be replaced.
+        # Taken from the last entry that this process got chosen, because an accepted entry may still be replaced.
         self.forgotten_slot = 0
 
     @property
@@ -52,7 +52,6 @@ class Quorum:
         return pb.JournalHead(chosen=self.chosen, forgotten_slot=self.forgotten_slot)
 
     def observe(self, ballot: int, chosen: pb.SlotBallot) -> None:
-        """Advance the highest known ballot and chosen slot."""
         self.ballot = max(self.ballot, ballot)
         if chosen.slot > self.chosen.slot:
             self.chosen = pb.SlotBallot(slot=chosen.slot, ballot=chosen.ballot)

@@ -40,7 +40,6 @@ class Receipts:
         self._size_bytes = 0
 
     def add(self, entry: pb.JournalEntry, now_s: float) -> None:
-        """Record the request ids of the next chosen entry."""
         assert entry.slot == self.last_slot + 1
         kept = _EntryReceipt(entry.slot, entry.request_ids[:], entry.issued_at[:], entry.size_bytes, now_s)
         self._kept.append(kept)

@@ -15,7 +15,7 @@ from wire import journal_pb2 as pb
 
 MEMBER_COUNT: Final = 3
 MAJORITY: Final = 2
-# The limits of a journal entry or a trial. The byte limit is exceeded by one write at most.
+# The limits of a journal entry, or of the writes evaluated at once. The byte limit is exceeded by one write at most.
 BATCH_BYTES_MAX: Final = 1024 * 1024
 BATCH_WRITES_MAX: Final = 512
 # A submission may also exceed its limit by one write.
