@@ -1,6 +1,4 @@
-"""Makes the support modules in this folder importable. Pytest runs in importlib mode, so the folder is not a
-package.
-"""
+"""Makes the support modules in this folder importable, because pytest runs in importlib mode."""
 
 from __future__ import annotations
 

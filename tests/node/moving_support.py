@@ -51,9 +51,7 @@ class Machine:
 
 
 class _Ways:
-    """The Links and Loop (node.base.interfaces) of one incarnation of a process. Callbacks of earlier ones are
-    dropped.
-    """
+    """The Links and Loop of one incarnation of a process. Callbacks of earlier incarnations are dropped."""
 
     def __init__(self, cluster: MovingCluster, machine: Machine) -> None:
         self._cluster = cluster

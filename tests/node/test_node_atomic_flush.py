@@ -79,9 +79,7 @@ def test_the_families_agree_wherever_a_crash_interrupts_a_flush(tmp_path, flush)
 
 
 def killed_during_flush(tmp_path, flushed_names, *, recycled_logs=1):
-    """Return a copy of a store that was killed after flushing only some families, one by one as earlier releases
-    did.
-    """
+    """Return a copy of a store killed after it flushed only some families, one by one as earlier releases did."""
     folder = tmp_path / "store"
     RocksStore(folder, wal_recycle_files=recycled_logs).close()
     options, family_options = rocksdict.Options.load_latest(str(folder))

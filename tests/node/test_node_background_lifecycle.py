@@ -1,6 +1,4 @@
-"""Creating and deleting tables and indexes: what partitions propose and report, and what the catalog's leader
-decides.
-"""
+"""Table and index lifecycles: what partitions propose and report, and what the catalog's leader decides."""
 
 from __future__ import annotations
 

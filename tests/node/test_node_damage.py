@@ -251,9 +251,7 @@ def test_an_unreadable_damage_note_raises_a_store_error(tmp_path: Path) -> None:
 
 
 def test_a_failure_to_close_the_store_does_not_hide_the_damage(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Under load, closing RocksDB can fail on the same bad block. That error used to hide the damage from the
-    rebuild.
-    """
+    """Under load, closing RocksDB can fail on the same bad block. That error used to prevent the rebuild."""
     closed = RocksStore.close
 
     def close(self: RocksStore) -> None:

@@ -1,6 +1,4 @@
-"""Expensive requests are evaluated in a thread, so they never block the event loop. Uses three hosts in virtual
-time.
-"""
+"""Expensive requests are evaluated in a thread, so they never block the event loop. Runs in virtual time."""
 
 from __future__ import annotations
 
@@ -64,9 +62,7 @@ class Bench:
         self.leader.machine.compute_s = THREAD_S
 
     def through_thread(self, asked, steps=1):
-        """Return the result of an operation that takes `steps` jobs in the thread, and assert that reads continue
-        meanwhile.
-        """
+        """Return the result of an operation that takes `steps` thread jobs. Reads must succeed meanwhile."""
         number, read = self.fake_router.submit(asked, operation(data_pb2.GET_STRONG, "absent"))
         self.cluster.run(steps * THREAD_S - 0.1)
         assert self.fake_router.statuses[read] == OK

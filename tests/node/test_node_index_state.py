@@ -1,6 +1,4 @@
-"""The index state of one replica (definitions, rows, outbox, feeds and backfill) across restarts, snapshots and
-drops.
-"""
+"""The index definitions, rows, outbox, feeds and backfills of one replica, across restarts, snapshots and drops."""
 
 from __future__ import annotations
 

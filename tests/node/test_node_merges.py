@@ -1,6 +1,4 @@
-"""One partition of a global table in virtual time: which writes win, which are replicated, and which versions are
-kept.
-"""
+"""One partition of a global table: which writes win, which are replicated, and which versions are kept."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Pages of Query and Scan on a node: what a page contains, how reads share the event loop, and which replicas serve
-them.
-"""
+"""Pages of Query and Scan: what they contain, how they share the event loop, and which replicas serve them."""
 
 from __future__ import annotations
 

@@ -30,9 +30,7 @@ TABLES = (1, 2, 3, 4)
 
 
 class Node:
-    """All partitions of a ring on one encrypted store. Also acts as the `births` hook that opens the children of
-    splits.
-    """
+    """All partitions of a ring on one encrypted store. Also the `births` hook that opens a split's child."""
 
     def __init__(self, *, shares):
         self.shares = shares

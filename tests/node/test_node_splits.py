@@ -1,6 +1,4 @@
-"""Splits on real hosts: the child's replicas start, elect a leader and keep their rows, whatever happens to the
-parent.
-"""
+"""Splits on real hosts: the child starts, elects a leader and keeps its rows, whatever happens to the parent."""
 
 from __future__ import annotations
 

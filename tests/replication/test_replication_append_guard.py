@@ -1,6 +1,4 @@
-"""How a follower handles an append: each rule of section 5.3 of the Raft paper, and property tests of the rules
-together.
-"""
+"""How a follower handles an append: each rule of section 5.3 of the Raft paper, and property tests."""
 
 from __future__ import annotations
 

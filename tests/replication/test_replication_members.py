@@ -173,9 +173,7 @@ def test_a_retired_replica_keeps_its_vote_last_position_and_rebuild_mark() -> No
 
 
 def came_back(last_term: int, last_index: int, membership: Membership = FIRST) -> Lone:
-    """Return n1 after it rejoins a group in which its log once ended at that position. It has only entry 2 of term
-    3.
-    """
+    """Return n1 after it rejoins a group in which its log once ended at that position. It now ends at entry 2."""
     lone = Lone()
     lone.store = MemoryStore()
     retire(lone.store, 1, (last_term, last_index))

@@ -1,6 +1,4 @@
-"""One replica in isolation: each safeguard around the engine, tested through the messages that it sends and
-receives.
-"""
+"""One replica in isolation: each safeguard around the engine, tested through the replica's messages."""
 
 from __future__ import annotations
 
@@ -340,9 +338,7 @@ def test_an_invalid_or_unwanted_timeout_now_is_ignored(lone: Lone, sender: str, 
 
 # ---------------------------------------------------------------------------------------------- a busy node
 def asked_on_a_busy_node(lone: Lone) -> set[str]:
-    """Propose on a busy node right after another write, and return the followers that are sent the entry
-    immediately.
-    """
+    """Propose twice on a busy node, and return the followers that are sent the second entry immediately."""
     lone.replica.tick()  # otherwise a due heartbeat would carry the entry
     for _ in range(2):
         assert lone.replica.propose(b"write", lambda *_: None) is not None
@@ -440,9 +436,7 @@ def test_entries_are_not_held_back_from_a_follower_that_is_far_behind(lone: Lone
 
 
 def test_entries_of_batches_are_held_back_until_they_fill_an_append(lone: Lone) -> None:
-    """A BatchWriteItem with one partition key makes one large entry, and each such entry used to wake the third
-    replica.
-    """
+    """A BatchWriteItem with one partition key makes one large entry. Each used to wake the third replica."""
     answer_all(lone, lone.elect())
     asked_on_a_busy_node(lone)
     at_once = []
@@ -557,9 +551,7 @@ def test_a_snapshot_that_is_already_committed_is_skipped_and_acknowledged(lone: 
 
 
 def leave_behind(lone: Lone, follower: str) -> None:
-    """Make n1 the leader, and truncate entries that `follower` lacks. `lone.sent` starts at that follower's
-    rejection.
-    """
+    """Elect n1, and truncate entries that `follower` lacks. `lone.sent` starts at that follower's rejection."""
     lone.elect()
     for number in range(30):
         outcomes_of(lone, b"write%d" % number)

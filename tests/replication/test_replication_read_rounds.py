@@ -55,9 +55,7 @@ class Rounds:
         return self.shared.on_response(sender, message, next(iter(self.lones.values())).clock.monotonic())
 
     def take(self) -> dict[str, Message]:
-        """Return the message sent to each node, encoded and decoded. Each node may get only one, shared by all
-        groups.
-        """
+        """Return the message sent to each node, encoded and decoded. Each node may get only one."""
         taken: dict[str, Message] = {}
         for target, group_id, message in self.sent:
             assert group_id == ALL_GROUPS

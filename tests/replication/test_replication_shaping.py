@@ -1,6 +1,4 @@
-"""The effect of fault rules on the frames of one stream: they are delayed, throttled or blocked, but never
-reordered.
-"""
+"""Fault rules delay, throttle or block the frames of a stream, but never reorder them."""
 
 from __future__ import annotations
 

@@ -108,9 +108,7 @@ class Pair:
                 )
 
     def acknowledge(self) -> None:
-        """Deliver an acknowledgement of a random index. Some are from a rebuilding follower or from the previous
-        term.
-        """
+        """Acknowledge a random index, sometimes from a rebuilding follower or in the previous term."""
         replica, draw = self.ones[0].replica, self.randomness
         term = replica.term - (draw.random() < 0.1)
         self.receive(Message(Kind.APPEND_OK, term, index=self.somewhere(), is_rebuilding=draw.random() < 0.05))
