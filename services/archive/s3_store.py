@@ -100,7 +100,8 @@ class S3Store:
                 client.head_bucket(Bucket=self._bucket)
             except client.exceptions.ClientError as error:
                 status: int = error.response["ResponseMetadata"]["HTTPStatusCode"]
-                # The access key may be limited to one prefix. If the key is invalid, the next request reports why.
+                # The access key may be limited to a prefix. If it is invalid, the next request reports why, unlike
+                # HEAD.
                 if status not in (400, 403, 404):
                     raise
                 return status != 404

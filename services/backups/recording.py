@@ -120,7 +120,7 @@ class Recording:
         self.chain.replace(runs, await self.write_run(root, merge_runs(await self.store(), root, runs)))
 
     async def compact(self) -> None:
-        """Run all due merges, so that the chain fits in one item and a replay does not open too many runs."""
+        """Run all due merges, even during long tasks. The chain must fit in one item, and a replay opens all runs."""
         while runs := self.chain.next_merge():
             try:
                 await self.merge(runs)

@@ -31,7 +31,7 @@ FAILURE_PAUSE_S: Final = 5.0
 CRASH_REASON_CHARACTERS_MAX: Final = 200
 EXPIRY_S: Final = 3600.0
 STORE_PAUSE_S: Final = 1.0
-# The idle timeout, in multiples of `timeouts.operation_ms`. It outlasts a router's delay between wake-up and job write.
+# The idle timeout, in multiples of `timeouts.operation_ms`. It covers the delay between a wake-up and the job's write.
 IDLE_OPERATIONS: Final = 4
 
 

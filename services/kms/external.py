@@ -40,9 +40,7 @@ _KEY_ERROR_CODES: Final = frozenset(
 
 
 def is_key_error(status: int, code: str, message: str) -> bool:
-    """Whether an error concerns the key. An access denial counts only if the key's policy caused it, rather than the
-    credentials.
-    """
+    """Whether an error concerns the key. A denial counts only if the key's policy, not the credentials, caused it."""
     is_revoked = code == "AccessDeniedException" and "resource-based policy" in message
     return status == 400 and (is_revoked or code in _KEY_ERROR_CODES)
 

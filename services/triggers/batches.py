@@ -138,7 +138,7 @@ class Lane:
     def records_to_discard(self, now_ms: int, horizon: int) -> tuple[list[Record], str]:
         """Return the records at the start of the batch that must be discarded, and Lambda's name for the reason.
 
-        A record before the sequence number `horizon` has been trimmed from the stream, and gets only one attempt.
+        Records before the sequence number `horizon` were trimmed after being read, so they get only one attempt.
         """
         policy, batch = self._policy, self.batch()
         if 0 <= policy.retries_max < self.attempts:
