@@ -20,8 +20,7 @@ from wire.levels import DEFERRED_ROWS_LEVEL
 
 # Each recording may store another copy of every write.
 RECORDINGS_OF_TABLE_MAX: Final = 50
-# How long to wait for all partitions to record, so that a backup has no writes from after the response. This is longer
-# than an election takes.
+# The wait for all partitions to record. It outlasts an election, so a backup has no writes from after the response.
 OPENING_MS_MAX: Final = 10_000
 
 

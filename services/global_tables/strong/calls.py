@@ -32,8 +32,7 @@ async def call_local_acceptor(cluster: Cluster, member_id: int, request: bytes, 
     jobs = cluster.copy.tables.find(SYSTEM_REGION, TABLE)
     if jobs is None:
         raise service_unavailable("The region has no journals")
-    # All rows of an acceptor share this key's hash. Routing by key keeps the old partition from responding after a
-    # split.
+    # All rows of an acceptor share this key's hash. Without the key, the old partition would respond after a split.
     key = SCHEMA.item_key_of_key(row_key(member_id, HEAD))
     partition = partition_of(cluster, key)
     return await cluster.submit(data_pb2.JOURNAL, partition, jobs.table_id, request, key=key, issued_at=issued_at)
