@@ -1,7 +1,7 @@
 """The errors that a DynamoDB client can see. Routers and leaders raise them, and router/http renders them.
 
-Invariant: messages match those recorded from DynamoDB exactly. The class of an error depends on who must act on it, not
-on where it was detected.
+Invariant: messages match DynamoDB's recorded responses exactly. Whether an error is a client or a server error depends
+on which side has to fix the cause, not on where it was detected.
 """
 
 from __future__ import annotations
@@ -62,7 +62,6 @@ def validation(message: str) -> DynamoError:
 
 
 def invalid_parameter(detail: str) -> DynamoError:
-    """Return a ValidationException whose message starts with "One or more parameter values were invalid"."""
     return DynamoError("ValidationException", INVALID_PARAMETER + detail)
 
 
@@ -88,7 +87,7 @@ def transaction_conflict() -> DynamoError:
 
 
 def replicated_write_conflict() -> DynamoError:
-    """Return the error for a write rejected because another region of a strongly consistent table writes the item."""
+    """Return the error for a write that conflicts with another region's write to a strongly consistent table."""
     text = "One or more items in this request are being modified by a request in another Region."
     return DynamoError("ReplicatedWriteConflictException", text)
 
@@ -101,7 +100,7 @@ def transaction_canceled(reasons: Sequence[Mapping[str, Any]]) -> DynamoError:
 
 
 def transaction_in_progress() -> DynamoError:
-    """Return the error for a transaction whose request token is used by one still in flight. SDKs retry it."""
+    """Return the error for a request token that belongs to a transaction still in flight. SDKs retry this error."""
     text = "The transaction with the given request token is already in progress."
     return DynamoError("TransactionInProgressException", text)
 
@@ -118,7 +117,7 @@ def item_collection_too_large() -> DynamoError:
 
 
 def resource_not_found(message: str = "Requested resource not found") -> DynamoError:
-    """Data plane operations use the default message. Control plane operations pass one that names the table."""
+    """Return a ResourceNotFoundException. Only control plane operations pass a `message`, which names the table."""
     return DynamoError("ResourceNotFoundException", message)
 
 

@@ -70,7 +70,7 @@ class IndexDefinition:
     state: IndexState = IndexState.ACTIVE
     settings_json: bytes = field(default=b"", compare=False)
     hash_key: bytes = field(default=b"", repr=False)
-    # If true, the index partition key is hashed without `hash_key`, because the index existed before that key.
+    # If true, the index partition key is hashed without `hash_key`, to keep the order from before encryption.
     keeps_ring_hash: bool = False
 
     @cached_property
@@ -115,7 +115,7 @@ class IndexDefinition:
         return prefix + sort + combined_hash(self.hash_key + item_key[:end]) + item_key[end:]
 
     def global_prefix(self, partition: bytes) -> bytes:
-        """Return the key prefix of a global index's entries. `partition` is their delimited partition attributes."""
+        """Return the key prefix of a global index's entries whose delimited partition attributes are `partition`."""
         if not self.hash_key:
             return combined_hash(partition) + partition
         return combined_hash(partition if self.keeps_ring_hash else self.hash_key + partition)

@@ -19,7 +19,6 @@ _SHORT_ESCAPES: Final = dict(zip("\0\a\b\t\n\v\f\r\\'\"", "0abtnvfr\\'\"", stric
 
 
 def ion_struct(item: Item) -> str:
-    """Return the Ion text of a canonical item."""
     return "{" + ",".join([f"{_name(name)}:{_value(value)}" for name, value in item.items()]) + "}"
 
 

@@ -59,7 +59,6 @@ def scalar_error(value: object, kind: str) -> DynamoError:
 
 
 def list_error(value: object) -> DynamoError:
-    """Return the error for `value` when a list was expected."""
     return serialization(STRUCTURE_FOUND if isinstance(value, dict) else UNEXPECTED_FIELD)
 
 

@@ -99,13 +99,12 @@ class KeySchema:
         return key
 
     def rehashed(self, item_key: bytes) -> bytes:
-        """Convert an item key from a table with the same key attributes but a different `hash_key` to this table."""
+        """Recompute an item key's hash for this table. The key may come from a table with another `hash_key`."""
         kind, rest = self.partition.type, item_key[PARTITION_HASH_BYTES:]
         encoded = rest[: delimited_end(kind == "N", rest, 0)]
         return _ring_hash(kind, self.hash_key, encoded if kind == "N" else _unescape(encoded)) + rest
 
     def key_schema_json(self) -> list[dict[str, Any]]:
-        """Return the KeySchema member of a table description."""
         return [
             {"AttributeName": attribute.name, "KeyType": role}
             for attribute, role in zip(self.attributes, ("HASH", "RANGE"), strict=False)

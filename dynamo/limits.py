@@ -44,7 +44,7 @@ PAGE_BYTES_MAX = 1024 * 1024
 BATCH_GET_KEYS_MAX = 100
 # The total size of the items in a BatchGetItem response. The remaining keys are returned as UnprocessedKeys.
 BATCH_GET_BYTES_MAX = 16 * 1024 * 1024
-# The size of those items as JSON, which can be ten times larger. The response must fit in one message to the SDK.
+# The JSON size of a BatchGetItem response's items, which can be ten times their size. It must fit in one SDK message.
 BATCH_GET_RESPONSE_BYTES_MAX = 32 * 1024 * 1024
 BATCH_WRITE_REQUESTS_MAX = 25
 

@@ -174,7 +174,7 @@ def _normalize_any(text: str) -> str:
 
 
 def _exponent(written: str, text: str) -> int:
-    """Parse the exponent `written` of the number `text`. DynamoDB rejects one beyond 64 bits as not numeric."""
+    """Parse the exponent `written` of the number `text`. DynamoDB treats exponents over 64 bits as not numeric."""
     digits = written.lstrip("+-").lstrip("0")
     value = int(digits or "0") if len(digits) <= _EXPONENT_DIGITS_MAX else _EXPONENT_WRITTEN_MAX + 1
     if value > _EXPONENT_WRITTEN_MAX:

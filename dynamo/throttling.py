@@ -20,7 +20,7 @@ THROTTLING_CODES: Final = frozenset(
 
 
 class Limit(Enum):
-    """The values are the words that DynamoDB uses in throttling reasons and in metric names."""
+    """A throughput limit. The values are DynamoDB's names in throttling reasons and in metric names."""
 
     PROVISIONED = "ProvisionedThroughput"
     KEY_RANGE = "KeyRangeThroughput"
@@ -29,8 +29,6 @@ class Limit(Enum):
 
 
 class Reason(NamedTuple):
-    """One limit that a request has exceeded."""
-
     # The ARN of the table or global index.
     arn: str
     is_index: bool
@@ -40,7 +38,7 @@ class Reason(NamedTuple):
 
     @property
     def name(self) -> str:
-        """For example, `TableWriteKeyRangeThroughputExceeded`."""
+        """The reason's name in the API, such as `TableWriteKeyRangeThroughputExceeded`."""
         resource, operation = "Index" if self.is_index else "Table", "Write" if self.is_write else "Read"
         return f"{resource}{operation}{self.limit.value}Exceeded"
 
@@ -71,7 +69,7 @@ _ACCOUNT: Final = (
 
 
 def throttling_error(reasons: Sequence[Reason]) -> DynamoError:
-    """The exception for a throttled request. It lists all reasons, and the first one decides its type."""
+    """Return the error for a throttled request. It lists all `reasons`, and the first reason determines its code."""
     first = reasons[0]
     listed = orjson.dumps([{"reason": reason.name, "resource": reason.arn} for reason in dict.fromkeys(reasons)])
     if first.limit is Limit.ACCOUNT:
@@ -82,7 +80,6 @@ def throttling_error(reasons: Sequence[Reason]) -> DynamoError:
 
 
 def cancellation_reason(reason: Reason) -> dict[str, str]:
-    """The CancellationReason of a throttled action in a transaction."""
     code = "ThrottlingError" if reason.is_on_demand else "ProvisionedThroughputExceeded"
     return {"Code": code, "Message": _message(reason)}
 

@@ -210,7 +210,7 @@ def _canonical(value: Any, level: int) -> AttributeValue:
 
 
 def _canonical_of_several(value: dict[str, Any], level: int) -> AttributeValue:
-    """Canonicalise a value with no or several members. Exactly one must remain after dropping null and unknown ones."""
+    """Canonicalise a value with zero or several members. Exactly one member must be known and not null."""
     members = {kind: inner for kind, inner in value.items() if inner is not None and kind in _CANONICAL_BY_KIND}
     if not members:
         raise TwoWordings(_EMPTY, None)
@@ -297,7 +297,7 @@ def _binary_set(inner: Any, level: int) -> list[str]:
 def _duplicates(kind: str, elements: list[str], ending: str, separator: str) -> DynamoError:
     """Return the error for a set with duplicates.
 
-    The newer message quotes the elements, and sorts those that precede the first duplicate.
+    DynamoDB's newer wording quotes the elements, and sorts the elements that precede the first duplicate.
     """
     seen: set[str] = set()
     for element in elements:
@@ -311,8 +311,7 @@ def _duplicates(kind: str, elements: list[str], ending: str, separator: str) -> 
 
 
 def _ordered(kind: str, elements: list[str]) -> list[str]:
-    # A set with more elements than the item size limit has bytes can never be stored, so sorting it would be wasted
-    # work.
+    # Skip sorting a set with more than ITEM_BYTES_MAX elements, because such a set can never be stored.
     return ordered_elements(kind, elements) if 1 < len(elements) <= ITEM_BYTES_MAX else elements
 
 

@@ -85,7 +85,7 @@ class StreamCounts:
 class Counts:
     """The counters of this process. The `metric` argument of `observe` is an index into `operations`.
 
-    Each private link has its own instance, whose requests are also added to the router's, `total`.
+    Each private link has its own instance, which also adds its requests to the router-wide instance `total`.
     """
 
     def __init__(self, operations: Sequence[str], total: Counts | None = None) -> None:

@@ -29,7 +29,7 @@ WRITE_BUFFER_BYTES_HIGH: Final = 256 * 1024
 UNCOMPRESSED_RESPONSE_BYTES_MAX: Final = 4 * 1024
 # Bodies up to this size are compressed or decompressed on the event loop (within 1 ms), and larger ones in a thread.
 CODED_ON_LOOP_BYTES_MAX: Final = 32 * 1024
-# For larger responses, the checksum and the headers are built in the compression thread.
+# Responses above this size get their checksum and headers in the compression thread.
 ENCODED_ON_LOOP_BYTES_MAX: Final = 512 * 1024
 # Bodies waiting for the compression thread. Above it, responses are sent uncompressed and requests get a 503.
 CODINGS_WAITING_MAX: Final = 64
@@ -103,7 +103,7 @@ CALL_FRAME_OVERHEAD_BYTES = 2 * 1024 * 1024
 # Bodies up to this size, or with at most this many values, are parsed on the event loop, within about 20 ms.
 LIGHT_BODY_BYTES_MAX: Final = 128 * 1024
 LIGHT_BODY_VALUES_MAX = 16 * 1024
-# The event loop's limit for the expressions or statements of a batch or transaction. Parsing takes up to 8 µs a byte.
+# Expression or statement bytes of a batch or transaction that are parsed on the event loop, at up to 8 µs a byte.
 LIGHT_TEXTS_BYTES_MAX: Final = 16 * 1024
 # Requests waiting for a parsing thread. Further ones immediately get a 503.
 LARGE_CALLS_WAITING_MAX = 64
@@ -117,7 +117,7 @@ DEADLINE_SCAN_MS: Final = 100
 # How often a partition without a known leader is probed, so that a lost leader hint cannot strand its operations.
 PROBE_MS: Final = 100
 # An eventually consistent read moves to the next replica after this long, because a paused node keeps its stream open.
-# It is longer than a loaded node takes, and much shorter than the operation timeout.
+# The timeout exceeds a loaded node's latency, and is much shorter than the operation timeout.
 EVENTUAL_READ_MS_MAX: Final = 250
 # A page of an eventually consistent Query or Scan moves only after its node has sent nothing at all for this long. A
 # node reads a full, filtered page in many slices between other work.
@@ -132,9 +132,9 @@ WRITE_CHECK_MS = 1_500
 SCAN_PARTITIONS_AT_ONCE_MAX = 16
 RETRY_MS_MIN: Final = 20
 RETRY_MS_MAX: Final = 200
-# A write that was rejected as overloaded is retried only with this much time left, which a full node may need.
+# A write that was rejected as overloaded is retried only with this much time left, as an overloaded node is slow.
 FULL_QUEUE_WRITE_MS: Final = 1_000
-# The time needed by a large write, which can add megabytes to the log if it is copied to many indexes.
+# The same threshold for a large write, which can add megabytes to the log if it is copied to many indexes.
 FULL_QUEUE_LARGE_WRITE_MS: Final = 2_500
 # The size of one RouterFrame. It is far below gRPC's message limit, so that no frame delays the next for long.
 FRAME_BYTES_MAX: Final = 1024 * 1024
@@ -173,8 +173,8 @@ CATALOG_READ_INTERVAL_MS_MAX = 20
 CATALOG_WAITERS_MAX = 4_096
 # Requests, such as CreateTable and DeleteTable, that may wait until the catalog copy shows their effect.
 TABLE_WATCHES_MAX: Final = 512
-# Attempts of a table change that loses a race with another change. One change wins each round, so with four competitors
-# the chance of losing every round is one in a hundred million.
+# Attempts of a table change that conflicts with concurrent changes. One change wins each round, so with four
+# competitors the chance of losing every round is one in a hundred million.
 TABLE_CHANGE_ATTEMPTS_MAX = 64
 
 # --- Item counts of tables -------------------------------------------------------------------------------------------
@@ -182,8 +182,8 @@ TABLE_CHANGE_ATTEMPTS_MAX = 64
 COUNT_WAIT_MS_MAX = 500
 # Requests waiting for one count. Further ones immediately get the previous count.
 COUNT_WAITERS_MAX = 512
-# The minimum time between the starts of two counts of a table, in ms and as a multiple of the last count's duration. A
-# client that polls constantly thus keeps a large table being counted at most a tenth of the time.
+# The minimum time between the starts of two counts of a table, in ms and as a multiple of the last count's duration.
+# Even with constant polling, a large table is therefore counted at most a tenth of the time.
 COUNT_INTERVAL_MS_MIN = 2_000
 COUNT_REST_FACTOR = 10
 # Pages in flight for all counts together. Counts take turns, so a small table does not wait for a large one.

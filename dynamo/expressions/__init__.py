@@ -46,9 +46,9 @@ __all__ = [
     "project",
 ]
 
-# The cache size for each kind of expression. Only texts of up to 4 KB are cached (longer ones are rejected, or are
-# translations that are parsed each time), and a compiled form is at worst a few hundred times larger. A typical
-# application uses tens of texts. One that generates many different texts only evicts its own.
+# The cache size for each kind of expression. Texts over 4 KB are not cached: they are either rejected or, for
+# translations, parsed each time. A compiled form is at worst a few hundred times larger than its text. A typical
+# application uses tens of texts, and generating many more only causes evictions.
 CACHED_EXPRESSIONS_MAX = 1024
 
 CONDITION = "ConditionExpression"
@@ -184,7 +184,7 @@ def _parse_condition(text: str, parameter: str) -> Condition:
 
 @lru_cache(CACHED_EXPRESSIONS_MAX)
 def _translated_condition(text: str, parameter: str) -> Condition:
-    """Compile a translated legacy condition. It has no units or placeholders to check, only paths."""
+    """Compile a translated legacy condition. Only its paths remain to be checked for each request."""
     node, paths = read_condition(text, parameter)
     return Condition(
         parameter=parameter,
@@ -231,7 +231,6 @@ def _translated_projection(text: str) -> Projection:
 
 
 def _top_level_names(projection: Projection, names: Mapping[str, str]) -> frozenset[Hashable]:
-    """Return the attribute names of a projection that has no nested paths."""
     return frozenset([resolve(path.elements, names)[0] for path in projection.paths])
 
 

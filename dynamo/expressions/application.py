@@ -86,7 +86,7 @@ def apply_compiled(
         changed = _apply_nested(update, item, names, values, exists=exists)
     if not want_updated:
         return Updated(changed, {}, {})
-    # DynamoDB applies the same paths to both images, so after REMOVE l[0] it returns the element that moved to l[0].
+    # DynamoDB reads the same paths from the old and the new item. After REMOVE l[0], it returns the new l[0].
     paths = [resolve(path.elements, names) for path in update.paths]
     return Updated(changed, select(item, paths), select(changed, paths))
 
@@ -142,9 +142,7 @@ def _apply_nested(update: Update, item: Item, names: Mapping[str, str], values: 
 
 
 def _add_written(written_bytes: int, size_bytes: int) -> int:
-    """Add to the bytes written, failing as soon as they exceed the item limit. An update can copy a value many
-    times.
-    """
+    """Return the sum, or raise if it exceeds the item size limit. Fails early, as copies of a value add up fast."""
     if written_bytes + size_bytes > ITEM_BYTES_MAX:
         raise validation(ITEM_TOO_LARGE)
     return written_bytes + size_bytes

@@ -153,7 +153,6 @@ def check_substitutions_size(names: Mapping[str, str] | None, values: Item | Non
 
 
 def check_names_map(names: Mapping[str, str]) -> None:
-    """Validate the placeholders and attribute names in ExpressionAttributeNames."""
     if not names:
         raise validation(f"{_NAMES_MAP} must not be empty")
     for placeholder, name in names.items():
@@ -165,7 +164,6 @@ def check_names_map(names: Mapping[str, str]) -> None:
 
 
 def check_values_map(values: Item) -> None:
-    """Validate the placeholders in ExpressionAttributeValues."""
     if not values:
         raise validation(f"{_VALUES_MAP} must not be empty")
     for placeholder in values:

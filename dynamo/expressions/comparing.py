@@ -15,7 +15,7 @@ import orjson
 
 from dynamo.values import AttributeValue, compare_values, value_size
 
-# Keyed by purpose and the id() of a value's content. The ids are valid for one evaluation, while item and request live.
+# Keyed by (purpose, id() of a value's content). The ids are valid for one evaluation, which keeps the values alive.
 Memo = dict[tuple[str, int], Hashable]
 
 _SCALARS: Final = frozenset({"S", "N", "B", "BOOL", "NULL"})
@@ -127,7 +127,7 @@ def _has_member(members: list[str], searched: str, memo: Memo) -> bool:
 
 
 def _has_element(elements: list[AttributeValue], element: AttributeValue, memo: Memo) -> bool:
-    """Whether a list contains `element`. The second search of a large list indexes its elements of that type."""
+    """Whether a list contains `element`. A large list is indexed the second time it is searched for the same type."""
     ((kind, searched),) = element.items()
     if kind not in _SCALARS:
         return _has_document(elements, element, memo)

@@ -59,7 +59,6 @@ class _Level:
         return not (self.alternatives or self.terms or self.prefixed)
 
     def add(self, node: ConditionNode, *, grouped: bool) -> None:
-        """Append a term to the current AND."""
         self.group_only = grouped and self.is_empty()
         self.terms.append(negation(node) if self.negated else node)
         self.negated = self.prefixed = False
@@ -133,8 +132,7 @@ class ConditionParser(Parser):
             self.defer_error(FUNCTION_NAME, f"Invalid function name; function: {function}")
 
     def _close_levels(self, operand: Operand, level: _Level, outer: list[_Level]) -> _Level:
-        """Parse the condition that starts with `operand`, close the levels that end after it, and return the open
-        level.
+        """Parse a condition starting at `operand`, plus any closing parentheses. Return the innermost open level.
 
         Parentheses may also enclose a bare operand, as in `(a) = b`. The comparison then continues after them.
         """
@@ -196,7 +194,6 @@ class ConditionParser(Parser):
         return node
 
     def _candidates(self) -> tuple[Operand, ...]:
-        """Parse the parenthesised list after IN."""
         self.expect("(")
         candidates = [self.operand()]
         while self.take(","):
@@ -210,7 +207,6 @@ class ConditionParser(Parser):
         return tuple(candidates)
 
     def _completed(self, call: Call) -> Call:
-        """Record a function call that is used as a condition."""
         if call.function == "size":
             self.defer_error(FUNCTION_PLACE, function_misused(call.function))
         self._take_unit(call)

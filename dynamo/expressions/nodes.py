@@ -55,8 +55,6 @@ class Between:
 
 @dataclass(frozen=True, slots=True)
 class In:
-    """`subject IN (candidates)`."""
-
     subject: Operand
     candidates: tuple[Operand, ...]
     # If true, the only candidate is a list value, and the subject is compared with its elements.
@@ -102,8 +100,6 @@ class CheckedUnit:
 
 @dataclass(frozen=True, slots=True)
 class Arithmetic:
-    """`left + right` or `left - right` in a SET action."""
-
     operator: str
     left: Operand
     right: Operand
@@ -111,16 +107,12 @@ class Arithmetic:
 
 @dataclass(frozen=True, slots=True)
 class SetAction:
-    """`SET path = value`."""
-
     path: Path
     value: Operand | Arithmetic
 
 
 @dataclass(frozen=True, slots=True)
 class RemoveAction:
-    """`REMOVE path`."""
-
     path: Path
 
 

@@ -123,7 +123,6 @@ class Parser:
         return self._tokens[self._at].kind is TokenKind.END
 
     def fail(self) -> NoReturn:
-        """Raise a syntax error at the next token."""
         raise invalid_expression(self.parameter, syntax_error_detail(self._text, self._tokens, self._at))
 
     # -- deferred errors
@@ -170,7 +169,6 @@ class Parser:
         return Path(tuple(elements))
 
     def value(self) -> Value:
-        """Parse a :placeholder."""
         token = self.peek()
         if token.kind is not TokenKind.VALUE:
             self.fail()
@@ -241,7 +239,6 @@ class Parser:
         return call
 
     def _begins_call(self) -> bool:
-        """Whether the next two tokens are a name and an opening parenthesis."""
         token = self._tokens[self._at]
         if token.kind is not TokenKind.IDENTIFIER or token.text.upper() in self.keywords:
             return False
@@ -249,7 +246,6 @@ class Parser:
         return following.kind is TokenKind.SYMBOL and following.text == "("
 
     def _open_call(self) -> str:
-        """Consume a function name and its opening parenthesis."""
         function = self.advance().text
         self._at += 1
         self.count_operator()

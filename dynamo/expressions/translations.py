@@ -51,16 +51,12 @@ def write_condition(conditional_operator: str, lines: Sequence[str]) -> str:
 
 
 def write_lines(lines: Sequence[str]) -> str:
-    """Encode an update (each line is an action, a #name and an optional :value) or a projection (one #name per
-    line).
-    """
+    """Encode an update or a projection. Lines are `ACTION #name [:value]` for updates, and `#name` otherwise."""
     return MARK + LINE_END.join(lines)
 
 
 def read_condition(text: str, parameter: str) -> tuple[ConditionNode, tuple[Path, ...]]:
-    """Decode the output of `write_condition` into a condition and its paths. Raises ValidationException if
-    malformed.
-    """
+    """Decode a `write_condition` text into a condition and its paths. Raises ValidationException if malformed."""
     joined, *lines = text[1:].split(LINE_END)
     parts: list[ConditionNode] = []
     paths = []

@@ -44,7 +44,7 @@ __all__ = [
     "unprefixed",
 ]
 
-# A statement has at most 8,192 characters, and its compiled form is about ten times larger. Applications use tens.
+# A statement has at most 8,192 characters and compiles to about ten times that. Applications use tens of statements.
 CACHED_STATEMENTS_MAX = 512
 
 _SET_TYPES = frozenset({"SS", "NS", "BS"})

@@ -111,9 +111,7 @@ class BranchFinder:
         return equal_values_of(node, self._partition.name)
 
     def _sort_ranges(self, node: ConditionNode) -> tuple[SortRange, ...]:
-        """Return the sort key ranges that `node` allows, or () if it is not a sort key condition that Query
-        supports.
-        """
+        """Return the sort key ranges that `node` allows, or () unless it is a sort key condition valid in a Query."""
         if self._sort is None:
             return ()
         name = self._sort.name
@@ -159,7 +157,7 @@ class BranchFinder:
     def _sort_range(
         self, ranges: list[tuple[ConditionNode, SortRange]]
     ) -> tuple[SortRange | None, tuple[ConditionNode, ...]]:
-        """Return the sort key range to read, and the conditions that it fully covers. The others remain filters."""
+        """Return the sort key range to read, and the conditions that the range makes unnecessary as filters."""
         if not ranges:
             return None, ()
         assert self._sort is not None, "a table without a sort key has no conditions on it"
@@ -288,7 +286,6 @@ def attributes_of(node: ConditionNode | Operand) -> list[str]:
 
 
 def conjunction(nodes: tuple[ConditionNode, ...]) -> ConditionNode:
-    """Join one or more conditions with AND."""
     return nodes[0] if len(nodes) == 1 else And(nodes)
 
 

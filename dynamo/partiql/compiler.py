@@ -58,7 +58,7 @@ class StatementCompiler:
         self._conditions = ConditionCompiler(text)
 
     def compile(self, statement: tree.StatementTree) -> Statement:
-        """Raises ValidationException if the statement is invalid."""
+        """Compile a statement's syntax tree. Raises ValidationException if the statement is invalid."""
         table = statement.source.names[0]
         if not table.startswith("arn:") and not (
             TABLE_NAME_CHARACTERS_MIN <= len(table) <= TABLE_NAME_CHARACTERS_MAX

@@ -31,7 +31,7 @@ from dynamo.values import AttributeValue, Item
 _COMPARATORS = {"=": "=", "<>": "<>", "!=": "<>", "<": "<", "<=": "<=", ">": ">", ">=": ">="}
 _CONDITION_OPERATORS = frozenset({*_COMPARATORS, "and", "or", "not", "between", "in", "like"})
 _FUNCTIONS = frozenset({"attribute_exists", "attribute_not_exists", "attribute_type", "begins_with", "contains"})
-# Compiling `condition = operand` duplicates the condition, so a chain of them would grow exponentially.
+# Compiling `condition = operand` duplicates the condition, so chaining such comparisons causes exponential growth.
 _DOUBLINGS_MAX = 4
 _UNSUPPORTED_TYPE = (
     "Unsupported data type for IS operator: {}. Supported data types are "

@@ -29,7 +29,7 @@ from dynamo.partiql.nodes import (
 # The nesting limit for parentheses, brackets, calls and operators. Each level uses a few Python stack frames.
 NESTING_EXPRESSIONS_MAX = 100
 _LIST_INDEX_MAX = 2**31 - 1
-# Checked first, because int() rejects a string with thousands of digits.
+# The digit count is checked before the value, because int() rejects a string with thousands of digits.
 _LIST_INDEX_DIGITS_MAX = len(str(_LIST_INDEX_MAX))
 
 _PRECEDENCE = {
@@ -84,7 +84,7 @@ class ExpressionParser:
         return token
 
     def at_word(self, word: str, ahead: int = 0) -> bool:
-        """Whether the token `ahead` positions after the next one is the keyword or word operator `word`."""
+        """Whether the next token, after skipping `ahead` tokens, is the keyword or word operator `word`."""
         token = self._tokens[min(self._at + ahead, len(self._tokens) - 1)]
         return token.kind in (TokenKind.KEYWORD, TokenKind.OPERATOR) and token.text == word
 
@@ -96,7 +96,7 @@ class ExpressionParser:
         return False
 
     def at_symbol(self, symbol: str, ahead: int = 0) -> bool:
-        """Whether the token `ahead` positions after the next one is the symbol or operator `symbol`."""
+        """Whether the next token, after skipping `ahead` tokens, is the symbol or operator `symbol`."""
         token = self._tokens[min(self._at + ahead, len(self._tokens) - 1)]
         return token.kind in (TokenKind.SYMBOL, TokenKind.OPERATOR) and token.text == symbol
 
@@ -120,9 +120,7 @@ class ExpressionParser:
     # Expressions.
 
     def expression(self, precedence: int = 0) -> Expression:
-        """Parse an expression whose operators have a higher precedence than `precedence`. Raises
-        ValidationException.
-        """
+        """Parse an expression whose operators bind more tightly than `precedence`. Raises ValidationException."""
         self._depth += 1
         if self._depth > NESTING_EXPRESSIONS_MAX:
             raise malformed(TOO_DEEP)
@@ -255,7 +253,7 @@ class ExpressionParser:
         raise malformed("Unexpected keyword")
 
     def from_first(self) -> NoReturn:
-        """Handle FROM in place of a term, which the reference grammar parses as the start of a FROM-first update."""
+        """Handle FROM where a term is expected. In PartiQL's reference grammar, it starts `FROM ... SET ...`."""
         raise NotImplementedError
 
     def _call(self, token: Token) -> Expression:

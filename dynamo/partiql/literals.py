@@ -33,9 +33,7 @@ _TYPE_NAMES: dict[type[Expression], str] = {
 
 
 def literal_value(expression: Expression, text: str) -> AttributeValue:
-    """Return the value of a literal in the statement `text`. Raises ValidationException if it is not a valid
-    literal.
-    """
+    """Return the value of a literal in the statement `text`. Raises ValidationException if it is invalid."""
     return _value(expression, text, ROOT, 0)
 
 
@@ -68,9 +66,7 @@ def struct_members(struct: Struct, text: str, path: str, level: int) -> Item:
 
 
 def struct_items(struct: Struct, path: str = ROOT) -> list[tuple[str, Expression]]:
-    """Return the names and expressions in a map literal. Raises ValidationException for non-string or duplicate
-    keys.
-    """
+    """Return a map literal's names and expressions. Raises ValidationException for non-string or duplicate keys."""
     items: dict[str, Expression] = {}
     for key, value in struct.members:
         if not isinstance(key, Literal) or key.kind != "S":

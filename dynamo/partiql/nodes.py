@@ -70,8 +70,6 @@ class Operation(Expression):
 
 @dataclass(frozen=True, slots=True)
 class IsType(Expression):
-    """`subject IS type`."""
-
     subject: Expression
     type_name: str
 
@@ -100,7 +98,6 @@ class Returning:
 
     @property
     def text(self) -> str:
-        """The clause as error messages quote it."""
         return f"RETURNING {'ALL' if self.everything else 'MODIFIED'} {'NEW' if self.new else 'OLD'} *"
 
 
@@ -122,8 +119,6 @@ class SelectTree:
 
 @dataclass(frozen=True, slots=True)
 class InsertTree:
-    """`INSERT INTO source VALUE value`."""
-
     source: Source
     value: Expression
 

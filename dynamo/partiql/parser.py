@@ -94,7 +94,7 @@ class StatementParser(ExpressionParser):
         return None
 
     def from_first(self) -> NoReturn:
-        """Parse a FROM-first update inside an expression, and then reject it. It is valid only as a whole statement."""
+        """Parse and then reject a `FROM ... SET ...` update inside an expression. It is valid only as a statement."""
         self._from_first_update()
         raise malformed(_LEFTOVER)
 

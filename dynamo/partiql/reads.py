@@ -52,8 +52,6 @@ class Residual:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """One native read: GetItem, Query or Scan."""
-
     operation: str
     request: dict[str, Any]
     residual: Residual | None = None
@@ -198,7 +196,7 @@ class _SelectPlanner:
             raise invalid_parameter(f"Global secondary index {index.name} does not project [{', '.join(missing)}]")
 
     def _check_filters(self, branches: list[Branch]) -> None:
-        """Reject filters on attributes that the index does not project, unless some branch has no such filter."""
+        """Raise ValidationException if every branch filters on an attribute that the index does not project."""
         projected = None if self._index is None else self._index.projected_names
         if self._index is None or projected is None:
             return

@@ -40,7 +40,6 @@ class Renderer:
 
     @property
     def names(self) -> dict[str, str]:
-        """The request's ExpressionAttributeNames."""
         return {placeholder: name for name, placeholder in self._placeholder_by_name.items()}
 
     @property
@@ -56,7 +55,6 @@ class Renderer:
             request["ExpressionAttributeValues"] = {key: values[key] for key in self._values}
 
     def name(self, attribute: str) -> str:
-        """Return the placeholder for an attribute name, allocating one if necessary."""
         return self._placeholder_by_name.setdefault(attribute, f"#{len(self._placeholder_by_name)}")
 
     def path(self, path: Path) -> str:

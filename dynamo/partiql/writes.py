@@ -139,7 +139,7 @@ def _members(
     renderer: Renderer,
     rest: tuple[ConditionNode, ...],
 ) -> dict[str, Any]:
-    """Build the members of the native request other than its table, key and values. `rest` are non-key conditions."""
+    """Build a native request without its table, key and values. `rest` holds the non-key conditions."""
     members: dict[str, Any] = {}
     if isinstance(statement, Exists):
         members["ConditionExpression"] = renderer.condition(conjunction(rest))

@@ -44,7 +44,7 @@ _INDEXABLE: Final = _RANGES | {"="}
 # `:v < a` is equivalent to `a > :v`.
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
-# DynamoDB's original limit. An index with more key attributes than this allows one condition per attribute.
+# DynamoDB's original limit on key conditions. An index with more key attributes allows one condition for each.
 _CONDITIONS_MAX: Final = 2
 
 

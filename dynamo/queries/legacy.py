@@ -180,7 +180,6 @@ def _operands(raw: Iterable[Any] | None) -> list[AttributeValue]:
 
 
 def _check_arguments(operator: str, values: list[AttributeValue]) -> None:
-    """Check the number, types and order of an operator's arguments."""
     at_least, at_most = _ARGUMENTS[operator]
     if len(values) < at_least or (at_most is not None and len(values) > at_most):
         raise invalid_parameter(f"Invalid number of argument(s) for the {operator} ComparisonOperator")

@@ -120,7 +120,7 @@ def _raw(attribute: KeyAttribute, value: AttributeValue) -> bytes:
 
 
 def _raw_range(prefix: bytes, attribute: KeyAttribute, sort: SortCondition) -> KeyRange:
-    """Return the range for a sort condition on a table. The sort key ends the key, so its successor appends 0x00."""
+    """Return the range for a sort condition on a table. Keys end with the sort key, so key + 0x00 is the next key."""
     for value in sort.values:
         require_key_value(attribute, value, partition=False)
     low = prefix + _raw(attribute, sort.values[0])
@@ -144,7 +144,8 @@ def _delimited_range(prefix: bytes, attribute: KeyAttribute, sort: SortCondition
 def _comparison_range(prefix: bytes, operator: str, low: bytes, after_low: bytes, after_high: bytes) -> KeyRange:
     """Return the range for a comparison or a BETWEEN.
 
-    Keys with the first operand span [`low`, `after_low`), and keys with the last operand end at `after_high`.
+    Keys whose sort value equals the first operand span [`low`, `after_low`). `after_high` is the corresponding end for
+    the last operand.
     """
     if operator == "<":
         return KeyRange(prefix, low)

@@ -31,7 +31,7 @@ _NO_MATCH: Final = "The provided starting key does not match the range key predi
 _ONE_ROW: Final = "The query can return at most one row and cannot be restarted"
 _NOTHING_FOLLOWS: Final = "The provided exclusive start key is invalid"
 
-# For each operator, whether the result of comparing a value with the operand satisfies it.
+# For each operator, a test of the result (-1, 0 or 1) of comparing a value with the operand.
 _ORDER_TESTS: Final[Mapping[str, Callable[[int], bool]]] = {
     "=": lambda order: order == 0,
     "<": lambda order: order < 0,
@@ -173,8 +173,8 @@ def entry_key_of(layout: KeyLayout, start_key: Item) -> bytes:
 def _check_within(condition: KeyCondition, layout: KeyLayout, start_key: Item, *, backward: bool) -> None:
     """Check that the start key matches the key conditions and, for a table, is not the last key that could match.
 
-    A page of a table never returns that last key as its LastEvaluatedKey (see node.evaluation.range_pages), so the
-    client made it up.
+    A page of a table never returns the last possible key as its LastEvaluatedKey (see node.evaluation.range_pages), so
+    such a start key cannot come from an earlier page.
     """
     same_partition = all(
         start_key[attribute.name] == value
@@ -199,7 +199,7 @@ def _check_within(condition: KeyCondition, layout: KeyLayout, start_key: Item, *
 
 
 def _last_value(sort: SortCondition, *, backward: bool) -> AttributeValue | None:
-    """Return the last sort key that the condition allows in the read direction, or None if no operand is that key."""
+    """Return the operand that is the condition's inclusive end in the read direction, or None if there is none."""
     if sort.operator in ("=", "BETWEEN"):
         return sort.values[0 if backward else -1]
     return sort.values[0] if sort.operator in ((">=", "begins_with") if backward else ("<=",)) else None

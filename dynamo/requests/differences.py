@@ -106,15 +106,15 @@ PATTERN_IN_PYTHON: Final[dict[str, str]] = {
     "AutoScalingRoleArn": r"[\u0020-\uD7FF\uE000-\uFFFD\U00010000-\U0010FFFF\r\n\t]*",
 }
 
-# These operations report an invalid table name on its own, and report an empty name as shorter than 3 characters.
+# These operations report an invalid table name before other errors, and an empty name as shorter than 3 characters.
 NAMING_OPERATIONS: Final = frozenset({"CreateTable"})
 
-# These operations report a missing TableName on its own, as "The parameter 'TableName' is required ...".
+# These operations report a missing TableName before other errors, as "The parameter 'TableName' is required ...".
 TABLE_NAME_FIRST_OPERATIONS: Final = frozenset(
     {"CreateTable", "DeleteTable", "DescribeTable", "UpdateTable", "UpdateTimeToLive", "DescribeTimeToLive"}
 )
 
-# These operations report a missing ResourceArn on its own, as "Invalid TableArn".
+# These operations report a missing ResourceArn before other errors, as "Invalid TableArn".
 RESOURCE_ARN_FIRST_OPERATIONS: Final = frozenset({"TagResource", "UntagResource", "ListTagsOfResource"})
 
 TABLE_NAME_PATTERN: Final = "[a-zA-Z0-9_.-]+"

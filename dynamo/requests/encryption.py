@@ -13,10 +13,7 @@ _KEY_ID_CHARACTERS_MAX: Final = 2048
 
 
 def requested_key(specification: Mapping[str, Any]) -> str:
-    """The id, ARN or alias of the KMS key that an SSESpecification asks for; empty for the AWS owned key.
-
-    Raises ValidationException.
-    """
+    """Return the id, ARN or alias of the requested KMS key, or "" for the AWS owned key. Raises ValidationException."""
     if specification.get("Enabled") is False:
         for member in ("SSEType", "KMSMasterKeyId"):
             if member in specification:

@@ -23,9 +23,7 @@ _EMPTY_NOUN: Final = {"S": "string", "B": "binary", "N": "number"}
 
 
 def check_index_keys(indexes: Iterable[IndexDefinition], item: Item) -> None:
-    """Raise ValidationException if a canonical item of a PutItem or BatchWriteItem has an invalid index key. Hot
-    path.
-    """
+    """Raise ValidationException if a canonical item that is being put has an invalid index key. Hot path."""
     found = _first_fault(indexes, item)
     if found is not None:
         raise _put_error(found, item)

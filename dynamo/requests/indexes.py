@@ -48,7 +48,6 @@ def definitions_of(listed: Sequence[Mapping[str, Any]]) -> Definitions:
 
 
 def undefined_keys(names: Iterable[str], definitions: Iterable[str]) -> DynamoError:
-    """Return the error for key attributes that are missing from AttributeDefinitions."""
     return invalid_parameter(
         "Some index key attributes are not defined in AttributeDefinitions. "
         f"Keys: [{', '.join(names)}], AttributeDefinitions: [{', '.join(definitions)}]"
@@ -117,7 +116,6 @@ def check_projected_sum(projections: Iterable[Mapping[str, Any]]) -> None:
 
 
 def index_request(kind: IndexKind, index: Mapping[str, Any], definitions: Definitions) -> IndexRequest:
-    """Build an IndexRequest from an index definition that has passed this module's checks."""
     elements = index["KeySchema"]
     keys = {role: _attributes(elements, role, definitions) for role in ("HASH", "RANGE")}
     projection = dict(index["Projection"])

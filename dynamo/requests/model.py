@@ -140,7 +140,7 @@ class _Builder:
             pattern=_compiled(name, pattern) if pattern else None,
             pattern_text=pattern,
             enum=_ordered_enum(name, shape),
-            # A blob may be a secret.
+            # Never quote a blob in an error, because it may be a secret.
             echoes_value=self._echoes_values and shape["type"] != "blob",
         )
 

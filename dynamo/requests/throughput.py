@@ -98,9 +98,7 @@ def initial_warm(throughput: Throughput | None) -> dict[str, int]:
 def check_initial_warm(
     warm: Throughput | None, throughput: Throughput | None, billing_mode: str, index_name: str = ""
 ) -> None:
-    """Raise ValidationException if a new table's or index's WarmThroughput is below the default or above the
-    maximum.
-    """
+    """Raise ValidationException if a new table's or index's WarmThroughput is below the default or over the limit."""
     subject = f"index {index_name}" if index_name else "table"
     initial = initial_warm(None if billing_mode == PAY_PER_REQUEST else throughput)
     for name, units in _WARM_UNITS.items():

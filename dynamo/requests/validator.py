@@ -48,8 +48,6 @@ _TYPE_BY_KIND: Final[dict[str, type]] = {
 
 
 class RequestValidator:
-    """Validates the requests of one operation."""
-
     def __init__(self, operation: str) -> None:
         self.operation = operation
         self._shape = input_shape(operation)
@@ -116,7 +114,7 @@ class RequestValidator:
         return f"Value at '{'.'.join(names)}' {rule}"
 
     def _check_table_name(self, request: dict[str, Any]) -> None:
-        """Raise the errors in TableName or ResourceArn that DynamoDB reports on their own, before any others."""
+        """Raise for the TableName and ResourceArn errors that DynamoDB reports before all others."""
         if self.operation in RESOURCE_ARN_FIRST_OPERATIONS and request.get("ResourceArn") is None:
             raise validation("Invalid TableArn")
         if self._table_name is None or not self._table_name.required:
@@ -153,7 +151,7 @@ def _rule(shape: Shape) -> _Rule:
 
 
 def _value_test(shape: Shape) -> _Accepts | None:
-    """Return a test that accepts a correctly typed value if it is valid and needs no conversion, or None if all are."""
+    """Return a fast check that a correctly typed value is valid as is, or None if the type check is sufficient."""
     if shape.kind in ("AttributeValue", "AttributeMap", "Boolean"):
         return None
     if shape.kind == "Structure":

@@ -1,9 +1,9 @@
 """Shard iterators. An iterator contains all of its state, so any router accepts it, even after a restart.
 
-The SDK reads the position from version 1 iterators (client/trizone/positions.py), because the API returns none for
-LATEST. Older SDKs treat that position as the end of all the shard's descendants, which is wrong once those are in
-several partitions. Such an iterator is marked as version 2, which these SDKs reject instead of replaying or skipping
-records.
+The SDK reads the position out of version 1 iterators (client/trizone/positions.py), because the API returns no position
+for LATEST. Older SDKs treat that position as the end of all the shard's descendants, which is wrong once the
+descendants span several partitions. In that case the iterator gets version 2, which older SDKs reject instead of
+replaying or skipping records.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _CHECKSUM_BYTES: Final = 4
 
 
 class ShardIterator(NamedTuple):
-    """A reader's place in a shard. It reads next the first change at or after (`position`, `place`).
+    """A reader's cursor in a shard. Reading continues with the first change at or after (`position`, `place`).
 
     `position` is a hybrid timestamp, and `place` is the index among the changes with that timestamp.
     """
@@ -33,8 +33,7 @@ class ShardIterator(NamedTuple):
     shard_ms: int
     position: int
     place: int
-    # Whether trimmed records are skipped rather than an error. True for TRIM_HORIZON and AT_TIMESTAMP until a record is
-    # read.
+    # Skip trimmed records without an error. Set for TRIM_HORIZON and AT_TIMESTAMP until a record is read.
     skips_trimmed: bool
 
 

@@ -33,7 +33,7 @@ from runtime.json_type import Json
 from topology.catalog.tables import TableInfo
 
 DECISIONS_PER_CALLER_MAX: Final = 1024
-# No table, index or stream has a longer ARN, but a PartiQL statement may name one.
+# No real table, index or stream has a longer ARN, but a PartiQL statement can contain a longer name.
 _CACHED_ARN_CHARACTERS_MAX: Final = 1024
 _REQUEST_KEYS: Final = ("dynamodb:", "s3:", "aws:requesttag/", "aws:tagkeys")
 _PARTITION_KEYS: Final = frozenset(("dynamodb:leadingkeys", "dynamodb:firstpartitionkeyvalues"))
@@ -131,7 +131,9 @@ class Authorizer:
             _parse_new_policy(request["ResourcePolicy"])
 
     def _authorize_single(self, name: str, call: Call, request: Json, key: object, version: int) -> None:
-        """Authorize, and cache the decision under `key`, or per partition key if the policies depend only on that."""
+        """Authorize a single-table request. Cache the result under `key`, or per partition key if it depends on
+        that.
+        """
         caller, table = call.caller, self._copy.tables.active.get((call.region, request["TableName"]))
         partition_key = _partition_key_in(table, name, request)
         if partition_key and caller.decisions.get((key, partition_key)) == version:
@@ -144,7 +146,7 @@ class Authorizer:
                 _cache_decision(caller, (key, partition_key), version)
 
     def _authorize(self, name: str, call: Call, request: Json) -> bool:
-        """Raise if denied. Returns whether the decision holds for all requests of this operation and resources."""
+        """Raise if the request is denied. Return whether the decision can be cached by operation and resources."""
         caller, tables = call.caller, self._copy.tables
         if caller.is_checked and name in CHANGING_OPERATIONS and not call.catalog_confirmed:
             raise NeedsCatalog
@@ -187,7 +189,8 @@ class Authorizer:
         if refusal is not None:
             return _CheckResult(refusal)
         if malformed is not None and is_conditional and usage.request:
-            # A condition on a missing key can be true, so fail now in case the operation would accept the request.
+            # A condition on a missing key can be true, so reject the malformed request before the operation can accept
+            # it.
             return _CheckResult(malformed)
         is_cacheable = facts.table is not None and not (is_conditional and (usage.request or usage.clock))
         if is_cacheable and len(required.resource) <= _CACHED_ARN_CHARACTERS_MAX:
@@ -223,7 +226,7 @@ class Authorizer:
                 raise refusal
 
     def require_cached(self, caller: Caller, need: Need) -> None:
-        """Like `require`, but cached. For a frequent need on a resource that is not in the catalog."""
+        """Like `require`, but cached. Use it for frequent checks on a resource that is not in the catalog."""
         key = (need.action, need.resource, tuple(need.context.items()))
         if key not in caller.decisions:
             self.require(caller, (need,))
@@ -231,7 +234,6 @@ class Authorizer:
                 _cache_decision(caller, key, 0)
 
     def depends_on_clock(self, caller: Caller) -> bool:
-        """Whether one of the caller's own policies has a condition on the time."""
         return _key_usage(caller, None).clock
 
     def allows(self, caller: Caller, need: Need, region: str) -> bool:
@@ -246,7 +248,7 @@ class Authorizer:
         return self._evaluate(caller, need, ResourceFacts(), region).is_explicit
 
     def require_key(self, caller: Caller, actions: Iterable[str], key_arn: str, table_name: str) -> None:
-        """Raise DynamoDB's KMS error unless the service may do these actions with a table's key for the caller."""
+        """Raise DynamoDB's KMS error unless the caller may use a table's KMS key for `actions` through DynamoDB."""
         if caller is UNRESTRICTED:
             return
         for refusal, _ in [self._decide_key(caller, action, key_arn, table_name) for action in actions]:
@@ -279,7 +281,10 @@ class Authorizer:
         )
 
     def _decide_key(self, caller: Caller, action: str, arn: str, table_name: str) -> tuple[DynamoError | None, bool]:
-        """Like `_decide`, for a KMS key. The service calls KMS itself, so the endpoint policy does not apply."""
+        """Record and evaluate a KMS action, with the same result type as `_decide`.
+
+        The endpoint policy does not apply, because the service calls KMS itself.
+        """
         if self._is_managed_key(arn):
             return None, False
         region = _region_of(arn)

@@ -62,7 +62,7 @@ class WatchedFile(Generic[T]):
     def poll(self) -> bool:
         """Read the file, and return whether `value` has changed. Blocks."""
         previous, self._previous = self._previous, self._read()
-        # A half-written file can be valid and lack its last Deny, so a change must be seen twice.
+        # A half-written file can be valid and lack its last Deny, so two polls must see the same content.
         if self._previous != previous or previous == self._handled:
             return False
         self._handled = previous
@@ -109,12 +109,11 @@ class AccessFiles:
 
     @property
     def problem(self) -> str:
-        """Why the files on disk are not the ones in force. Empty if they are."""
+        """The errors that prevent the files on disk from taking effect, or "" if there are none."""
         return "\n".join(file.problem for file in self._files if file.problem)
 
     @property
     def warnings(self) -> list[str]:
-        """The warnings about the policies in force."""
         return warnings_of((*self.accounts.policies, *(file.value for file in self._policies.values())))
 
     def endpoint_policy(self, link_name: str) -> Policy | None:

@@ -1,7 +1,7 @@
-"""The labels of the tables' KMS keys: condition keys such as their aliases and tags.
+"""The labels of the tables' KMS keys: IAM condition keys such as their aliases and tags.
 
-The authorizer cannot wait for KMS, so `services.kms.labels` keeps a copy here once a policy needs it. Invariant: a
-condition is never evaluated on a KMS key that is not in the copy yet.
+The authorizer cannot wait for KMS, so `services.kms.labels` keeps a copy of the labels here once a policy needs them.
+Invariant: a condition is never evaluated on a KMS key that is not in the copy yet.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _MISSED_MAX: Final = 4096
 
 
 def labels_in(policies: Iterable[Policy | None], actions: Iterable[str] = TABLE_KEY_ACTIONS) -> set[str]:
-    """Return the label condition keys that the policies' statements for these actions use."""
+    """Return the KMS label condition keys that `policies` use in their statements for `actions`."""
     with_keys = [policy for policy in policies if policy is not None and policy.keys]
     statements = (one for action in actions for policy in with_keys for one in policy.statements_for(action))
     return {key for statement in statements for key in statement.keys if key.startswith(_LABELS)}
@@ -38,7 +38,7 @@ class KeyLabels:
         self.default: Context | None = None
         # The ARNs that `find` did not find. The next copy includes them, without labels if the keys do not exist.
         self.missed: frozenset[str] = frozenset()
-        # Set by the task that maintains the copy. `wake` requests a new copy from any thread. `refresh` awaits one.
+        # Set by the task that maintains the copy. `wake` requests an update from any thread, and `refresh` awaits it.
         self.wake: Callable[[], object] = lambda: None
         self.refresh: Callable[[], Awaitable[None]] = _nothing
 

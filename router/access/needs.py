@@ -55,7 +55,6 @@ class Scope(NamedTuple):
 
     @property
     def action(self) -> str:
-        """The IAM action with the operation's name."""
         return f"dynamodb:{self.operation}"
 
     def target(self, given: str) -> Target:
@@ -69,7 +68,6 @@ Rule = Callable[[Scope, Json], Iterable[Requirement]]
 
 
 def requirements(names: Iterable[str], resource: str) -> Iterator[Requirement]:
-    """Return a requirement on `resource` for each of these DynamoDB actions."""
     return (Requirement(f"dynamodb:{name}", resource) for name in names)
 
 

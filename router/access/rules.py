@@ -102,7 +102,7 @@ def _get_records(scope: Scope, request: Json) -> Iterator[Requirement]:
 
 def _enable_kinesis(scope: Scope, request: Json) -> Iterator[Requirement]:
     yield Requirement(scope.action, scope.target(request["TableName"]).arn, uses_items=True)
-    # Records are sent to the stream of that name at `kinesis.endpoint`, whatever account and partition the ARN names.
+    # Records go to the named stream at `kinesis.endpoint`, so the ARN's own account and partition are ignored.
     stream = _KINESIS_ARN.sub(rf"arn:aws:kinesis:\g<region>:{own_account()}:", request["StreamArn"], count=1)
     yield Requirement("kinesis:DescribeStream", stream)
     yield Requirement("kinesis:PutRecords", stream)
@@ -179,7 +179,7 @@ RULES: Final[dict[str, Rule]] = {
     "StartBulkPutItems": _bulk_put,
     "UpdateContributorInsights": _update_insights,
 }
-# These are authorized after a strong catalog read. For the others, a policy change applies once it reaches the router.
+# Authorized after a strong catalog read. Other operations see a policy change only once it reaches the router.
 CHANGING_OPERATIONS: Final = frozenset(
     name for name in RULES if name not in rules_items.RULES and not name.startswith(("Describe", "Get", "List"))
 )

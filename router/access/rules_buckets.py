@@ -43,9 +43,9 @@ def writing_objects(caller: Caller, target: Json, prefix: str) -> Iterator[Requi
 
 
 def _excluded_objects(caller: Caller, action: str, start: str, owner: Context) -> Iterator[Requirement]:
-    """For each resource pattern that a policy excludes, yield a requirement on a matching object under `start`.
+    """For each resource pattern that a policy excludes, yield a requirement on an example object under `start`.
 
-    That example object is then evaluated like any other, including the statement's conditions.
+    The example matches the pattern, and is authorized like a real object, so the statement's conditions apply.
     """
     principal = caller.principal
 
@@ -60,7 +60,7 @@ def _excluded_objects(caller: Caller, action: str, start: str, owner: Context) -
         # A Deny excludes its Resource, and an Allow its NotResource.
         for name in statement.resource_names if statement.is_deny != statement.is_not_resource else ():
             pattern = _VARIABLE.sub(value_of, name).split(":", 5)[-1]
-            # The first star can match the rest of `start`, and wildcards match themselves.
+            # The pattern's first star can match the rest of `start`, and wildcards in the example match themselves.
             example = _S3 + start + pattern[min(len(start), len(pattern.partition("*")[0])) :]
             if statement.resources.matches(example, lookup):
                 yield Requirement(action, example, lambda: owner)

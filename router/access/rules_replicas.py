@@ -45,7 +45,6 @@ def _item_access(arn: str) -> Iterator[Requirement]:
 
 
 def _updates(listed: Iterable[Json | None]) -> Iterator[tuple[str, Json]]:
-    """Yield the kind (such as "Create") and the parameters of each update."""
     return (action for update in listed for action in (update or {}).items())
 
 
@@ -61,7 +60,7 @@ def _shared_setting(scope: Scope, request: Json) -> Iterator[Requirement]:
 
 
 def _update_table(scope: Scope, request: Json) -> Iterator[Requirement]:
-    """The rule for UpdateTable. Replacing a KMS key needs access to the current key, or it would bypass its policy."""
+    """Yield UpdateTable's permissions. Replacing a KMS key needs access to it, so its policy cannot be bypassed."""
     source = scope.target(request["TableName"])
     for arn in [source.arn] if _UNSHARED_MEMBERS.issuperset(request) else _replica_arns(source):
         yield Requirement(scope.action, arn, uses_items=bool(request.get("SSESpecification")))

@@ -26,7 +26,7 @@ PAUSE_S_MIN: Final = 0.05
 FALLBACK_AFTER_S: Final = 0.25
 # An older copy no longer reflects what the other routers have consumed.
 COPY_AGE_S_MAX: Final = 1.0
-# Delay of the draw that starts the refill, so that all entries of a batch request are decided together.
+# Delays the first draw, which starts the refill, so that all entries of a batch request are decided together.
 FIRST_USE_DELAY_MS: Final = 10
 # Claims that may wait for a draw. Further requests are rejected as overload.
 WAITING_MAX: Final = 20_000
@@ -40,8 +40,6 @@ DrawShared = Callable[[int, Terms, Draw, Callable[[Grant | None], None]], None]
 
 
 class AccountContext(NamedTuple):
-    """The dependencies that all accounts of a process share."""
-
     draw_shared: DrawShared
     clock: Clock
     call_later: Callable[[int, Callable[[], None]], None]
@@ -92,7 +90,7 @@ class Account:
         self._owed = 0.0
 
     def take(self, key_range: int, units: float) -> bool:
-        """Admit a request from the stock. Returns False if the stock is too small. Hot path."""
+        """Admit a request from this router's stock of units. Returns False if the stock is too small. Hot path."""
         stock, used, needed = self._stock, self._used, needed_units(units, self.is_frozen)
         whole = stock.get(WHOLE, 0.0)
         if whole < needed:
@@ -108,7 +106,7 @@ class Account:
         return True
 
     def claim(self, key_range: int, units: float, decided: DecisionCallback) -> None:
-        """Decide a request that `take` did not admit. `decided` may be called before this returns."""
+        """Admit or throttle a request that the local stock cannot cover. May call `decided` before returning."""
         if limits := self._pausing_limits(key_range, units):
             decided(limits)
         elif len(self._waiting) >= WAITING_MAX:
@@ -134,7 +132,7 @@ class Account:
         return [key for key in self._paused if key != WHOLE and self._is_paused(key, 1.0)] if self._paused else []
 
     def close(self) -> None:
-        """Retire the account after its table was deleted or its switch changed. Waiting claims are still decided."""
+        """Close the account after a table deletion or a throttling change. Waiting requests still get a decision."""
         self._is_closed = True
 
     def _is_paused(self, key: int, units: float) -> bool:
@@ -149,9 +147,10 @@ class Account:
 
     @property
     def _is_unsettled(self) -> bool:
-        """Whether the shared buckets need an update now: the stock is in debt, or holds units of a frozen bucket.
+        """Whether the shared buckets need an immediate update.
 
-        Until the next draw, other routers would admit too much in the first case and too little in the second.
+        A negative local stock lets other routers admit too much. A local stock from a frozen bucket, which never
+        refills, makes them admit too little.
         """
         if self.is_frozen:
             return any(self._stock.values())
@@ -171,7 +170,7 @@ class Account:
                 self._send(request, claims)
 
     def _next_draw(self) -> tuple[Draw, list[_Claim]]:
-        """Build a draw that adjusts the stock to the recent demand and carries the waiting claims."""
+        """Build the next request to the shared buckets: the waiting claims, and a stock sized for recent demand."""
         claims, self._waiting = self._waiting, []
         demand = {key: max(self._used.get(key, 0.0), units) for key, units in (self._used | self._used_before).items()}
         is_busy = demand.get(WHOLE, 0.0) >= BUSY_UNITS_MIN and not self.is_frozen and not self._is_closed
@@ -223,7 +222,9 @@ class Account:
         self._draw_from_copy()
 
     def _draw_from_copy(self) -> None:
-        """Draw from the local copy. Units are multiplied by the number of routers, to limit this one to its share."""
+        """Draw from the local copy of the buckets. Units are multiplied by the router count to enforce an equal
+        share.
+        """
         request, claims = self._next_draw()
         routers = self._context.routers
         scaled = Draw(
@@ -264,7 +265,7 @@ class Account:
             claim.decided(limits)
 
     def change_terms(self, terms: Terms) -> None:
-        """Apply the terms of a newer catalog. The throttling switch must be unchanged."""
+        """Apply the bucket parameters of a newer catalog. `terms.switch` must be unchanged."""
         if terms.capacity != self.terms.capacity:
             self._paused = {}
         self.terms = terms

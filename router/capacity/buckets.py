@@ -20,7 +20,7 @@ from topology.settings.capacity import CapacitySettings
 WHOLE: Final = -1
 # The key range of a request that is charged only to the WHOLE buckets.
 NO_RANGE: Final = -2
-# If a router's clock is more than this far behind the last draw, the router assumes that the other clock was wrong.
+# If the last draw's timestamp is further than this ahead of a router's clock, the router discards that timestamp.
 CLOCK_SKEW_MS_MAX: Final = 60_000
 _MINUTE_MS: Final = 60_000
 # Absorbs rounding, so that ten tenths of a unit are enough for one.
@@ -42,9 +42,7 @@ class Terms(NamedTuple):
 
     @property
     def starts_at_first_use(self) -> bool:
-        """Whether refilling starts at the first request. Otherwise an on-demand bucket would refill before then, and
-        `switch.left` would have no effect.
-        """
+        """Whether refilling is delayed until the first request, so that an on-demand bucket starts at `switch.left`."""
         return self.switch.left is not None and not self.switch.is_frozen and not self.capacity.provisioned
 
     def rules(self, peak: float = 0.0) -> Rules:
@@ -59,7 +57,7 @@ class Terms(NamedTuple):
 class Buckets:
     """The stored state of the token buckets. A negative level is a debt."""
 
-    # The number of the throttling switch that the buckets were created for.
+    # The `Switch.number` for which the buckets were created. A new number resets them.
     number: int
     at_ms: int
     # The provisioned capacity units at `at_ms`.
@@ -108,7 +106,7 @@ class Grant(NamedTuple):
 
 
 def needed_units(units: float, is_frozen: bool) -> float:
-    """Return the level needed to admit a request. A large request may overdraw a bucket, or it could starve."""
+    """Return the bucket level needed to admit a request. Large requests may overdraw, so that they cannot starve."""
     return (units if is_frozen or units < 1.0 else 1.0) - _EPSILON
 
 
@@ -205,7 +203,7 @@ def _refilled(stored: Buckets | None, terms: Terms, now_ms: int) -> tuple[Bucket
 
 
 def _follow_splits(buckets: Buckets, terms: Terms) -> None:
-    """Start the key ranges of each new child partition at the levels of its parent's."""
+    """Copy the bucket levels of a parent partition's key ranges to each new child partition."""
     known = set(buckets.children)
     for child, parent in terms.splits:
         if child not in known:

@@ -81,7 +81,6 @@ class Gate:
         return self.accounts_of(table.table_id) is not None
 
     def accounts_of(self, table_id: int) -> TableAccounts | None:
-        """Return the table's accounts, or None if the table is not throttled."""
         return None if self._throttle is None else self._throttle.accounts_of(table_id)
 
     # --- admission ----------------------------------------------------------------------------------------------
@@ -238,7 +237,7 @@ class Gate:
             pending.ticket.release()
 
     def count_throttled(self, ticket: Ticket, access: Access) -> None:
-        """Count the throttled events of a ticket that this router rejected."""
+        """Count one throttled event for each table or index that rejected `ticket` on this router."""
         for account, limits in ticket.refusals:
             usage = self._meter.usage(access.table_id, account.resource_id, account.terms.capacity.is_write)
             if usage is not None:

@@ -100,8 +100,6 @@ class CapacityCollector(Collector):
 
 
 class _Description:
-    """The labels and the configured capacity of each series."""
-
     def __init__(self, tables: TablesByName, named_max: int) -> None:
         self.labels: dict[_Series, tuple[str, ...]] = {}
         self.rates: Counter[tuple[_Series, Limit]] = Counter()

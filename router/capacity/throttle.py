@@ -17,7 +17,9 @@ from wire.levels import CAPACITY_LEVEL
 
 
 class TableAccounts:
-    """The accounts of a table and its global indexes. While one of these is frozen, only that one has accounts."""
+    """The capacity accounts of a table and its global indexes. A frozen table or index is the only one with
+    accounts.
+    """
 
     def __init__(self, table: TableInfo, switch: Switch, parents: Mapping[int, int]) -> None:
         self.table = table
@@ -37,7 +39,7 @@ class Throttle:
         self._copy = copy
         self._settings = settings
         self._context = context
-        # Detects changes: the map is replaced for every catalog, and for every split that is learned ahead of it.
+        # Used to detect changes. Every new catalog and every newly reported split replaces the map.
         self._partition_map = copy.partition_map
         # None while no table is throttled.
         self._switches: Switches | None = None

@@ -63,7 +63,7 @@ class Ticket:
         self.is_undecidable = False
 
     def try_admit(self) -> bool:
-        """Admit the request if that needs no draw and involves no index. If False, call `claim`. Hot path."""
+        """Admit a request without index writes from the local stock. If this returns False, call `claim`. Hot path."""
         account = self._account
         if self._indexes or account is None or not account.take(self._key_range, self.units):
             return False
@@ -71,7 +71,9 @@ class Ticket:
         return True
 
     def claim(self, decided: Callable[[], None]) -> None:
-        """Request admission, then call `decided` once, possibly synchronously. A rejected ticket is released first."""
+        """Request admission, then call `decided` once, possibly before returning. A rejection refunds all
+        reservations.
+        """
         self._undecided = 1
         claims = [(index, NO_RANGE, _INDEX_UNITS) for index in self._indexes]
         if self._account is not None:
@@ -92,7 +94,6 @@ class Ticket:
 
     @property
     def reasons(self) -> list[Reason]:
-        """The ThrottlingReasons for the error response."""
         table, found = self.table, []
         for account, limits in self.refusals:
             capacity, arn = account.terms.capacity, table_arn(table.region, table.name)

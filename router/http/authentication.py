@@ -53,8 +53,6 @@ def service_of(path: bytes, target: bytes, headers: RawHeaders) -> str:
 
 
 class Authenticator:
-    """The authentication state of one connection."""
-
     def __init__(self, server: HttpServer, gate: Gate, source_ip: str, verified: Callable[[], None]) -> None:
         self.signer: KnownSigner | None = None
         self._server = server
@@ -109,7 +107,7 @@ class Authenticator:
             self._hash_in_thread(exchange, hashed)
 
     def _hash_in_thread(self, exchange: Exchange, hashed: Callable[[str | Exception], None]) -> None:
-        """Hash a large body. On an unverified connection, it counts against the unverified limit until it is hashed."""
+        """Hash a large body. Until then, a body on an unverified connection counts in `unverified_bytes_buffered`."""
         server = self._server
         unverified_bytes = 0 if exchange.connection.is_verified else len(exchange.body)
 
@@ -136,7 +134,7 @@ class Authenticator:
     def _refuse(self, exchange: Exchange, service: str, head_only: bool, error: DynamoError) -> None:
         self._server.counts.count_authentication_failure(error.code)
         if service == "sts":
-            # Forms must be signed for STS, but an old CloudWatch client needs to be told to upgrade instead.
+            # Form requests are treated as STS, but an old CloudWatch client should get the error that says to upgrade.
             error = cloudwatch.query_refusal(exchange.body) or error
         respond_with_error(exchange, service, error, head_only=head_only)
 

@@ -91,7 +91,6 @@ def encode(document: Mapping[str, Any], *, as_cbor: bool) -> bytes:
 
 
 def respond(exchange: Exchange, status: int, body: bytes, headers: bytes = b"", *, head_only: bool = False) -> None:
-    """Respond with a body from `encode`."""
     content_type = JSON_TYPE
     if is_cbor(exchange):
         content_type, headers = CBOR_TYPE, headers + b"smithy-protocol: rpc-v2-cbor\r\n"

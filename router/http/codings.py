@@ -23,7 +23,6 @@ _NUMBER = re.compile(rb"-?(?:\d+\.?\d*|\.\d+)")
 
 
 def compress(body: bytes, coding: bytes) -> bytes:
-    """Compress `body` with a coding that `response_coding` returned."""
     return zlib.compress(body, _LEVEL, _RESPONSE_FORMATS[coding])
 
 

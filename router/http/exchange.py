@@ -79,7 +79,6 @@ class Exchange:
         return self.connection.host.decode("latin-1")
 
     def succeed(self, body: bytes) -> None:
-        """Respond with status 200 and a JSON body."""
         if self.encoded is not None or self.has_response:
             return
         server = self.connection.server

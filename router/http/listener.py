@@ -18,7 +18,7 @@ class HttpListener:
     """Accepts connections for an HttpServer. Must be created on the running event loop."""
 
     def __init__(self, server: HttpServer, tls: ServerTls | None = None) -> None:
-        # Not in `start`, which a router that takes over from another calls repeatedly until the port is free.
+        # Attach here, because a router that takes over a port calls `start` repeatedly until the port is free.
         server.attach(asyncio.get_running_loop())
         self.server = server
         self._sockets = ListeningSockets(partial(HttpConnection, server), tls)

@@ -69,7 +69,7 @@ class HttpConnection(asyncio.Protocol):
         self.stalled_at_s = 0.0
         # The Host header of the latest request.
         self.host = b""
-        # The latest request's credential, region and caller. The next request almost always has the same.
+        # Cached from the latest request, because the next one almost always has the same credential, region and caller.
         self._credential = b""
         self._region = DEFAULT_REGION
         self._caller: Caller = server.initial_caller("")
@@ -221,7 +221,9 @@ class HttpConnection(asyncio.Protocol):
         refusal.data_received(data[len(http2.PREFACE) :])
 
     def write_continue(self, current: Exchange) -> None:
-        """Send `100 Continue`. All earlier responses must have been written, or the client would misattribute it."""
+        """Send `100 Continue`. Call this only after earlier responses are written, or the client would misattribute
+        it.
+        """
         current.expects_continue = False
         if self._transport is not None:
             self._transport.write(responses.CONTINUE)
@@ -323,7 +325,6 @@ class HttpConnection(asyncio.Protocol):
             self._close()
 
     def _close(self) -> None:
-        """Close the connection after its last response has been written."""
         transport = self._transport
         if transport is None:
             return
@@ -413,10 +414,8 @@ class HttpConnection(asyncio.Protocol):
 
     @property
     def reading(self) -> Exchange | None:
-        """The request whose body is being received."""
         return self._reader.current
 
     @property
     def busy(self) -> bool:
-        """Whether a response is outstanding."""
         return bool(self._queue)

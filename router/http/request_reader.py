@@ -27,8 +27,6 @@ class _Refused(Exception):
 
 
 class RequestReader:
-    """Receives the callbacks of one connection's httptools parser."""
-
     __slots__ = (
         "_connection",
         "_content_length",

@@ -88,7 +88,6 @@ class ResponseWriter:
         self.set_time(wall_ms)
 
     def set_time(self, wall_ms: int) -> None:
-        """Set the Date header of the following responses."""
         date = formatdate(wall_ms / 1000, usegmt=True).encode()
         self._dated = b"Date: %b\r\nx-amzn-RequestId: %b" % (date, self._request_id)
         self._ok = _HEAD_PREFIXES[200, JSON_TYPE, True] + self._dated

@@ -228,7 +228,7 @@ class HttpServer:
         self._memory.take(unread_bytes)
 
     def writing_resumed(self, connection: HttpConnection) -> None:
-        """Release that connection's charge to the memory budget, after its buffer has drained or it has closed."""
+        """Release a connection's charge to the memory budget, after its buffer has drained or it has closed."""
         self._memory.take(-self._unread.pop(connection, 0))
 
     def send(self, exchange: Exchange) -> None:
@@ -360,7 +360,7 @@ class HttpServer:
             self._loop.call_soon(self._begin)
 
     def served_by(self, exchange: Exchange) -> str:
-        """Return `node;az` while that node's result is being handled, or "" if several nodes may serve the request."""
+        """Return `node;az` for the node whose result is being handled, or "" for a multi-node operation."""
         return self._responding_node() if exchange.metric in _TRACED_METRICS else ""
 
     def serve_health(self, exchange: Exchange, path: bytes, *, head_only: bool) -> bool:

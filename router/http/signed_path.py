@@ -61,7 +61,7 @@ class _Head:
         self.has_new_signed_value = True
         self._is_signed = [position in signed_positions for position in range(len(_NAMES) + 2)]
         self._lines: list[bytes] = []
-        # For each line, the position of its value and the text before it. A line with position 0 must not change.
+        # For each line: its value's index in `values`, and the text before the value. Index 0 means a fixed line.
         self._positions: list[int] = []
         self._prefixes: list[bytes] = []
 

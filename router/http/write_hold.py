@@ -25,7 +25,6 @@ State = Literal["off", "armed", "held", "running", "lost", "answered"]
 
 
 def is_write(target: bytes, body: bytes) -> bool:
-    """Whether a request changes items."""
     operation = target.rpartition(b".")[2]
     return operation in _WRITES or (operation in _PARTIQL and _WRITING_STATEMENT.search(body) is not None)
 
@@ -64,7 +63,6 @@ class WriteHold:
             self._running.connection.server.enqueue(self._running)
 
     def respond(self) -> None:
-        """Send the held response."""
         response, self._running, self._response = self._response, None, None
         if response is not None:
             response.connection.server.send(response)

@@ -84,8 +84,6 @@ class CountedCall:
 
 
 class Admission:
-    """Admission control for the large requests of one router."""
-
     def __init__(
         self, memory: MemoryBudget, now_s: Callable[[], float], call_later: Callable[[int, Callable[[], None]], None]
     ) -> None:
@@ -100,7 +98,6 @@ class Admission:
 
     @property
     def waiting(self) -> int:
-        """The number of reads that are waiting for memory."""
         return len(self._waiting)
 
     def admit(self, name: str, call: Call, request: dict[str, Any], begin: _Begin) -> None:

@@ -179,8 +179,6 @@ def _reads(table_name: str, table: TableInfo, wanted: _TableKeys, partition_map:
 
 
 class _Response:
-    """Builds a BatchGetItem response from the completed reads."""
-
     def __init__(self, request: dict[str, Any], wanted: dict[str, _TableKeys]) -> None:
         self._request = request
         self._wanted = wanted

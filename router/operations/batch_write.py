@@ -74,8 +74,6 @@ class _WritePart(BatchPart):
 
 
 class _Target:
-    """Builds the write operations for one table of a request."""
-
     __slots__ = ("_flags", "_services", "_table_name", "table")
 
     def __init__(self, services: Services, table_name: str, table: TableInfo, flags: int) -> None:
@@ -192,8 +190,6 @@ def _item_keys(table: TableInfo, writes: Iterable[_Write]) -> list[bytes]:
 
 
 class _Response:
-    """Builds a BatchWriteItem response from the completed writes."""
-
     __slots__ = ("_call", "_capacity_mode", "_requested", "_tables")
 
     def __init__(self, call: Call, tables: dict[str, TableInfo], capacity_mode: str | None) -> None:

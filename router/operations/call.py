@@ -55,22 +55,16 @@ class Call(Protocol):
         ...
 
     @property
-    def region(self) -> str:
-        """The region the request is addressed to."""
-        ...
+    def region(self) -> str: ...
 
     @property
     def host(self) -> str:
         """The host that the client connected to, as given in its Host header."""
         ...
 
-    def succeed(self, body: bytes) -> None:
-        """Respond with this JSON body."""
-        ...
+    def succeed(self, body: bytes) -> None: ...
 
-    def fail(self, error: DynamoError) -> None:
-        """Respond with an error."""
-        ...
+    def fail(self, error: DynamoError) -> None: ...
 
 
 def operation_of(call: Call) -> str:
@@ -79,7 +73,7 @@ def operation_of(call: Call) -> str:
 
 
 def refuse_checked_callers(name: str, call: Call, _request: dict[str, Any]) -> None:
-    """The default for a router without an authorizer, which fails closed."""
+    """Deny every caller whose permissions must be checked. This is the default for a router without an authorizer."""
     if call.caller.is_checked:
         raise DynamoError("AccessDeniedException", f"This router cannot authorize {name}")
 
@@ -94,8 +88,6 @@ def owner_of(call: Call) -> str:
 
 
 class ItemCounts(NamedTuple):
-    """The item count and size of a table or an index."""
-
     items: int
     size_bytes: int
 
@@ -105,14 +97,12 @@ Counts = Mapping[int, ItemCounts]
 
 
 class CountsPort(Protocol):
-    """The interface of `TableCounts` that operations use."""
-
     def known(self, table_id: int) -> Counts:
         """Return the last counts, without starting a new count."""
         ...
 
     def refresh(self, table: TableInfo, callback: Callable[[Counts], None]) -> None:
-        """Start a new count if one is due, and pass the newest counts to `callback` after a short wait at most."""
+        """Recount the table unless it was counted recently, and pass the newest counts to `callback` promptly."""
         ...
 
 
@@ -177,7 +167,7 @@ class Services:
 
     @property
     def must_start_encryption(self) -> bool:
-        """Whether the settings require encrypting all tables but the catalog does not yet. This blocks new tables."""
+        """Whether the settings require encrypting all tables but the catalog does not yet. If so, CreateTable fails."""
         return self.encrypts_all and not self.copy.tables.encryption.encrypts_all
 
 

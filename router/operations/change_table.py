@@ -80,7 +80,8 @@ def info_of(table: pb.Table) -> TableInfo:
 def newer_table(call: Call, table: TableInfo, conflict: pb.CatalogResult) -> TableInfo:
     """Return the current version of `table` from a conflict result, for another attempt.
 
-    Raises NeedsCatalog if the call must be authorized again, so that it cannot overwrite a new policy that denies it.
+    Raises NeedsCatalog to force a new authorization if the table was recreated or its access settings changed.
+    Otherwise the call could overwrite a new policy that denies it.
     """
     newer = info_of(conflict.table)
     if call.caller.is_checked and (

@@ -27,7 +27,7 @@ from wire import catalog_pb2 as pb
 
 def delete_table(services: Services, call: Call, request: dict[str, Any]) -> None:
     if not call.catalog_confirmed:
-        # A stale copy could show protection that was just disabled. The revision check only catches the opposite case.
+        # A stale copy could wrongly show deletion protection as on. The revision check catches only the reverse.
         raise NeedsCatalog
     _delete(services, call, find_any(services, call, request["TableName"]), limits.TABLE_CHANGE_ATTEMPTS_MAX)
 

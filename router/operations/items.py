@@ -95,7 +95,7 @@ class ItemPending(Metered):
             try:
                 body = self.render(result)
             except Exception:
-                # Render again under the guard, which turns the exception into a response. The same result fails again.
+                # Rendering fails the same way again, this time inside `run_guarded`, which sends the error response.
                 self.services.run_guarded(self.call, lambda: self.call.succeed(self.render(result)))
                 return
             self.call.succeed(body)
@@ -112,11 +112,9 @@ class ItemPending(Metered):
         self.call.fail(failure_error(failure))
 
     def count(self, result: data_pb2.Result) -> None:
-        """Count the capacity that the operation has consumed."""
         raise NotImplementedError
 
     def render(self, result: data_pb2.Result) -> bytes:
-        """Return the body of a successful response."""
         raise NotImplementedError
 
 
@@ -204,7 +202,7 @@ def find_write_target(
 
 
 def _scoped_id(call: Call, request_id: bytes, key: bytes, flags: int) -> bytes:
-    """Scope a client-chosen request ID, so that it cannot retrieve the stored response of another caller or item."""
+    """Bind a client's request ID to its caller and item, so that it cannot retrieve another write's response."""
     scope = b"%b\0%d\0%b" % (owner_of(call).encode(), flags & ~data_pb2.RETURN_COLLECTION_SIZE, key)
     return blake2b(request_id + scope, digest_size=len(request_id)).digest()
 

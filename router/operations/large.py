@@ -54,7 +54,7 @@ _PARTS: Final = {
 _ESCAPED_BYTES_MAX: Final = 6
 # The members of a PutItem that can hold values in addition to the item.
 _CONDITION_VALUES: Final = (b'"ExpressionAttributeValues"', b'"Expected"')
-# Match the expressions or statements of the operations that can have one or two for each of a hundred items.
+# Match the expressions or statements in a batch or transaction, which can have up to 200 of them.
 _EXPRESSION: Final = re.compile(rb'Expression"\s*+:\s*+"([^"\\]*+(?:\\.[^"\\]*+)*+)')
 _STATEMENT: Final = re.compile(rb'"Statement"\s*+:\s*+"([^"\\]*+(?:\\.[^"\\]*+)*+)')
 _TEXTS: Final = {
@@ -69,10 +69,10 @@ _FOUND_MAX: Final = 16
 
 
 def _has_more_marks(body: bytes, marks_max: int, begin: int = 0, end: int | None = None) -> bool:
-    """Whether the values in `body[begin:end]` must exceed `marks_max` bytes. Stops as soon as that is certain.
+    """Whether `body[begin:end]` has more than `marks_max` JSON delimiters ("marks") of one kind. Stops early.
 
-    Under DynamoDB's size rules, each mark stands for at least one byte: a brace for a value, a character of a string or
-    a nesting level, and `"N"` for a digit or a name. The same holds for commas and for brackets.
+    Under DynamoDB's size rules, each mark implies at least one byte of values. A brace implies a value, a character of
+    a string or a nesting level, and `"N"` implies a digit or a name. Commas and brackets are counted likewise.
     """
     end = len(body) if end is None else end
     braces = commas = brackets = 0
@@ -138,7 +138,7 @@ def _has_string_longer_than(body: bytes, size: int) -> bool:
         # Searching backwards skips most of the body.
         quote = body.rfind(b'"', begin, begin + size)
         if quote < 0:
-            # Any amount of whitespace between strings is valid. Skip the first half, which may hold a few braces.
+            # Without a quote, this is a long string or whitespace. Skip the first half, which may hold a few braces.
             return not body[begin + size // 2 : begin + size].isspace()
         begin = quote + 1
     return False
@@ -248,7 +248,6 @@ class LargeCalls:
 
     @property
     def is_parsing_thread(self) -> bool:
-        """Whether the current thread is the parsing thread."""
         return self._reading.is_current_thread
 
     def port(self, port: SubmitPort) -> SubmitPort:

@@ -39,7 +39,6 @@ class Page:
         self.last_key = b""
 
     def add(self, result: data_pb2.Result) -> None:
-        """Append a partition's result to the page."""
         if result.item:
             self.items.append(result.item)
         self.count += result.count
@@ -67,7 +66,7 @@ class RangePlan:
 
     @property
     def limit(self) -> int:
-        """The most entries in a page, or 0 for no limit. Capping it is safe, because no page reaches `_LIMIT_MAX`."""
+        """The entry limit of a page, or 0 for none. It is capped at `_LIMIT_MAX`, which no page can reach."""
         given: int = self.request.get("Limit", 0)
         return min(given, _LIMIT_MAX)
 

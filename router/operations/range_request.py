@@ -41,7 +41,7 @@ class RangeRequest:
     )
 
     def __init__(self, request: dict[str, Any], *, is_query: bool) -> None:
-        """Check only Select (raises ValidationException). Query and Scan call `read_*` in their own order."""
+        """Check only Select, raising ValidationException. The caller runs the `read_*` methods in DynamoDB's order."""
         check_select(request, is_query=is_query)
         self.request = request
         # Stays None for the legacy KeyConditions parameter, which dynamo.queries.legacy parses.

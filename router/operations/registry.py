@@ -98,7 +98,6 @@ CORE_OPERATIONS: Final = OperationSet(_RUNS, _LEVELS)
 
 
 def target_of(name: str) -> bytes:
-    """Return the X-Amz-Target header value for an operation."""
     return ((STREAMS_TARGET_PREFIX if name in STREAM_OPERATIONS else TARGET_PREFIX) + name).encode()
 
 
@@ -151,8 +150,6 @@ class _NativeCall:
 
 
 class Reader(Protocol):
-    """The interface of `CatalogReader` that operations use for strong catalog reads."""
-
     def confirm(self, callback: Confirmed) -> None:
         """Call back after a strong catalog read that begins now or later."""
         ...
@@ -163,8 +160,6 @@ def _log_defect(call: Call, error: Exception) -> None:
 
 
 class Operations:
-    """Parses, validates and runs the calls of one router."""
-
     def __init__(
         self,
         served: OperationSet,
@@ -385,13 +380,13 @@ class _ThreadOperations(Operations):
                 self._authorize_again(target, call)
             loaded, self._loaded = self._loaded, None
             if target.endswith(b".BatchWriteItem"):
-                # Other operations keep using parts of their parsed request.
+                # Only BatchWriteItem is done with its parsed request here. Other operations keep using parts of theirs.
                 release(loaded)
         else:
             self._calls.run(call, partial(super().dispatch, target, call))
 
     def _authorize_again(self, target: bytes, call: Call) -> None:
-        """Authorize again after the event loop replaced the catalog: the operation may have found another table."""
+        """Repeat the authorization after a concurrent catalog change, which may have replaced the request's table."""
         entry = self._entries.get(target)
         if entry is None:
             return

@@ -29,8 +29,6 @@ _PARAMETERS = ParameterNames(
 
 
 class _SlicePending(Metered):
-    """The read of one partition's slice of a Scan."""
-
     __slots__ = ("read", "run")
 
     def __init__(self, run: _ScanRun, read: SliceRead, plan: RangePlan, part: RangeSlice) -> None:
@@ -64,7 +62,6 @@ class _ScanRun:
         self._ticket: Ticket | None = None
 
     def begin(self) -> None:
-        """Start the read of the first partition."""
         (read,) = self._merge.begin()
         self._services.capacity.submit_page(self._pending_for(read, follows_read=False), self._access)
 

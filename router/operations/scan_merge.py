@@ -46,7 +46,6 @@ class ScanMerge:
         self._held: dict[int, tuple[SliceRead, data_pb2.Result]] = {}
 
     def begin(self) -> list[SliceRead]:
-        """Return the first read to send."""
         return [self._start_read(0)]
 
     def received(self, read: SliceRead, result: data_pb2.Result) -> list[SliceRead]:

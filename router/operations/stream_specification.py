@@ -41,7 +41,6 @@ def new_stream(services: Services, call: Call, table_name: str, view_type: str, 
 
 
 def stream_settings(stream: pb.Stream, wanted: dict[str, Any]) -> dict[str, Any]:
-    """Return the table settings that describe a newly enabled stream."""
     return {"StreamSpecification": wanted, "LatestStreamLabel": stream_label(stream.created_at_ms)}
 
 

@@ -1,8 +1,8 @@
 """Counts the items and bytes of tables and their indexes on demand, by scanning them.
 
-Counts are not persisted, and writes do not update them. Replicas return pages without items, as for Select=COUNT, so a
-count is just as accurate after restarts, failovers and moves, and for data of any age. A table is counted only on
-request, and only for a small fraction of the time. If a count is slow, the caller gets the previous one.
+Counts are not persisted, and writes do not update them, so restarts, failovers, moves and the age of the data do not
+affect their accuracy. Replicas return pages without items, as for Select=COUNT. A table is counted only on request, and
+only for a small fraction of the time. If counting is slow, the caller gets the previous counts.
 """
 
 from __future__ import annotations
@@ -34,8 +34,6 @@ OnCounts = Callable[[Counts], None]
 
 
 class _LastCount(NamedTuple):
-    """The result and timing of a table's most recent count."""
-
     counts: Counts
     begun_s: float
     took_s: float
@@ -55,8 +53,6 @@ class _Part(NamedTuple):
 
 
 class _Run:
-    """One count of a table and its indexes, while it is in progress."""
-
     __slots__ = ("begun_s", "counts", "failures", "in_flight", "pages", "parts", "table_id", "waiters")
 
     def __init__(self, table: TableInfo, partitions: PartitionMap, now_s: float) -> None:
@@ -80,8 +76,6 @@ class _Run:
 
 
 class _PagePending(Pending):
-    """The read of one page for a count."""
-
     __slots__ = ("_counts", "_part", "_run", "_submitted_s")
 
     def __init__(self, counts: TableCounts, run: _Run, part: _Part, now_s: float) -> None:
@@ -123,9 +117,9 @@ class TableCounts:
         return {} if known is None else known.counts
 
     def refresh(self, table: TableInfo, callback: OnCounts) -> None:
-        """Start a count if one is due, and pass the newest counts to `callback` within COUNT_WAIT_MS_MAX.
+        """Recount the table unless it was counted recently. Pass the newest counts to `callback`.
 
-        If a table's first count takes longer than that, `callback` gets the partial counts.
+        The wait is at most COUNT_WAIT_MS_MAX. If the table's first count takes longer, the counts are partial.
         """
         known = self._known.get(table.table_id)
         if known is not None and not known.is_due(self._clock.monotonic()):

@@ -117,7 +117,7 @@ def describe_deleted(table: TableInfo, now_ms: int, counts: Counts) -> dict[str,
 
 
 def _warm_status(status: str | None) -> str:
-    """Return the Status of WarmThroughput. A table that is being created has not reached it yet."""
+    """Return the Status of WarmThroughput, which is UPDATING while the table is being created."""
     return "UPDATING" if status == "CREATING" else "ACTIVE"
 
 
@@ -129,7 +129,6 @@ def warm_throughput(settings: dict[str, Any], mode: str) -> dict[str, int]:
 
 
 def index_settings(index: IndexDefinition) -> dict[str, Any]:
-    """Return the decoded settings of an index, such as its projection and throughput."""
     settings: dict[str, Any] = orjson.loads(index.settings_json) if index.settings_json else {}
     return settings
 

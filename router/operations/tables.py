@@ -35,7 +35,7 @@ def split_table_name(given: str, region: str) -> tuple[str, str]:
 
 
 def own_arn(call: Call, arn: str) -> str:
-    """The canonical form of an ARN in a request. Raises AccessDeniedException if it names another account.
+    """Return the canonical form of an ARN in a request. Raises AccessDeniedException if it names another account.
 
     An application that tests cross-account access must not silently reach a local resource of the same name.
     """
@@ -93,7 +93,7 @@ def check_key(table: TableInfo) -> None:
 
 
 def check_access(call: Call, table: TableInfo) -> None:
-    """Like `check_key`, but raises NeedsCatalog first: the key may have been enabled through another router."""
+    """Raise the table's `key_error`, or first NeedsCatalog, because another router may have enabled the KMS key."""
     if error := key_error(table):
         raise denied(call, error)
 

@@ -46,7 +46,6 @@ def describe_time_to_live(services: Services, call: Call, request: dict[str, Any
 
 
 def time_to_live_of(table: TableInfo) -> dict[str, str]:
-    """Return the table's TimeToLiveDescription."""
     setting = table.settings.get(SETTING, {})
     if setting.get("Enabled"):
         return {"TimeToLiveStatus": "ENABLED", "AttributeName": setting["AttributeName"]}

@@ -1,4 +1,4 @@
-"""The client side of the streams to other routers. There is one per address, opened by the first call.
+"""The client side of the streams to other routers. Each address has one stream, opened by the first call.
 
 No request is written until the router has accepted the hello, so a hung router leaves few calls in doubt. Calls to a
 router that is known to be down fail immediately, while a background task reconnects.

@@ -12,8 +12,8 @@ from typing import Final
 
 from router.routing.batching import Batching, Stream
 
-# Event loop turns without a new operation after which all input has been read. One turn reads a socket, the next starts
-# its request, and the third picks up a client that has just received its response.
+# After this many event loop turns without a new operation, all input has been read. One turn reads a socket, the next
+# starts its request, and the third picks up a client that has just received its response.
 QUIET_TURNS: Final = 3
 
 

@@ -14,12 +14,12 @@ from __future__ import annotations
 
 from typing import Final
 
-# With at most this many operations in flight, new ones are never held for their results.
+# With at most this many operations in flight, new operations are sent without waiting for results.
 FEW_IN_FLIGHT: Final = 4
 # A batch of this size is sent immediately. Holding it would gain nothing and leave the nodes idle.
 WAITING_MAX: Final = 256
 WAITING_BYTES_MAX: Final = 256 * 1024
-# Enough writes for a batch of their own. The router reads the next ones while the nodes sync these.
+# Stop gathering at this many writes. The router reads further requests while the nodes sync this batch.
 GATHERED_MAX: Final = 64
 HOLD_S_MAX: Final = 0.020
 # A stream without results for this long stops counting as in flight, until its next result arrives.
@@ -85,12 +85,10 @@ class Batching:
         self.waiting_bytes += size
 
     def dequeued(self, count: int, size: int) -> None:
-        """Record that `count` operations, of `size` bytes in total, left the queue."""
         self.waiting -= count
         self.waiting_bytes -= size
 
     def sent(self, stream: Stream, count: int, now_s: float) -> None:
-        """Record that `count` operations were sent in a frame."""
         if not stream.in_flight:
             stream.last_activity_s = now_s
         stream.in_flight += count
@@ -137,7 +135,8 @@ class Batching:
             self.waiting >= self.in_flight
             or self.in_flight <= FEW_IN_FLIGHT
             or self.waiting >= WAITING_MAX
-            # Eventually consistent reads share no sync or replication round, so batching only them gains little.
+            # Eventually consistent reads share no sync or replication round, so a batch of only such reads gains
+            # little.
             or self._reads_in_a_row >= self.waiting + self.in_flight
             or self.waiting_bytes >= WAITING_BYTES_MAX
         )

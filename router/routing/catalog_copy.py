@@ -121,7 +121,6 @@ class CatalogCopy:
             self._watches.append(_Watch(is_met, callback, deadline_s))
 
     def tick(self, now_s: float) -> None:
-        """Fail the watches whose deadline has passed."""
         if self._watches:
             self._settle([watch for watch in self._watches if watch.deadline_s <= now_s], met=False)
 

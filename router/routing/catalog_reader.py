@@ -20,8 +20,6 @@ Confirmed = Callable[[DynamoError | None], None]
 
 
 class ReadPort(Protocol):
-    """The dispatcher methods that `CatalogReader` uses."""
-
     def submit(self, pending: Pending) -> None: ...
 
     def call_later(self, delay_ms: int, callback: Callable[[], None]) -> None: ...

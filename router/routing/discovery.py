@@ -46,7 +46,6 @@ class Discovery:
         known.update(sources.saved)
 
     def nodes_changed(self) -> None:
-        """Schedule a save of the node list."""
         self._is_unsaved.set()
 
     async def keep_saving(self) -> None:

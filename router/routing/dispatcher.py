@@ -102,7 +102,6 @@ class Dispatcher:
     # --- lifecycle -------------------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Connect to every known node."""
         self._update_links()
         if (discovery := self._discovery) is not None:
             self._tasks.start("find-nodes", discovery.poll_nodes(lambda: self.reaches_majority, self._update_nodes))
@@ -123,9 +122,9 @@ class Dispatcher:
 
     @property
     def cluster_time(self) -> int:
-        """The newest hybrid time reported by a connected node, or 0 if there is none.
+        """The newest hybrid time reported by a connected node, or 0 if there is none. Clients timestamp writes with it.
 
-        Clients timestamp their writes with it. The oldest can be hours behind, as a node that leads nothing is silent.
+        The oldest reported time can be hours behind, because a node that leads no partition sends nothing.
         """
         return max(self.state.node_times.values(), default=0)
 
@@ -142,7 +141,6 @@ class Dispatcher:
 
     @property
     def live_addresses(self) -> list[str]:
-        """The addresses of the nodes with an open stream."""
         return [self._links[node_id].address for node_id in self.state.live_nodes]
 
     def _update_nodes(self, catalog: catalog_pb2.Catalog) -> None:
@@ -160,7 +158,7 @@ class Dispatcher:
                 self._add_link(node_id, address)
             elif link.address != address:
                 link.address = address
-                # An open stream is kept until it breaks. Otherwise, stop waiting for the old address.
+                # Keep an open stream until it breaks. Without a stream, reconnect to the new address now.
                 if node_id not in self.state.live_nodes:
                     self._link_tasks[node_id].cancel()
                     self._run_link(link)
@@ -279,7 +277,7 @@ class Dispatcher:
             self.state.map_changed(self._copy.partition_map, self._now_s())
 
     def catalog_received(self, catalog: catalog_pb2.Catalog) -> None:
-        """Adopt `catalog` if it is newer, and acknowledge it to every node. Tables need that to become ACTIVE."""
+        """Adopt `catalog` if it is newer, and send every node the acknowledgement that tables need to become ACTIVE."""
         try:
             if not self._copy.replace(catalog):
                 return

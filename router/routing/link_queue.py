@@ -97,7 +97,6 @@ class LinkQueue:
         return len(completed)
 
     def clear(self) -> None:
-        """Drop all queued operations."""
         self._is_woken = False
         self._batch_sender.dequeued(len(self._queue), self._queued_bytes)
         self._queue.clear()

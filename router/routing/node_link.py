@@ -43,8 +43,6 @@ _Call = grpc.aio.StreamStreamCall[pb.RouterFrame, pb.NodeFrame]
 
 
 class LinkOwner(Protocol):
-    """Receives the events of a `NodeLink`."""
-
     def link_up(self, node_id: str, hybrid_time: int) -> None:
         """Called after the handshake, with the node's hybrid time. Operations may be sent from now on."""
         ...
@@ -85,8 +83,8 @@ class NodeLink:
         # A copy, because each link sets its own stream number in the hello.
         self._hello = pb.RouterHello()
         self._hello.CopyFrom(hello)
-        # A node closes older streams with the same process id. If it has taken over another node's address, attempts to
-        # reach that other node must not close its stream, so the id is made unique for each link.
+        # A node closes older streams with the same process id, so make the id unique per link. Otherwise, if node A
+        # took over node B's address, attempts to reach B would close the stream to A.
         self._hello.process_id += node_id.encode()
         self._owner = owner
         self._counts = counts
@@ -279,6 +277,5 @@ class NodeLink:
 
 
 def _is_cancelled() -> bool:
-    """Whether cancellation of the current task has been requested."""
     current = asyncio.current_task()
     return current is not None and bool(current.cancelling())

@@ -73,7 +73,7 @@ class PartitionMap:
 
     @property
     def holds_followers(self) -> bool:
-        """Whether followers are held back to inject one stale read. All other reads must then go to the leaders."""
+        """Whether followers are held back to inject one stale read. If so, all other reads must go to the leaders."""
         return self._replica_delay_ms == HELD_MS
 
     def delays_replicas(self, setting_ms: int) -> bool:

@@ -102,7 +102,7 @@ class Pending:
         self.term = 0
         self.is_repeat = False
         self.issued_at = 0
-        # For an operation on a whole partition: its entry in `PartitionMap.splits` of the map that the caller used.
+        # For an operation on a whole partition: the partition's number of children in the caller's PartitionMap.
         self.splits = 0
         self.moved_from = 0
         # On the router's monotonic clock. If it is 0.0, `submit` sets the default deadline.
@@ -158,8 +158,8 @@ class Pending:
     def follow(self, moved: pb.Moved, new_id: int) -> bool:
         """Readdress the operation after MOVED or ASK_PARENT. Returns False if its creator must regroup it.
 
-        The current partition has not applied the operation and never will. It moves one generation at a time, because
-        each generation may have applied the same client's write through another router.
+        The current partition has not applied the operation and never will. The operation follows one split at a time,
+        because any partition on the way may have applied the same client write through another router.
         """
         self.in_doubt = self.is_repeat = self.sent = False
         self.id, self.term, self.tried = new_id, 0, _NONE_TRIED

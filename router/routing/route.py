@@ -23,7 +23,10 @@ class Route:
         self.probe_count = 0
 
     def has_deposed(self, node_id: str, pending: Pending) -> bool:
-        """Whether a node other than `node_id` leads, in a later term than the write was addressed to (if any)."""
+        """Whether `node_id` was replaced as leader, in a later term than the one that `pending` is addressed to.
+
+        A write without a term only requires that another node leads.
+        """
         if self.leader in ("", node_id):
             return False
         return self.leader_term > pending.term or not pending.term

@@ -27,8 +27,6 @@ from wire import data_pb2 as pb
 
 
 class Stream(Protocol):
-    """The sending side of the stream to one node."""
-
     def send(self, pending: Pending) -> bool:
         """Queue an operation for the next frame. Returns False if the queue is at its byte limit."""
         ...
@@ -139,7 +137,7 @@ class RoutingState:
         if leader:
             self._wake(route, now_s)
             if before != leader:
-                # Check all other nodes: `before` may be empty, as a candidate's hint precedes the winner's.
+                # Check every other node, because a candidate's earlier hint may already have cleared `before`.
                 for other in [node_id for node_id in self._outstanding if node_id != leader]:
                     self._move_reads(other, partition, now_s)
 
@@ -170,7 +168,7 @@ class RoutingState:
                 self._give_up(pending, Failure.MOVED)
             return
         if status == pb.FORGOTTEN:
-            # CLIENT marks a client's first attempt, which then merely arrived too late and was not applied.
+            # For a client's first attempt (CLIENT), FORGOTTEN only means that it arrived too late and was not applied.
             self._give_up(pending, Failure.NOT_DONE if pending.owner == pb.CLIENT else Failure.UNKNOWN)
             return
         # From here on, the operation is a read or was never proposed, so it is safe to retry.
@@ -210,7 +208,6 @@ class RoutingState:
 
     @property
     def live_nodes(self) -> tuple[str, ...]:
-        """The nodes with an open stream."""
         return tuple(self._outstanding)
 
     def outstanding(self) -> dict[str, int]:

@@ -21,13 +21,9 @@ ReasonCallback = Callable[[str], None]
 
 
 class CheckPort(Protocol):
-    """The dispatcher methods that `WriteCheck` uses."""
-
     def submit(self, pending: Pending) -> None: ...
 
-    def deadline_in_s(self, delay_ms: int) -> float:
-        """Return the deadline that is `delay_ms` from now."""
-        ...
+    def deadline_in_s(self, delay_ms: int) -> float: ...
 
 
 class _ProbeRead(Pending):

@@ -80,8 +80,6 @@ class RegionStreams:
 
 
 class _Stream:
-    """Serves the calls that arrive on one stream from another process."""
-
     def __init__(self, serve: Serve) -> None:
         self._serve = serve
         self._call_slots = asyncio.Semaphore(CALLS_MAX)

@@ -213,7 +213,6 @@ class Session:
         self._record_response(call, "", len(body))
 
     def add_error(self, call: RpcCall, error: DynamoError) -> None:
-        """Add an error response to the next frame."""
         # The message may quote client input that is not valid Unicode.
         message = error.message.encode("utf-8", "replace").decode()
         failure = api_pb2.Failure(code=error.code, message=message, members=error.members, status=error.status)

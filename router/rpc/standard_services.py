@@ -33,7 +33,6 @@ class Health:
         self._watches = 0
 
     def handler(self) -> grpc.GenericRpcHandler:
-        """Return the gRPC handler for the methods Check and Watch."""
         coding = (HealthCheckRequest.FromString, HealthCheckResponse.SerializeToString)
         methods: dict[str, Any] = {
             "Check": grpc.unary_unary_rpc_method_handler(self._check, *coding),

@@ -46,7 +46,6 @@ class TransactionCounts:
 
     @property
     def open(self) -> int:
-        """The number of open transactions."""
         return len(self._began_s)
 
     @property

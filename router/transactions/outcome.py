@@ -10,8 +10,6 @@ from wire import data_pb2
 
 
 class Ending(Enum):
-    """The ways in which a transaction can end."""
-
     COMMITTED = auto()  # all actions were applied
     REPEATED = auto()  # an earlier transaction with the same token and parameters was applied
     CANCELLED = auto()  # no effect; `results` has the reasons
@@ -21,8 +19,6 @@ class Ending(Enum):
 
 
 class TransactionOutcome:
-    """How a transaction ended, with the results of its actions."""
-
     __slots__ = ("ending", "failure", "results", "units")
 
     def __init__(self, ending: Ending, results: Mapping[int, data_pb2.Result], failure: Failure | None = None) -> None:

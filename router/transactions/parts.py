@@ -16,7 +16,7 @@ Locate = Callable[[bytes], int]
 
 
 def partitions_of(actions: Iterable[data_pb2.Operation]) -> tuple[int, ...]:
-    """Return the actions' partitions. The one with the smallest key is first, so a retry finds its token there."""
+    """Return the actions' partitions. The owner of the smallest key is first, so a retry finds its token there."""
     ordered = sorted((action.key, action.partition) for action in actions)
     return tuple(dict.fromkeys([partition for _, partition in ordered]))
 

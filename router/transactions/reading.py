@@ -67,8 +67,6 @@ class _Colocated(Pending):
 
 
 class TransactionReader:
-    """Runs the read transactions of one router."""
-
     def __init__(
         self,
         port: TransactionPort,

@@ -86,8 +86,6 @@ class _Applied(Pending):
 
 
 class TransactionWriter:
-    """Runs the write transactions of one router."""
-
     def __init__(self, port: TransactionPort, random_bytes: Callable[[int], bytes], locate: Locate) -> None:
         self._port = port
         self.locate = locate
@@ -238,8 +236,8 @@ class _WriteTransaction:
             # The key carries the attempt's ID, which distinguishes late responses to earlier attempts.
             vote = _Vote(data_pb2.TRANSACT, partition, 0, self._id)
             vote.item = item
-            # This advances the clock of a partition that lags. The IDs that it evicts are then older than the time that
-            # it reports, so it never rejects a router's next transaction as too old.
+            # Advance the clock of a lagging partition. The IDs that the partition evicts are then older than the time
+            # that it reports, so it never rejects a router's next transaction as too old.
             vote.issued_at = start_time_of(self._id)
             vote.deadline_s = self._deadline_s
             vote.transaction = self
@@ -279,7 +277,7 @@ class _WriteTransaction:
             self._retry()
 
     def _retry(self) -> None:
-        """Abort this attempt, then start another. Starting sooner could conflict with this one's locks or token."""
+        """Abort this attempt, and only then start the next, which could otherwise conflict with its locks or token."""
         # Late votes are ignored from here on.
         cancelled, self._id = self._id, b""
         if others := self._may_hold_locks:

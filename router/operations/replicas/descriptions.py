@@ -24,7 +24,6 @@ _MODE: Final = {"GlobalTableSettingsReplicationMode": "ENABLED_WITH_OVERRIDES"}
 
 
 def member_status(member: pb.Member) -> str:
-    """Return the member's ReplicaStatus or WitnessStatus."""
     if member.state == pb.MEMBER_LEAVING:
         return "DELETING"
     return pb.MemberState.Name(member.state).removeprefix("MEMBER_")

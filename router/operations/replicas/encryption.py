@@ -28,7 +28,7 @@ def founding_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
 
 
 def unshared_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
-    """Return the changes to this replica's encryption state that `group` does not have yet."""
+    """Return the settings for this replica's encryption state that are missing or outdated in `group`."""
     shared = settings_for(group, group.own_id)[""]
     values: dict[Key, Any] = {}
     if table.encryption != pb.NOT_ENCRYPTED and IS_ENCRYPTED not in shared:
@@ -40,7 +40,6 @@ def unshared_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
 
 
 def is_encrypted(group: pb.GlobalTable) -> bool:
-    """Whether every member has to encrypt the table's data."""
     return any(setting.name == IS_ENCRYPTED for setting in group.settings)
 
 

@@ -37,7 +37,7 @@ def name_taken(name: str) -> DynamoError:
 
 
 def check_not_leaving(table: TableInfo, member: pb.Member) -> None:
-    """Raise ResourceInUseException if `member` is being removed. It can neither be changed nor change others."""
+    """Raise ResourceInUseException if `member` is being removed. Such a replica cannot make or receive changes."""
     if member.state == pb.MEMBER_LEAVING:
         raise resource_in_use(f"{IN_USE}The replica in {member.region} is being removed: {table.name}")
 

@@ -15,7 +15,7 @@ from wire import catalog_pb2 as pb
 
 # The setting with the keys and projection of a global index. Its value is None once the index is deleted.
 DEFINITION: Final = "Definition"
-# A deleted index keeps a tombstone, because a region that was offline would otherwise restore it.
+# Counts deleted indexes too. They keep a tombstone, or a region that was offline would restore them.
 INDEX_NAMES_MAX: Final = 500
 
 
@@ -45,7 +45,7 @@ def join_settings(group: pb.GlobalTable, received: Iterable[pb.SharedSetting]) -
 
 
 def share(group: pb.GlobalTable, values: Mapping[Key, Any], now_ms: int) -> None:
-    """Set `values` in `group`, timestamped after all its settings despite clock skew. Raises LimitExceededException."""
+    """Store `values` in `group` as its newest settings, regardless of clock skew. Raises LimitExceededException."""
     known = {one.index_name for one in group.settings}
     if len(known) > INDEX_NAMES_MAX and any(key.index_name not in known for key in values):
         raise limit_exceeded(
@@ -61,7 +61,10 @@ def share(group: pb.GlobalTable, values: Mapping[Key, Any], now_ms: int) -> None
 
 
 def _compatible(definitions: Iterable[pb.SharedSetting]) -> Iterator[str]:
-    """Yield the indexes whose key types agree with the earlier ones. No item could satisfy two conflicting types."""
+    """Yield the name of each index unless an earlier index gives one of its key attributes a different type.
+
+    No item could satisfy both types.
+    """
     types: dict[str, str] = {}
     for one in definitions:
         if (definition := orjson.loads(one.value_json)) is not None:

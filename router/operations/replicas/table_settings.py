@@ -27,7 +27,7 @@ _STRUCTURES: Final = {
     "OnDemandThroughput": ("MaxReadRequestUnits", "MaxWriteRequestUnits"),
     "WarmThroughput": ("ReadUnitsPerSecond", "WriteUnitsPerSecond"),
 }
-# Replicas adopt these like `_WHOLE`, but the code that changes them must share them, under a `scaling_key`.
+# Replicas adopt these like `_WHOLE`. Code that changes them must share them explicitly, under a `scaling_key`.
 _SCALING: Final = (*SCALING.values(), *SCALING_ACTIVITIES.values())
 
 
@@ -89,7 +89,7 @@ def scaling_key(index_name: str, name: str, member_id: int) -> Key:
 
 
 def scaling_values(table: TableInfo, group: pb.GlobalTable) -> dict[Key, Any]:
-    """Return the auto scaling settings that a table brings into a group. Only the first member's cover writes."""
+    """Return the auto scaling settings that a table shares. Write scaling is included only for the first member."""
     own = own_member(group)
     resources = {"": table.settings} | {index.name: index_settings(index) for index in table.global_indexes}
     values = {

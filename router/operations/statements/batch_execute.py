@@ -86,8 +86,6 @@ def _prepare(services: Services, call: Call, bound: BoundStatement, capacity: st
 
 
 class _Batch:
-    """Collects the results of a batch's statements and sends the response."""
-
     def __init__(self, call: Call, request: dict[str, Any], statements: int) -> None:
         self._call = call
         mode = request.get("ReturnConsumedCapacity")
@@ -97,7 +95,6 @@ class _Batch:
         self._running = 0
 
     def refused(self, position: int, error: DynamoError) -> None:
-        """Record the error of a statement that was rejected before it ran."""
         self._responses[position] = {"Error": _error_json(error)}
 
     def run(self, starts: list[tuple[int, BoundStatement, _Start]]) -> None:
@@ -133,7 +130,6 @@ class _Batch:
 
 
 def _error_json(error: DynamoError) -> dict[str, Any]:
-    """Convert an error to a BatchStatementError structure."""
     shown: dict[str, Any] = {"Code": _CODES.get(error.code, "InternalServerError"), "Message": error.message}
     item = error.members.get("Item")
     if item is not None:

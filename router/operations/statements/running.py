@@ -79,8 +79,6 @@ class StatementResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """The request options that apply to every read of a SELECT."""
-
     consistent: bool = False
     capacity: str | None = None
     limit: int | None = None
@@ -140,8 +138,9 @@ class SelectRun:
         self._services.run_guarded(self._inner, lambda: self._handle_page(body))
 
     def _read_failed(self, error: DynamoError) -> None:
-        # The earlier reads have been charged. If they were discarded, every retry could fail at the same point.
-        # A denied read also ends the page, as in DynamoDB. The request for the next page gets the error.
+        # End the page early. The earlier reads have been charged, and discarding them could make every retry fail at
+        # the same point. A denied read also ends the page, as in DynamoDB. The request for the next page gets the
+        # error.
         if self._bytes and (error.code in THROTTLING_CODES or error.code == "AccessDeniedException"):
             self._result.position = Position(self._at, None)
             self._done(self._result)
@@ -217,7 +216,6 @@ def _write_error(write: Write, error: DynamoError) -> DynamoError:
 
 
 def added_capacity(left: dict[str, Any] | None, right: dict[str, Any]) -> dict[str, Any]:
-    """Return the sum of two ConsumedCapacity structures for the same table."""
     if left is None:
         return right
     total = dict(left)

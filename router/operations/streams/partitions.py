@@ -35,7 +35,7 @@ def find_stream(services: Services, call: Call, arn: str, not_found: DynamoError
     """Look up a stream. Raises ResourceNotFoundException (or `not_found`), NeedsCatalog, or an invalid ARN's error."""
     streams = services.copy.streams
     stream = streams.get(arn) or streams.get(stream_arn_in(call, arn))
-    # A Kinesis destination's hidden stream has no resource policy, so reading it would bypass the table stream's.
+    # A Kinesis destination's hidden stream has no resource policy, so reading it would bypass the visible stream's.
     if stream is None or (stream.consumer and call.caller.is_checked):
         raise denied(call, not_found or resource_not_found(f"Requested resource not found: Stream: {arn} not found"))
     return stream
