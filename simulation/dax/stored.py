@@ -164,9 +164,7 @@ class StoredDatabase:
             "MultiRegionConsistency": "STRONG" if self._is_strong else "EVENTUAL",
             "ReplicaUpdates": [{"Create": {"RegionName": region.name}} for region in self._regions[1:]],
         }
-        await owner.send_until(
-            "UpdateTable", request, lambda response: response.is_ok or response.outcome is RequestOutcome.ERROR
-        )
+        await owner.send_until("UpdateTable", request, lambda one: one.is_ok or one.outcome is RequestOutcome.ERROR)
         await owner.send_until("DescribeTable", {"TableName": TABLE}, _has_active_replicas)
 
     def start_process(self, node_id: str) -> Host:

@@ -87,8 +87,7 @@ def _trace(violation: str, number: int, states: list[State], found_from: list[in
     for name, group in zip(GROUP_NAMES, path[-1].groups, strict=True):
         for node, replica in group.by_node().items():
             if log := replica.log:
-                lines.append(
-                    f"      {node}'s {name} ({replica.mark.name.lower().replace('_', ' ')}) is in term {replica.term}; "
-                    f"its log ends at {log.index} (term {log.term}); voters: {', '.join(log.membership.voters) or 'unknown'}"
-                )
+                mark, voters = replica.mark.name.lower().replace("_", " "), ", ".join(log.membership.voters)
+                end = f"its log ends at {log.index} (term {log.term}); voters: {voters or 'unknown'}"
+                lines.append(f"      {node}'s {name} ({mark}) is in term {replica.term}; {end}")
     return "\n".join(lines)

@@ -37,9 +37,7 @@ class Bank(Workload):
             item = {"k": {"S": bank}, **accounts, "transfers": {"N": "0"}}
             # The condition keeps a delayed earlier attempt from resetting the balances after money has moved.
             request = {"TableName": self.table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
-            await self.send_until(
-                "PutItem", request, lambda response: response.is_ok or response.outcome is RequestOutcome.FAILED
-            )
+            await self.send_until("PutItem", request, lambda one: one.is_ok or one.outcome is RequestOutcome.FAILED)
 
     async def step(self, worker: int, rng: random.Random) -> None:
         await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))

@@ -216,7 +216,7 @@ class Tables(Workload):
                 request = {"TableName": owned.name, "Key": {"k": {"S": key}}, "ConsistentRead": True}
                 call = self._call(owned, key, Action.READ)
                 response = await self.send_until(
-                    "GetItem", request, lambda response: response.outcome is not RequestOutcome.REFUSED
+                    "GetItem", request, lambda one: one.outcome is not RequestOutcome.REFUSED
                 )
                 self._check_served(owned, response)
                 if response.is_ok:

@@ -97,9 +97,7 @@ class Transactions(Workload):
             "Item": first.address["Key"],
             "ConditionExpression": "attribute_not_exists(k)",
         }
-        await self.send_until(
-            "PutItem", request, lambda response: response.is_ok or response.outcome is RequestOutcome.FAILED
-        )
+        await self.send_until("PutItem", request, lambda one: one.is_ok or one.outcome is RequestOutcome.FAILED)
 
     async def step(self, worker: int, rng: random.Random) -> None:
         await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))

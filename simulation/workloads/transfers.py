@@ -57,9 +57,7 @@ class Transfers(Workload):
             table, item = address["TableName"], {**address["Key"], **money}
             # The condition keeps a delayed earlier attempt from resetting the balance after money has moved.
             request = {"TableName": table, "Item": item, "ConditionExpression": "attribute_not_exists(k)"}
-            await self.send_until(
-                "PutItem", request, lambda response: response.is_ok or response.outcome is RequestOutcome.FAILED
-            )
+            await self.send_until("PutItem", request, lambda one: one.is_ok or one.outcome is RequestOutcome.FAILED)
 
     async def step(self, worker: int, rng: random.Random) -> None:
         await concurrently(self._request(worker, rng) for _ in range(rng.choice(BURSTS)))
