@@ -286,8 +286,8 @@ def test_an_entry_without_its_item_raises_an_error(shelf: Shelf) -> None:
 
 # ---------------------------------------------------------------------------------------------- between slices
 def test_a_page_continues_after_a_snapshot_is_installed(shelf: Shelf) -> None:
-    ten = with_ten_rows(shelf)
     """A changed item is read once, in its old or new version. An index entry and its item come from the same state."""
+    ten = with_ten_rows(shelf)
     for number in range(10):
         ten.point(key_of(number), key_of(number), 10)
     rows, entries = (

@@ -193,12 +193,10 @@ def test_an_invalid_hello_is_rejected_with_the_reason(changed: dict[str, object]
 def test_a_refused_link_never_counts_as_connected() -> None:
     async def scenario() -> None:
         async with accepting() as node:
-            events = Events()
             async with raw_stream(node.address) as stranger:
                 assert not (await say_hello(stranger, cluster_id="c9")).accepted
                 assert await stranger.read() is grpc.aio.EOF
             assert node.events.told == []
-            assert events.told == []
 
     run(scenario)
 
