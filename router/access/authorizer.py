@@ -131,9 +131,7 @@ class Authorizer:
             _parse_new_policy(request["ResourcePolicy"])
 
     def _authorize_single(self, name: str, call: Call, request: Json, key: object, version: int) -> None:
-        """Authorize a single-table request. Cache the result under `key`, or per partition key if it depends on
-        that.
-        """
+        """Authorize a single-table request, and cache the decision under `key`, per partition key if necessary."""
         caller, table = call.caller, self._copy.tables.active.get((call.region, request["TableName"]))
         partition_key = _partition_key_in(table, name, request)
         if partition_key and caller.decisions.get((key, partition_key)) == version:

@@ -222,9 +222,7 @@ class Account:
         self._draw_from_copy()
 
     def _draw_from_copy(self) -> None:
-        """Draw from the local copy of the buckets. Units are multiplied by the router count to enforce an equal
-        share.
-        """
+        """Draw from the local copy of the buckets. Multiplying units by the router count enforces equal shares."""
         request, claims = self._next_draw()
         routers = self._context.routers
         scaled = Draw(

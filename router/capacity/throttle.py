@@ -17,9 +17,7 @@ from wire.levels import CAPACITY_LEVEL
 
 
 class TableAccounts:
-    """The capacity accounts of a table and its global indexes. A frozen table or index is the only one with
-    accounts.
-    """
+    """The capacity accounts of a table and its global indexes. If the switch freezes one, the rest have none."""
 
     def __init__(self, table: TableInfo, switch: Switch, parents: Mapping[int, int]) -> None:
         self.table = table

@@ -71,9 +71,7 @@ class Ticket:
         return True
 
     def claim(self, decided: Callable[[], None]) -> None:
-        """Request admission, then call `decided` once, possibly before returning. A rejection refunds all
-        reservations.
-        """
+        """Request admission and call `decided` once, possibly before returning. A rejection is refunded first."""
         self._undecided = 1
         claims = [(index, NO_RANGE, _INDEX_UNITS) for index in self._indexes]
         if self._account is not None:

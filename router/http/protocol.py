@@ -221,9 +221,7 @@ class HttpConnection(asyncio.Protocol):
         refusal.data_received(data[len(http2.PREFACE) :])
 
     def write_continue(self, current: Exchange) -> None:
-        """Send `100 Continue`. Call this only after earlier responses are written, or the client would misattribute
-        it.
-        """
+        """Send `100 Continue`. Call only with no response outstanding, or the client would misattribute it."""
         current.expects_continue = False
         if self._transport is not None:
             self._transport.write(responses.CONTINUE)

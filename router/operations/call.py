@@ -167,7 +167,7 @@ class Services:
 
     @property
     def must_start_encryption(self) -> bool:
-        """Whether the settings require encrypting all tables but the catalog does not yet. If so, CreateTable fails."""
+        """Whether the settings require encrypting all tables, but the catalog does not yet. New tables wait for it."""
         return self.encrypts_all and not self.copy.tables.encryption.encrypts_all
 
 

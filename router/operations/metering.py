@@ -54,9 +54,7 @@ class Consumed:
         by_name[index.name] = by_name.get(index.name, 0.0) + units
 
     def add_page(self, index: IndexDefinition | None, *, bytes_read: int, fetched_units: int, consistent: bool) -> None:
-        """Add a Query or Scan page. The page is rounded up as a whole, and each item fetched from the table
-        separately.
-        """
+        """Add a Query or Scan page. Its size is rounded up once, but fetched items are rounded individually."""
         units = read_units(bytes_read, consistent)
         if index is None:
             self.table_units += units
