@@ -14,7 +14,6 @@ CLUSTER_ID_FILE = "cluster-id"
 
 
 def add_process_options(parser: argparse.ArgumentParser, kind: str) -> None:
-    """Add --config, --id, --state and --join."""
     parser.add_argument(
         "--config",
         type=Path,

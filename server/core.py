@@ -56,8 +56,6 @@ from wire.services import OpenPipeChannel, open_pipe_channel
 
 @dataclass(frozen=True, slots=True)
 class RouterCore:
-    """The parts of a router that handle requests, without any listeners."""
-
     copy: CatalogCopy
     reader: CatalogReader
     counts: Counts
@@ -83,7 +81,7 @@ def _request_budget(memory_bytes: int) -> MemoryBudget:
 
 def region_hello(settings: ClusterSettings, cluster_id: str) -> RegionHello:
     """Return the greeting that identifies a process of this cluster to the routers of other regions."""
-    # Older routers compare only the token.
+    # Put the account into the token, because older routers compare only the token.
     token = settings.regions.token and qualified(settings.regions.token, settings.account_id)
     return RegionHello(token=token, cluster_id=cluster_id)
 

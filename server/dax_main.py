@@ -19,7 +19,6 @@ from topology.settings.cluster import SettingsError
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the cache node, and return the exit status."""
     parser = argparse.ArgumentParser(prog="python -m dax", description="Run a Trizone cache node, which serves DAX.")
     add_process_options(parser, "cache node")
     options = parser.parse_args(arguments)

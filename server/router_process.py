@@ -198,9 +198,9 @@ async def run(
 ) -> int:
     """Serve until SIGTERM or SIGINT, and return the exit status. Raises OSError if a port is in use.
 
-    If `ready_descriptor` is given, a previous router still holds the ports. It is stopped once this router reports on
-    that descriptor that it is connected (server.take_over). `worker_options` turns the addresses of joined nodes into
-    the worker's arguments.
+    With `ready_descriptor`, a previous router still holds the ports, and is stopped once this router reports on that
+    descriptor that it is connected (server.take_over). `worker_options` turns the addresses of joined nodes into the
+    worker's arguments.
     """
     loop = asyncio.get_running_loop()
     stop = StopRequest()
@@ -232,7 +232,7 @@ async def run(
         if parts.access is not None:
             tasks.start("access-files", parts.access.watch())
             tasks.start("key-labels", LabelFollower(parts.core.cluster, parts.access).run())
-        # Do this even without fault injection, which may have been enabled in an earlier run.
+        # Release the followers even without fault injection, which may have been enabled in an earlier run.
         parts.holdback.release_leftover()
         await stop.wait()
         log.info("router_stopping")

@@ -47,7 +47,7 @@ def failed_start(title: str, status: str, log: Path, last_lines: Sequence[str], 
     """Build the error for a process that exited during startup. `free_bytes` is the free space on its log's disk."""
     lines = "".join(f"\n  {line}" for line in last_lines) or "\n  (its log is empty)"
     cause, hint = "", f"see the full log in {log}"
-    # Earlier lines may be from an earlier run. On a disk without any space, nothing is logged.
+    # Only the last line counts, because the others may be from an earlier run. A full disk may also log nothing.
     if not free_bytes or (last_lines and os.strerror(errno.ENOSPC) in last_lines[-1]):
         cause = ", because its disk is full"
         hint = "free some disk space, then try again; never delete files inside a node's directory"

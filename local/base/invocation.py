@@ -37,12 +37,11 @@ def command_name(called_as: str, folder: Path, on_path: str | None) -> str:
 
 
 def option(name: str, path: Path | str) -> str:
-    """Return ` --name path`, quoted for the shell."""
     return f" {name} {shlex.quote(str(path))}"
 
 
 def shortest(path: Path) -> Path:
-    """Return an absolute path relative to the current directory if it is inside it, and otherwise unchanged."""
+    """Return the absolute `path` relative to the current directory, or unchanged if it is outside that directory."""
     here = Path.cwd()
     return path.relative_to(here) if path.is_relative_to(here) else path
 

@@ -33,12 +33,11 @@ LOG_BYTES_MAX = 64 * 1024 * 1024
 # The polling interval on systems where no file descriptor reports the exit of a process.
 POLL_INTERVAL_S = 0.05
 
-# Runs the command that follows once a line arrives on standard input, and exits if that is closed instead.
+# A wrapper that runs its arguments once a line arrives on standard input, and exits if the input closes first.
 _GATE = ("/bin/sh", "-c", 'read -r line && exec "$@" </dev/null', "sh")
 
 
 def usable_cores() -> int:
-    """Return the number of cores that this process and its children may use."""
     return len(usable_cpus())
 
 
@@ -107,7 +106,6 @@ class ProcessTable:
             return None
 
     def find(self, name: str) -> ProcessRecord | None:
-        """Return the running process with this name, or None."""
         record = self._read(name)
         return record if record is not None and record.is_alive else None
 
@@ -116,7 +114,6 @@ class ProcessTable:
         return [record for name in names if (record := self.find(name)) is not None]
 
     def all_live(self) -> list[ProcessRecord]:
-        """Every running process that has a pid file here."""
         return self.live(path.stem for path in self._folder.glob("*.pid"))
 
 
@@ -176,7 +173,7 @@ def open_log(path: Path) -> FileIO:
 
 
 def _end_last_line(log: int) -> None:
-    """SIGKILL can interrupt a write, and the next process must not continue the incomplete line."""
+    """Terminate the log's last line, which SIGKILL may have cut short, so that new output starts on its own line."""
     size = os.fstat(log).st_size
     # A full disk must not prevent the start.
     with contextlib.suppress(OSError):
@@ -185,9 +182,9 @@ def _end_last_line(log: int) -> None:
 
 
 def release(child: subprocess.Popen[bytes]) -> None:
-    """Let a held process run its command."""
+    """Let a process that was started with `held` run its command."""
     assert child.stdin is not None, "the process was started with held=True"
-    # It may have been killed already.
+    # The child may have been killed already.
     with contextlib.suppress(BrokenPipeError), child.stdin as gate:
         gate.write(b"\n")
 
@@ -213,7 +210,7 @@ def send(record: ProcessRecord, number: signal.Signals) -> bool:
         return False
     try:
         if number == signal.SIGKILL and os.getpgid(record.pid) == record.pid:
-            # macOS also raises this if the whole group has just exited.
+            # macOS also raises PermissionError if the whole group has just exited.
             with contextlib.suppress(PermissionError):
                 os.killpg(record.pid, number)
                 return True

@@ -19,8 +19,6 @@ from wire.tls import Certificates
 
 @dataclass(frozen=True, slots=True)
 class CacheNodeResponse:
-    """What a cache node reported, or why it did not respond."""
-
     node_id: str
     status: DaxStatus | None
     reason: str = ""

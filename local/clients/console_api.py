@@ -103,7 +103,7 @@ class ConsoleApi:
 def best_api(
     settings: ClusterSettings, cluster_id: str, timeout_s: float, *, keeps_connection: bool = False
 ) -> ConsoleApi:
-    """Connect to a router that accepts writes, or else to any ready one. Raises NoResponse and Refused."""
+    """Connect to a router, preferring one that accepts writes. Raises NoResponse and Refused."""
     responses = query_routers(settings.routers, cluster_id, certificates=operator_certificates(settings))
     best = max(responses, key=lambda one: (one.takes_writes, one.ready))
     if not best.ready:

@@ -97,7 +97,7 @@ class DynamoClient:
         raise CommandError(printable(f"{operation} keeps failing: {reason}"), hint=self._commands.status)
 
     def pages(self, operation: str, last: str = "LastEvaluatedKey", /, **request: object) -> Pages:
-        """Return the responses of a paginated operation, whose token is in the member `last`."""
+        """Return the responses of a paginated operation. `last` names the response's pagination token."""
         return Pages(partial(self.call, operation, **request), last)
 
     def _wait_for_capacity(self, operation: str, reason: str) -> None:

@@ -60,7 +60,6 @@ class FaultClient:
         return self._call(FAULTS_SET, pb.SetFaultsRequest(rules=rules, keep=keep))
 
     def add(self, rule: pb.FaultRule) -> None:
-        """Add a rule, keeping the existing ones."""
         self.set([rule], keep=True)
 
     def clear(self, ids: Iterable[str] = ()) -> pb.FaultsReply:
@@ -68,7 +67,6 @@ class FaultClient:
         return self._call(FAULTS_CLEAR, pb.ClearFaultsRequest(ids=ids))
 
     def describe(self) -> pb.FaultsReply:
-        """Return the active rules."""
         return self._call(FAULTS_DESCRIBE, pb.DescribeFaultsRequest())
 
     def _call(self, path: str, request: Any) -> pb.FaultsReply:

@@ -138,9 +138,7 @@ class Operator:
             raise CommandError(f"{failure}: {reply.reason}", hint=hint)
 
     def finish_upgrade(self, without: Sequence[str] = ()) -> int:
-        """Raise the cluster's level to that of the running processes, and return it. Raises CommandError if one
-        lags.
-        """
+        """Raise the cluster's level and return it. Raises CommandError if a process still runs an older version."""
         request = pb.FinishUpgradeRequest(without=without)
         reply: pb.FinishUpgradeReply = self._call_catalog_leader(
             ADMIN_FINISH_UPGRADE, request, pb.FinishUpgradeReply, "cannot finish the upgrade"

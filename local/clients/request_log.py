@@ -17,7 +17,7 @@ from runtime.json_type import Json
 from runtime.texts import printable
 from topology.settings.cluster import RouterSettings
 
-# The limit per router and read, without which a read would never end under load. It exceeds the size of a log.
+# The most pages in one read of a router's log. This exceeds a full log, but ends a read that load would prolong.
 PAGES_MAX: Final = 50
 
 # For each router: the id of its process, and the number of the last request that was read.
@@ -51,9 +51,9 @@ class RequestLogs:
             cluster.close()
 
     def read(self, after: Cursor | None = None, last: int | None = None) -> Json:
-        """The requests after a cursor in order of completion, or only the newest `last` of them.
+        """Return the requests after a cursor in order of completion, or only the newest `last` of them.
 
-        `unreachable` has the reason for each router that was skipped.
+        The result's `unreachable` member gives the reason for each router that was skipped.
         """
         cursor, dropped, hidden, unreachable = dict(after or {}), 0, 0, {}
         ordered: list[tuple[float, Json]] = []

@@ -58,7 +58,6 @@ class RouterClient:
         bytes_max: int | None = None,
         idle_max: int = 0,
     ) -> None:
-        """The timeouts and limits are passed on to HttpClient."""
         self._credentials = credentials or credentials_of(settings)
         self._region = settings.regions.own or DEFAULT_REGION
         self._url = http_url(router.http_host, router.http_port, settings.scheme)

@@ -34,8 +34,6 @@ ROUTER_TIMEOUT_S = 2.5
 
 @dataclass(frozen=True, slots=True)
 class NodeResponse:
-    """A node's status, or the reason why it did not respond."""
-
     node_id: str
     status: pb.NodeStatus | None
     reason: str = ""
@@ -43,9 +41,7 @@ class NodeResponse:
 
 @dataclass(frozen=True, slots=True)
 class RouterResponse:
-    """A router's health. It is `ready` if it serves at least eventual reads. `reason` says why it cannot serve
-    writes.
-    """
+    """A router's health. `ready` means that it serves eventual reads, and `reason` says why it cannot write."""
 
     router_id: str
     ready: bool
@@ -186,7 +182,7 @@ def query_routers(
 
 
 def no_router_text(responses: Sequence[RouterResponse]) -> str:
-    """The error message when none of the routers serves."""
+    """Return the error message for a cluster in which no router serves."""
     responds = any(one.reason in OWN_REASONS for one in responses)
     text = "no router is serving" if responds else "no router is responding"
     return f"{text} ({'; '.join(f'{one.router_id}: {one.reason}' for one in responses)})"

@@ -15,7 +15,7 @@ from topology.catalog.throttling import Switches
 from wire import catalog_pb2, data_pb2
 from wire.levels import CAPACITY_LEVEL
 
-# Longer than a router waits for the catalog and for the other routers, so that its own error arrives.
+# Longer than a router waits for the catalog and the other routers, so that the router's error arrives first.
 TIMEOUT_S: Final = 60.0
 
 # `default`: a table follows the cluster's switch, and the cluster follows `capacity.throttling`.
@@ -51,7 +51,6 @@ class Throttler:
         self._folder = folder
 
     def show(self) -> Json:
-        """The response of /api/throttling."""
         return self._post("throttling", None, "show")
 
     def set(self, state: State, **members: object) -> Json:

@@ -61,7 +61,6 @@ def hot_modules() -> list[str]:
 
 
 def is_compiled(root: Path) -> bool:
-    """Whether all hot modules have extensions that match their sources."""
     return current_modules(root) == hot_modules()
 
 
@@ -73,7 +72,7 @@ def compile_modules(root: Path, echo: Callable[[str], None]) -> None:
         raise CommandError(f"cannot compile: {missing}", hint=_ONLY_SLOWER, exit_code=EXIT_NO_COMPILER)
     try:
         with workspace(root, echo) as work:
-            # Another build may have finished while this one waited.
+            # Another build may have finished during the wait for the lock.
             if not is_compiled(root):
                 _Build(root, work, echo).run()
     except OSError as error:

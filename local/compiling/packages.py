@@ -10,7 +10,7 @@ DISTRIBUTION = "trizone-server"
 
 
 def missing_packages(requirements: list[str]) -> list[str]:
-    """The requirements that only compiling needs, and that are not installed in a usable version."""
+    """Return the requirements of the `build` extra that are not installed in a usable version."""
     missing = []
     for requirement in map(Requirement, requirements):
         marker = requirement.marker
@@ -31,7 +31,7 @@ def _is_installed(requirement: Requirement) -> bool:
 
 
 def declared_requirements() -> list[str]:
-    """The requirements of this installation. The image build runs uninstalled sources, and brings its own packages."""
+    """Return this installation's requirements, or [] for uninstalled sources, as in the image build."""
     try:
         return metadata.requires(DISTRIBUTION) or []
     except metadata.PackageNotFoundError:

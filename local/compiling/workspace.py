@@ -16,7 +16,7 @@ _LOCK, _WORK = ".lock", ".work"
 
 @contextmanager
 def workspace(root: Path, echo: Callable[[str], None]) -> Iterator[Path]:
-    """An empty directory on the file system of the extensions. Waits for a build that is running. Raises OSError."""
+    """Wait for any running build, then yield an empty directory on the extensions' file system. Raises OSError."""
     parent = folder_of(root).parent
     parent.mkdir(exist_ok=True)
     with (parent / _LOCK).open("w") as lock:

@@ -12,7 +12,6 @@ from pathlib import Path
 
 
 def main() -> None:
-    """Serve until a stop signal."""
     listener = socket.socket(fileno=int(sys.argv[2]))
     # The nodes that this process restarts must not keep the port open.
     listener.set_inheritable(False)

@@ -29,7 +29,7 @@ def control_address(folder: ClusterFolder) -> str:
 
 
 def control_variables(folder: ClusterFolder) -> dict[str, str]:
-    """URL_VARIABLE with the credentials, if the cluster has a control API. Raises CommandError."""
+    """Return {URL_VARIABLE: URL with credentials}, or {} without a control API. Raises CommandError."""
     address = control_address(folder)
     return {URL_VARIABLE: Login(folder, is_owned=False).url(address)} if address else {}
 
@@ -38,7 +38,7 @@ class Login:
     """The user and password of HTTP Basic authentication. Methods raise CommandError."""
 
     def __init__(self, folder: ClusterFolder, *, is_owned: bool) -> None:
-        """A cluster with `is_owned` reads local files for its client, so it always requires a password."""
+        """An owned cluster (`is_owned`) reads local files for its client, so it always requires a password."""
         self._folder = (folder.regions_root or folder).first_cluster()
         self._settings = self._folder.founding_settings()
         self._takes_token = is_owned or bool(
@@ -46,7 +46,7 @@ class Login:
         )
 
     def url(self, address: str) -> str:
-        """`address` with the credentials, if any are required."""
+        """Return `address` with the credentials added, if any are required."""
         if self._takes_token:
             user, password = _TOKEN_USER, self._folder.fault_token()
         elif self._settings.security.access_file:

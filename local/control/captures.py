@@ -29,14 +29,14 @@ class Captures:
         self._seeds: dict[tuple[object, ...], tuple[Seed | None, Seed]] = {}
         # Caches the clusters' contents right after a reset, with the seed and region that they belong to.
         self._after_reset: tuple[Seed, str, Contents] | None = None
-        # Where the next layer starts. The contents are None if a fault kept them from being read.
+        # The state at the start of the next layer. `_contents` is None if a fault kept it from being read.
         self._position: list[Position | None] = []
         self._contents: Contents | None = None
         self._since_s = 0.0
         self._faults = frozenset[int]()
 
     def seed_with(self, seed: Seed | None, region: str, layers: Sequence[str | Layer]) -> Seed | None:
-        """Return `seed` with the layers applied. The result is cached, and while it is, layers may be given by id."""
+        """Return `seed` with the layers applied. A layer may be given by its id while the result is cached."""
         if not layers:
             return seed
         key = id(seed), region, *(one if isinstance(one, str) else id_of(one) for one in layers)
@@ -50,7 +50,7 @@ class Captures:
         return entry[1]
 
     def watch(self, region: str, faults: frozenset[int], *, seed: Seed | None, is_reset: bool) -> None:
-        """Start a layer. `is_reset` promises that the clusters hold exactly `seed`, which saves reading them."""
+        """Start recording a layer. With `is_reset`, the items are taken from `seed` instead of being scanned."""
         region, seed, position = self._actual(region), seed or _NO_SEED, self._positions()
         self._position, earlier = [], self._position
         if faults:

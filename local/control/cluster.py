@@ -128,7 +128,7 @@ class ControlledCluster:
     # --- changing
 
     def apply(self, fault: FaultEffect) -> None:
-        """Change from the previous fault to this one, and wait until the cluster serves as far as it can."""
+        """Replace the applied fault with `fault`, and wait until the cluster serves as far as that fault allows."""
         before, self._applied = self._applied, fault
         self.supervisor.kill_some(sorted(fault.killed - before.killed))
         self.start(before.killed - fault.killed)
@@ -141,12 +141,10 @@ class ControlledCluster:
             self.throttles.set_only(fault.throttles)
 
     def start(self, names: frozenset[str]) -> None:
-        """Start the named processes, unless they are already running."""
         if names:
             self.supervisor.start_some(sorted(names))
 
     def expire_items(self) -> int:
-        """Delete the expired items now, and return their number."""
         self.require_majority("expire items")
         with self._operator() as operator:
             return operator.sweep()
@@ -235,7 +233,7 @@ class ControlledCluster:
             snapshot = self.snapshot()
             if reason := snapshot.missing_leaders() or snapshot.missing_connections(router_count):
                 return reason
-            # The nodes would do this on their own a few seconds later, in the middle of whatever the test does then.
+            # The nodes would otherwise transfer leadership a few seconds later, in the middle of the test.
             for partition, preferred in snapshot.misplaced_leaders().items():
                 self._transfer(partition, snapshot.leaders[partition], preferred)
                 return f"partition {partition} is not led by its preferred leader {preferred}"

@@ -143,7 +143,7 @@ class Controller:
     ) -> Json:
         """Repair the clusters, delete all tables and load the seed. Nothing is changed if the seed is invalid."""
         region, uploads = self._seed_region(region), control_directory(self._folder) / "seed"
-        # `trizone reset` still needs the current seed if this one is invalid.
+        # Keep the uploads of the current seed, which `trizone reset` still needs if the new seed is invalid.
         seeds.keep_only(self._remembered.paths if self._remembered else (), uploads)
         try:
             source = self._first_seed if seed is None else seeds.store(seed, uploads, takes_paths=self._is_owned)
@@ -174,7 +174,7 @@ class Controller:
         return self._logs.read(self._reset_cursor if after is None else after, last)
 
     def watch(self, *, is_reset: bool = False) -> None:
-        """Start a layer. `is_reset` promises that nothing has been changed since the last reset."""
+        """Start recording a layer. Pass `is_reset` only if nothing has changed since the last reset."""
         self._captures.watch(self._region, self._active_faults, seed=self._loaded, is_reset=is_reset)
 
     def capture(self) -> Json:
@@ -209,7 +209,6 @@ class Controller:
     # --- faults: each method returns the fault's id, for `heal`, and its target
 
     def kill(self, *, node: str, region: str | None = None) -> Json:
-        """Kill a node, a router or a cache node."""
         key = self._key_of(region)
         self._clusters[key].supervisor.require_member(node)
         return self._inject(node, FaultEffect(cluster=key, killed=frozenset({node})))
@@ -295,7 +294,7 @@ class Controller:
         index: object = None,
         region: str | None = None,
     ) -> Json:
-        """Throttle a table in one region, or all tables. Without a table and a region, in all regions."""
+        """Throttle a table in one region, or all tables. With neither argument, throttle every region."""
         throttle, target = (
             Throttle(left, frozen, index),
             ALL_TABLES if table is None else (region or self._region, table),
@@ -306,7 +305,7 @@ class Controller:
             raise CommandError(message, hint=hint, exit_code=EXIT_USAGE)
         key = None if table is None and region is None else self._key_of(region)
         for name in self._clusters if key is None else [key]:
-            # A lost region is skipped, and gets the switch when it is back.
+            # A lost region is skipped. Its throttling is set when the region is restarted.
             if key is not None or self._clusters[name].is_serving or len(self._clusters) == 1:
                 self._clusters[name].throttles.set(target, throttle)
         return self._inject(table or "", FaultEffect(cluster=key, throttles={target: throttle}))

@@ -1,8 +1,8 @@
-"""Loses the response to one write in a failover.
+"""Causes a failover in which the response to one write is lost.
 
-The routers hold back the next write (router.http.write_hold). It then runs while the nodes' responses are dropped, so
-it is applied, but the router cannot know that, and responds with InternalServerError when its timeout ends. That
-response leaves only after the leader has been killed.
+The routers hold back the next write (router.http.write_hold). The write then runs while the nodes' responses are
+dropped, so it is applied but the router times out with InternalServerError. The router sends that error only after the
+leader has been killed.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Failover:
     def close(self) -> None:
         """Let all writes and responses proceed."""
         for router in list(self._apis):
-            # A router that misses this command releases them automatically after a timeout.
+            # A router that misses this command releases its writes automatically after a timeout.
             with suppress(CommandError):
                 self._command(router, "release")
 

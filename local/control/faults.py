@@ -51,9 +51,9 @@ class FaultEffect:
 
 
 def combined(faults: Iterable[FaultEffect], cluster: str) -> FaultEffect:
-    """The effect of all `faults` on one cluster.
+    """Return the combined effect of all `faults` on one cluster.
 
-    Of two delays of the same kind, the longer one applies. Of two throttles of the same table, the later one does.
+    If two delays are of the same kind, the longer applies. If two throttles are on the same table, the later applies.
     """
     own = [fault for fault in faults if fault.cluster in (None, cluster)]
     return FaultEffect(
@@ -86,7 +86,7 @@ def rules_of(fault: FaultEffect, settings: ClusterSettings) -> RulesByNode:
 
 
 def delay_ms_of(seconds: object) -> int:
-    """A delay that a test asked for, in milliseconds. Raises CommandError."""
+    """Validate a test's delay in seconds, and convert it to milliseconds. Raises CommandError."""
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0.001 <= seconds <= DELAY_S_MAX:
         message = f"seconds must be a number from 0.001 to {DELAY_S_MAX:g}, not {seconds!r}"
         raise CommandError(message, hint="omit it to keep the delay until the fault is healed", exit_code=EXIT_USAGE)

@@ -26,7 +26,7 @@ class Regions:
     """All regions, in one cluster or several. Methods raise CommandError, Refused and NoResponse."""
 
     def __init__(self, clusters: Mapping[str, ControlledCluster], default: str, waiter: Waiter) -> None:
-        """The cluster with the key `default` serves the regions that have no cluster of their own."""
+        """`default` is the key of the cluster that serves the regions without a cluster of their own."""
         self._clusters = clusters
         self._default = default
         self._waiter = waiter
@@ -40,7 +40,7 @@ class Regions:
         return serving[0].api().post("regions") if serving else {"regions": [], "tables": []}
 
     def links_of(self, region: str) -> frozenset[Link]:
-        """The links to all other regions that are configured or have a table."""
+        """Return the links from `region` to every other region that is configured or has a table."""
         known = list(self._clusters) if len(self._clusters) > 1 else [one["name"] for one in self._report()["regions"]]
         if len(known) < 2:
             message = f"cannot cut {region}: no two regions have tables, so there is no replication to stop"
@@ -60,7 +60,7 @@ class Regions:
                     end.await_catalog()
 
     def _change(self, link: Link, *, is_paused: bool) -> str:
-        """Pause or resume a link, and describe any end that missed the change, as a just restarted region may."""
+        """Pause or resume a link. Returns the ends that missed the change (after a restart, say), or ""."""
         change = {"first": link[0], "second": link[1], "is_paused": is_paused}
         missed = self._cluster_of(link[0]).api().post("links", change)["missed"]
         return ", ".join(f"{region}: {reason}" for region, reason in missed.items())
@@ -72,8 +72,8 @@ class Regions:
     def catch_up(self) -> None:
         """Wait until the replicas that can reach each other hold the same items.
 
-        The lag that the regions report is up to a second old, so comparing the items is faster. That would consume the
-        capacity of a throttled table, however, so those wait for a newer report.
+        The reported lag is up to a second old, so comparing the items is faster. A comparison would consume the
+        capacity of a throttled table, so for such a table this waits for a new lag report instead.
         """
         fresh_at_s = SystemClock.monotonic() + LAG_AGE_S_MAX
         for table in self._report()["tables"]:

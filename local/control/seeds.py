@@ -21,7 +21,7 @@ from local.seed.remembered import Source
 SEEDS_CACHED_MAX: Final = 16
 # Relative file names and their content in Base64, or {"path": the name to load, "files": such a mapping}.
 Upload = dict[str, str | dict[str, str]]
-# Seeds with the versions of their files, by source. The one that was read first is evicted first.
+# Maps a source to the versions of its files and its parsed seed. The oldest entry is evicted first.
 _cache: dict[object, tuple[object, Seed]] = {}
 
 
@@ -41,7 +41,7 @@ def seed_in(source: Source) -> Seed | None:
 
 
 def store(seed: Sequence[str | Upload], directory: Path, *, takes_paths: bool) -> Source:
-    """The seed's source, after its uploads have been written below `directory`. Raises CommandError."""
+    """Write a seed's uploads below `directory`, and return the seed's source. Raises CommandError."""
     uploads = {number: _unpacked(one) for number, one in enumerate(seed) if not isinstance(one, str)}
     if len(uploads) < len(seed) and not takes_paths:
         raise usage_error("this cluster does not read seeds from paths", "send the files' names and content")
@@ -61,7 +61,7 @@ def store(seed: Sequence[str | Upload], directory: Path, *, takes_paths: bool) -
 
 
 def _unpacked(upload: Upload) -> tuple[list[str], dict[str, str]]:
-    """The files and directories to load, and all files of the upload."""
+    """Return the paths to load from an upload, and the Base64 content of all its files by name."""
     path, files = upload.get("path"), upload.get("files")
     if isinstance(path, str) and isinstance(files, dict) and len(upload) == 2:
         return [str(_relative(path))], files
@@ -84,13 +84,13 @@ def as_sent(message: str, directory: Path) -> str:
 
 
 def report(seed: Seed, directory: Path) -> dict[str, list[str]]:
-    """The response of `reset`."""
+    """Return the response of `reset`: the seed's warnings and its unset variables."""
     warnings = [as_sent(warning, directory) for warning in seed.warnings]
     return {"warnings": warnings, "unset_variables": list(seed.unset_variables)}
 
 
 def keep_only(paths: Sequence[Path], directory: Path) -> None:
-    """Delete the uploads in `directory` that these paths do not belong to."""
+    """Delete the uploads in `directory` that contain none of `paths`."""
     for home in directory.glob("*"):
         if not any(path.is_relative_to(home.absolute()) for path in paths):
             shutil.rmtree(home, ignore_errors=True)

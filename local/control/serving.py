@@ -48,7 +48,7 @@ def log(line: str) -> None:
 
 
 def reply_to(error: CommandError | Refused | NoResponse | OSError) -> Reply:
-    """The response for an error that a request or the start of the cluster has raised."""
+    """Convert an error from a request, or from the start of the cluster, to a response."""
     if isinstance(error, Refused | NoResponse):
         return failure(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
     known = explain(error) if isinstance(error, OSError) else error

@@ -14,15 +14,15 @@ PAUSE_MS: Final = 10
 
 
 class Waiter:
-    """Waits on behalf of the request that is being served."""
-
     def __init__(self, stop: int) -> None:
         """`stop` is a file descriptor that becomes readable after a stop signal."""
         self._events = select.poll()
         self._events.register(stop, select.POLLIN)
 
     def until(self, missing: Callable[[], str], timeout_s: float = TIMEOUT_S) -> None:
-        """Wait until `missing` returns "". Raises CommandError with its last text, or InterruptedByUser."""
+        """Poll until `missing` returns "". Raises CommandError with its last result on timeout, or
+        InterruptedByUser.
+        """
         deadline = SystemClock.monotonic() + timeout_s
         while reason := missing():
             if SystemClock.monotonic() > deadline:

@@ -205,7 +205,7 @@ class ClusterFolder:
         )
 
     def region(self, name: str) -> ClusterFolder:
-        """Where `up --regions` keeps the cluster of a region. The empty name means this directory itself."""
+        """Return the directory of a region's cluster (`up --regions`), or this directory for the empty name."""
         return ClusterFolder(self._given_path / name)
 
     def regions(self) -> dict[str, ClusterFolder]:
@@ -230,7 +230,7 @@ class ClusterFolder:
         return root if self.path.name in root.regions() else None
 
     def first_cluster(self) -> ClusterFolder:
-        """The folder of the first region, or this one if it has no regions."""
+        """Return the first region's directory, or this directory if it has no regions."""
         return next(iter(self.regions().values()), self)
 
     def require_one_cluster(self) -> None:
@@ -261,7 +261,7 @@ class ClusterFolder:
         return read_settings(self.settings_path, is_resolved=True)
 
     def members(self) -> Members:
-        """How the nodes and routers differ from those in cluster.yaml. Raises CommandError."""
+        """Read the record of the nodes and routers that were added or removed. Raises CommandError."""
         try:
             return Members.model_validate_json(self._members_path.read_bytes())
         except (FileNotFoundError, NotADirectoryError):
@@ -309,7 +309,7 @@ class ClusterFolder:
         return [node.id for node in self.members().added_nodes if self.node_stage(node.id) == "joining"]
 
     def joined_node(self) -> JoinedNode | None:
-        """The node that owns this directory, if it is that of a single node instead of a cluster."""
+        """Return the record of the joined node that owns this directory, or None for a cluster's directory."""
         return _joined_node(self.path)
 
     def settings_for_routers(self) -> Path:
@@ -368,11 +368,10 @@ class ClusterFolder:
         _write_settings(self.settings_path, resolved.settings)
 
     def remember_source(self, config: Path) -> None:
-        """Record which settings file the cluster was started with."""
         write_atomically(self._source_path, f"{config.resolve()}\n")
 
     def account_id(self) -> str:
-        """The account of the cluster or the regions here; the default one if there are none. Raises CommandError."""
+        """Return the account id of the clusters here, or the default if none exists. Raises CommandError."""
         first = self.first_cluster()
         return first.founding_settings().account_id if first.exists else DEFAULT_ACCOUNT
 

@@ -35,8 +35,6 @@ class RemoteNode(BaseModel):
 
 
 class Members(BaseModel):
-    """The contents of members.json."""
-
     model_config = ConfigDict(frozen=True)
 
     layout_version: int = 0
@@ -49,20 +47,18 @@ class Members(BaseModel):
     added_partitions: tuple[int, ...] = ()
 
     def nodes(self, founders: Sequence[NodeSettings]) -> tuple[NodeSettings, ...]:
-        """The current nodes."""
         later = (*self.added_nodes, *(node.settings for node in self.remote_nodes))
         skipped = {*self.removed_nodes, *(node.id for node in later)}
         return (*(node for node in founders if node.id not in skipped), *later)
 
     def routers(self, configured: Sequence[RouterSettings]) -> tuple[RouterSettings, ...]:
-        """The current routers. One in the settings takes precedence over an added one with the same id."""
+        """Return the current routers. A configured router takes precedence over an added router with the same id."""
         named = {router.id for router in configured}
         known = (*configured, *(router for router in self.added_routers if router.id not in named))
         # The settings may have been edited to list only removed routers.
         return tuple(router for router in known if router.id not in self.removed_routers) or known
 
     def applied_to(self, settings: ClusterSettings) -> ClusterSettings:
-        """Return `settings` with the current nodes and routers."""
         return settings.model_copy(
             update={"nodes": self.nodes(settings.nodes), "routers": self.routers(settings.routers)}
         )
@@ -94,7 +90,7 @@ class Members(BaseModel):
             return self
         removed = tuple(dict.fromkeys((*self.removed_nodes, *layout.former_nodes)))
         addresses = {node.id: node.address for node in layout.nodes}
-        # An added node may not have joined yet. If another node took its id first, it never will.
+        # Keep an added node that has not joined yet, unless another node has taken its id.
         added = tuple(
             node
             for node in self.added_nodes
@@ -125,7 +121,7 @@ def local_nodes(settings: ClusterSettings) -> list[NodeSettings]:
 
 
 def zone_for_node(layout: pb.Catalog) -> str:
-    """The AZ that needs a node, or else the one with the fewest serving nodes."""
+    """Choose the AZ for a new node: an AZ that needs a node, or else the AZ with the fewest serving nodes."""
     if in_need := balance.zones_in_need(layout):
         return in_need[0]
     counts = Counter(node.az for node in layout.nodes if is_serving(node))
@@ -133,6 +129,6 @@ def zone_for_node(layout: pb.Catalog) -> str:
 
 
 def zone_for_router(settings: ClusterSettings) -> str:
-    """The AZ that has nodes and the fewest routers."""
+    """Choose the AZ for a new router: among the AZs with nodes, the AZ with the fewest routers."""
     counts = Counter(router.az for router in settings.routers)
     return min({node.az for node in settings.nodes}, key=lambda az: (counts[az], az))

@@ -58,7 +58,7 @@ def new_path() -> Path:
 
 @contextlib.contextmanager
 def create(directory: Path) -> Iterator[None]:
-    """Create the directory, and keep `remove_abandoned` away from it until the block ends."""
+    """Create the directory, and protect it from `remove_abandoned` until the block ends."""
     directory.mkdir(mode=0o700)
     with locked(directory):
         try:
@@ -139,7 +139,7 @@ def record_group(group: int, directory: Path) -> None:
     """
     for pid in psutil.pids():
         with contextlib.suppress(OSError):
-            # macOS lists its kernel as process 0, which for getpgid means this process.
+            # macOS lists its kernel as pid 0, but getpgid(0) refers to the calling process.
             if pid and os.getpgid(pid) == group and (record := identify(f"{COMMAND}-{pid}", pid)):
                 ProcessTable(directory / "run").add(record)
 

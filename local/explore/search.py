@@ -18,7 +18,7 @@ from pytest_trizone.explore.report import Report
 from pytest_trizone.explore.runs import Run
 from pytest_trizone.explore.verdicts import judge, logged_findings
 
-# A command's own reads cannot be told apart from its application's, and would fail on stale data.
+# Stale reads are left out, because they would also hit the test's own reads and make its assertions fail.
 DEFAULT_KINDS: Final = tuple(kind for kind in KINDS if kind not in STALE)
 RULE_S: Final = 86_400
 
@@ -106,7 +106,7 @@ class Search:
         if doubt:
             self._report.add(replace(result, verdict=Verdict.FLAKY, symptom=doubt))
             return
-        # Several lines may send requests of the same shape.
+        # Several source lines may send requests of the same shape, so report each of them.
         others: list[Finding] = list(logged_findings(run)) if result.verdict is Verdict.FINDING else []
         for finding in (result, *others):
             self._report.add(replace(finding, symptom=result.symptom, replay=result.replay))

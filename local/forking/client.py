@@ -36,8 +36,8 @@ class ForkedProcess:
         self._channel.close()
 
     def release(self) -> None:
-        """Let the process run its command. It exits instead if this process ends first."""
-        # It may have been killed already.
+        """Let the child run its command. If the caller exits before this call, so does the child."""
+        # The child may have been killed already.
         with contextlib.suppress(ConnectionError):
             self._channel.sendall(self._request)
 

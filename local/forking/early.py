@@ -1,6 +1,6 @@
-"""Starts the fork server before a command is imported, so that both import their own code at the same time.
+"""Starts the fork server before a command is imported, so that both processes import their code concurrently.
 
-What this module imports is needed by the command and by the servers. It is imported once, before the fork.
+This module's own imports are needed by both the command and the servers, so they happen once, before the fork.
 """
 
 from __future__ import annotations

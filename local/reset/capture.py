@@ -35,9 +35,7 @@ class Contents:
 def read_contents(
     clusters: Mapping[ClusterFolder, ConsoleApi], seed_region: str, known: Mapping[TableId, Items]
 ) -> Contents:
-    """Read all tables and their items. The items in `known` are not scanned. Raises CommandError, Refused,
-    NoResponse.
-    """
+    """Read all tables, scanning only those that are not in `known`. Raises CommandError, Refused and NoResponse."""
     contents, budget = Contents(), Budget()
     for folder, api in clusters.items():
         settings, backups = folder.settings(), api.post("backups")
@@ -74,7 +72,7 @@ def _keys_and_targets(client: DynamoClient) -> Iterator[str]:
 
 
 def _settled(client: DynamoClient, name: str) -> Json | None:
-    """The table's description once its changes are complete; None if it was being deleted."""
+    """Wait until a table's changes are complete, and return its description, or None if it was deleted."""
     for _ in client.attempts():
         if (table := client.describe(name)) is None:
             return None

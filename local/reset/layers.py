@@ -38,7 +38,7 @@ class TableSettings(BaseModel):
 class TableChange(BaseModel):
     region: str
     name: str
-    # None if the table was deleted. Unless the table is new or redefined, they apply only if the seed lacks it.
+    # None if the table was deleted. A seed's own settings take precedence unless the table is new or redefined.
     settings: TableSettings | None = None
     is_new: bool = False
     is_redefined: bool = False
@@ -91,7 +91,7 @@ def id_of(layer: Layer) -> str:
 
 
 def applied(seed: Seed, region: str, layers: Sequence[Layer]) -> Seed:
-    """The seed of `region` with the layers applied in order. Raises CommandError if the result is no valid seed."""
+    """Return `seed`, placed in `region`, with the layers applied in order. Raises CommandError if it is invalid."""
     tables = {(region, table.name): replace(table, region=region) for table in seed.tables}
     changed: dict[TableId, Items] = {}
     for change in (change for layer in layers for change in layer):

@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from local.seed.model import Seed
     from topology.settings.cluster import ClusterSettings
 
-# Longer than a router waits for the tables to disappear, so that its own error arrives.
+# Longer than a router waits for the tables to disappear, so that the router's error arrives first.
 TIMEOUT_S: Final = 100.0
-# Several passes may be needed, because a region that is not yet reset can create a replica in one that already is.
+# Several passes may be needed, because a region that is not yet reset can create a replica in a reset region.
 PASSES_MAX: Final = 4
 # Below this many items, reloading the seed is faster than checking whether it is still intact.
 INTACT_ITEMS_MIN: Final = 50
@@ -81,7 +81,7 @@ class _Cluster:
         return response
 
     def keep(self, names: Collection[tuple[str, str]]) -> None:
-        """Let the next reset empty the tables with these regions and names."""
+        """Make the next reset empty these tables instead of deleting them. `names` are (region, name) pairs."""
         self.kept = [
             one for one in self._post("table-revisions", {})["tables"] if (one["region"], one["name"]) in names
         ]
@@ -119,7 +119,7 @@ class Resetter:
         self._loader: SeedLoader | None = None
         # The region that is seeded. Empty for the default of SeedLoader.
         self._region = ""
-        # The seed that `restore` loaded last, and the clusters' positions just afterwards if they were taken.
+        # The seed that `restore` loaded last, and the clusters' write positions just afterwards, if recorded.
         self._restored: Seed | None = None
         self._restored_at: list[Position | None] = []
 

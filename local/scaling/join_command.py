@@ -1,6 +1,6 @@
 """The command line of a node that joins a cluster on another machine, for `trizone node add --join`.
 
-The node checks everything else itself, but it accepts any AZ. A misspelt one is caught here.
+The node validates its other options itself, but accepts any AZ, so this module catches a misspelled AZ.
 """
 
 from __future__ import annotations

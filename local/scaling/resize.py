@@ -96,7 +96,7 @@ def check_az(az: str, known: Collection[str], *, is_new: bool = False, option: s
 
 
 def _free_ports(folder: ClusterFolder, host: str, taken: Collection[int]) -> Iterator[int]:
-    """Ports that no process of this data directory has or had, in any region, whether or not it is running."""
+    """Yield free ports that no past or present member in any region of this data directory was assigned."""
     root = folder.regions_root
     folders = [one for one in root.regions().values() if one.exists] if root else [folder]
     used = {*taken, *ports_of(settings for one in folders for settings in (one.founding_settings(), one.settings()))}

@@ -27,8 +27,6 @@ LOCATE_TIMEOUT_S = 15.0
 
 @dataclass(frozen=True, slots=True)
 class Split:
-    """A split that the catalog has accepted."""
-
     parent: int
     child: int
     # The catalog already had the child, so nothing has changed.
@@ -74,9 +72,9 @@ def require_splits(survey: Survey, commands: Commands) -> None:
 
 
 def choose_point(layout: catalog_pb2.Catalog, partition: int | None, first_hash: bytes) -> tuple[int, bytes]:
-    """The partition to split and the first hash of its child. Pure. Raises CommandError.
+    """Return the partition to split and the first hash of its child. Pure. Raises CommandError.
 
-    The partition defaults to the owner of `first_hash`, or else to the widest one. The hash defaults to its middle.
+    `partition` defaults to the owner of `first_hash`, or to the widest partition. The hash defaults to the midpoint.
     """
     ring = ring_of(layout)
     if partition is not None and partition not in ring.ids:

@@ -39,7 +39,6 @@ def key_text(key: PrivateKey) -> str:
 
 
 def certificate_text(certificate: x509.Certificate) -> str:
-    """The certificate in PEM format."""
     return certificate.public_bytes(serialization.Encoding.PEM).decode()
 
 

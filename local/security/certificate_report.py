@@ -45,7 +45,7 @@ class Entry:
 
 
 def report(directory: Path) -> list[Entry]:
-    """The authority, the certificates of the roles, and those of private links, as far as they exist."""
+    """Return entries for the existing certificates of the authority, the roles and the private links."""
     entries = [_entry(directory, directory / AUTHORITY)] if os.path.exists(directory / AUTHORITY / CERT_FILE) else []
     for role in ROLES:
         for home in sorted(one for one in (directory / role, *directory.glob(f"{role}-*")) if os.path.isdir(one)):

@@ -61,13 +61,11 @@ def _now() -> datetime:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Issuing:
-    """The options for issuing certificates."""
-
-    # By role, DNS names and addresses in addition to those in the settings and in the current certificate.
+    # Extra DNS names and addresses by role, added to the hosts in the settings and in the current certificate.
     hosts: Mapping[str, Sequence[str]] = field(default_factory=dict)
     # None means the lifetime of the current certificate, or LIFETIME_DAYS if there is none.
     lifetime: timedelta | None = None
-    # Also renew certificates that are not due.
+    # Also renew certificates that are not yet due for renewal.
     renews_all: bool = False
     # A renewal keeps the key by default, so that there is no moment at which the pair on disk does not match.
     replaces_keys: bool = False
@@ -75,7 +73,7 @@ class Issuing:
 
 
 def hosts_of(settings: ClusterSettings, role: str) -> list[str]:
-    """The names and addresses at which the settings' processes with this role are reached."""
+    """Return the host names and addresses of the configured processes with this role."""
     if role == NODE:
         hosts = [node.host for node in settings.nodes]
     elif role == ROUTER:
@@ -88,7 +86,7 @@ def hosts_of(settings: ClusterSettings, role: str) -> list[str]:
 
 
 def ensure_certificates(settings: ClusterSettings, directory: Path, issuing: Issuing | None = None) -> list[Path]:
-    """Create what is missing, add missing hosts, and renew what is due. Returns the certificates that were written.
+    """Create missing certificates, add missing hosts, and renew expiring certificates. Returns the written paths.
 
     A directory with certificates but without the authority belongs to the user, and is left as it is. Raises
     CommandError.
@@ -185,7 +183,7 @@ def _open_authority(directory: Path, name: str, now: datetime) -> Authority:
 
 
 def _ensure(authority: Authority, home: Path, uri: str, hosts: Sequence[str], issuing: Issuing) -> bool:
-    """Issue the certificate in `home` if it is missing, incomplete or due. Returns whether one was issued."""
+    """Issue the certificate in `home` if it is missing, incomplete or expiring. Returns whether it was issued."""
     cert_file, key_file = home / CERT_FILE, home / KEY_FILE
     key, lifetime = _read_key(key_file), timedelta(days=LIFETIME_DAYS)
     if cert_file.exists():

@@ -49,7 +49,7 @@ def read_accounts(settings: ClusterSettings) -> Accounts:
 def credentials_of(
     settings: ClusterSettings, user: str = "", environment: Mapping[str, str] = os.environ
 ) -> Credentials:
-    """The first access key of `user`, or by default the key that commands sign with. Raises CommandError."""
+    """Return the first access key of `user`, or by default the commands' signing key. Raises CommandError."""
     if not settings.security.access_file:
         if user:
             hint = "omit --user, or start the cluster with --secure"
@@ -102,7 +102,7 @@ def client_tls(settings: ClusterSettings) -> ssl.SSLContext | None:
 
 
 def client_environment(settings: ClusterSettings, user: str = "") -> dict[str, str]:
-    """The variables that point the AWS CLI and SDKs at the first router. Raises CommandError."""
+    """Return the environment variables that point AWS clients at the first router. Raises CommandError."""
     credentials, region = credentials_of(settings, user), settings.regions.own or DEFAULT_REGION
     dax_endpoints = [settings.dax_endpoint_of(node) for node in settings.dax.nodes]
     variables = {
@@ -131,6 +131,6 @@ def signed_headers(
     region: str = DEFAULT_REGION,
     service: str = "dynamodb",
 ) -> dict[str, str]:
-    """All headers of a request to the server at `url`, signed now."""
+    """Sign a request to the server at `url` with the current time, and return all its headers."""
     headers, now_ms = {"Host": urlsplit(url).netloc, **headers}, SystemClock().wall_ms()
     return sign(credentials, method, path, headers, body, region=quote(region), service=service, now_ms=now_ms)

@@ -29,7 +29,7 @@ from wire.tls_roles import NODE, ROUTER
 
 
 def last_security(folder: ClusterFolder) -> SecuritySettings | None:
-    """Return the security settings of the last run. In a moved or copied directory, they point to its own files."""
+    """Return the last run's security settings, with paths corrected if the directory was moved or copied."""
     if not folder.exists:
         return None
     security, data = folder.founding_settings().security, (folder.regions_root or folder).path
@@ -64,7 +64,7 @@ def prepare_files(settings: ClusterSettings, *, creates: bool = False) -> None:
 
 
 def require_stopped(folder: ClusterFolder, settings: ClusterSettings, running: Collection[str]) -> None:
-    """Raises CommandError if new processes would start with other security settings than those in `running`."""
+    """Raise CommandError if the security settings would change while any process is `running`."""
     if running and (changed := changed_paths(folder.founding_settings().security, settings.security)):
         raise CommandError(
             f"cannot change {' and '.join(changed)} while the cluster is running",

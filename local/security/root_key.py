@@ -26,7 +26,7 @@ class CannotDecrypt(CommandError):
 
 
 def _chosen(folder: ClusterFolder, settings: ClusterSettings | None) -> str:
-    """The path that the user has chosen, now or at an earlier `trizone up`. Empty if the default applies."""
+    """Return the root key path from the settings, the environment or an earlier `up`, or "" for the default."""
     if given := (settings.security.root_key_file if settings else "") or os.environ.get(VARIABLE):
         return given
     try:
@@ -56,12 +56,12 @@ def is_encrypted(store: Path) -> bool:
 
 
 def encrypted_stores(folder: ClusterFolder, settings: ClusterSettings) -> dict[str, Path]:
-    """By node, the stores on this machine that need the root key."""
+    """Return the paths of the encrypted stores on this machine, by node id."""
     return {name: store for name, store in _stores(folder, settings).items() if is_encrypted(store)}
 
 
 def cannot_decrypt(nodes: Iterable[str], error: RootKeyUnavailable) -> CannotDecrypt:
-    """The error for a failure of node.encryption, whose messages end with a semicolon and the remedy."""
+    """Convert an error of node.encryption, whose message has the form `cause; remedy`, to CannotDecrypt."""
     cause, _, remedy = str(error).rpartition("; ")
     return CannotDecrypt(f"cannot decrypt the data of {', '.join(nodes)}: {cause}", hint=remedy)
 
@@ -87,9 +87,9 @@ def refuse_inside(path: Path, directory: Path) -> None:
 
 
 def require_matching(folder: ClusterFolder, settings: ClusterSettings, names: Collection[str]) -> None:
-    """Raises CommandError unless the root key opens the stores of the processes `names`.
+    """Raise CommandError unless the root key opens the stores of the processes `names`.
 
-    Routers and new nodes have no store to check the key with, so it must open the store of some other node.
+    Routers and new nodes have no store of their own, so the key must also open at least one encrypted store, if any.
     """
     root_key, stores = open_root_key(str(key_path(folder, settings))), encrypted_stores(folder, settings)
     failures: dict[str, RootKeyUnavailable] = {}

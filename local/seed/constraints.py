@@ -11,14 +11,14 @@ from typing import Final
 from local.seed.nodes import Node
 
 _NUMBER: Final = re.compile(r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)")
-# With a repeated group, the time of a match can grow exponentially with the length of the value.
+# Detects a pattern with a repeated group, whose matching time can be exponential in the value's length.
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 _BACKTRACKED_MAX: Final = 16
 _HINT: Final = "pass another value with --seed-parameter"
 
 
 def check_value(value: str, parameter: Node, expanded: Callable[[Node], Node]) -> None:
-    """Raises CommandError if CloudFormation would reject the value, or this element of a list."""
+    """Raise CommandError if CloudFormation would reject `value` for the parameter, or as an element of its list."""
     is_number = parameter["Type"].value in ("Number", "List<Number>")
     if is_number and not _NUMBER.fullmatch(value):
         raise parameter["Type"].refuse(f"expected a number, got {value!r}", _HINT)
@@ -27,7 +27,7 @@ def check_value(value: str, parameter: Node, expanded: Callable[[Node], Node]) -
         raise allowed.refuse(f"expected one of {', '.join(choices)}, got {value!r}", _HINT)
     pattern = expanded(parameter["AllowedPattern"])
     if pattern.value is not None and (len(value) <= _BACKTRACKED_MAX or not _REPEATED_GROUP.search(pattern.text())):
-        # Java's patterns that Python does not understand are not checked.
+        # A Java pattern that Python cannot compile is not checked.
         with suppress(re.error, OverflowError, RecursionError, Warning), warnings.catch_warnings(action="error"):
             if not re.fullmatch(pattern.text(), value):
                 raise pattern.refuse(f"{value!r} does not match {pattern.value}", _HINT)

@@ -1,4 +1,6 @@
-"""Table definitions from CreateTable requests and DescribeTable responses, validated as the router does it. Pure."""
+"""Builds table definitions from CreateTable requests and DescribeTable responses, with the router's validation.
+Pure.
+"""
 
 from __future__ import annotations
 
@@ -27,18 +29,18 @@ _DESCRIBED_INDEX: Final = ("IndexName", "KeySchema", "Projection")
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """A valid table, and what else its file says about it."""
+    """A validated table, with the alias and the items that its file provides."""
 
     table: SeedTable
     parsed: CreateTableRequest
-    # Its logical id in a template, which an item file may be named after.
+    # The table's logical id in a template. An item file may be named after it.
     alias: str = ""
     # Items in DynamoDB JSON.
     items: list[Node] = field(default_factory=list)
 
 
 def define(request: Node, *, ttl_attribute: str = "", replicas: Replicas | None = None) -> Definition:
-    """The table of a CreateTable request, in which numbers and booleans may be strings. Raises CommandError."""
+    """Validate a CreateTable request, whose numbers and booleans may be strings. Raises CommandError."""
     body = _typed(request, _create_table_shape())
     replicas = replicas or Replicas()
     try:
@@ -52,7 +54,7 @@ def define(request: Node, *, ttl_attribute: str = "", replicas: Replicas | None 
     if parsed.name.startswith("arn:"):
         raise request["TableName"].refuse("expected the name of a table, not an ARN")
     if parsed.key_id:
-        # The user's KMS keys are in an AWS account, not in the new cluster.
+        # Use the default key, because the user's KMS key exists only in their AWS account.
         body["SSESpecification"] = {"Enabled": True}
     return Definition(SeedTable(body, request.where, ttl_attribute, replicas), parsed)
 
@@ -70,7 +72,7 @@ def _check_replicas(replicas: Replicas, table: CreateTableRequest, ttl_attribute
 
 
 def replica_updates(replicas: Replicas, regions: Collection[str]) -> dict[str, Any]:
-    """The members of the UpdateTable request that adds these regions."""
+    """Return the members of an UpdateTable request that adds replicas in `regions`."""
     updates: dict[str, Any] = {"ReplicaUpdates": [{"Create": {"RegionName": name}} for name in regions]}
     if replicas.is_strong:
         updates["MultiRegionConsistency"] = "STRONG"
@@ -80,14 +82,14 @@ def replica_updates(replicas: Replicas, regions: Collection[str]) -> dict[str, A
 
 
 def region_name(node: Node) -> str:
-    """The name of a replica's region. Raises CommandError."""
+    """Validate and return the name of a replica's region. Raises CommandError."""
     if not REGION_NAME.fullmatch(name := node.text()):
         raise node.refuse(f"the region {name!r} must be {REGION_NAME_RULE}")
     return name
 
 
 def check_names(node: Node, known: Collection[str]) -> None:
-    """Raises CommandError for an unknown member, because ignoring a misspelled one would give another table."""
+    """Raise CommandError for a member that is not `known`. Ignoring a typo would create a different table."""
     for name, member in node.members().items():
         if name not in known:
             raise member.refuse(f"unknown property{did_you_mean(name, known)}")
@@ -99,13 +101,13 @@ def _create_table_shape() -> Shape:
 
 
 def checked_member(node: Node, name: str) -> Any:
-    """The node's value, if it has the form of that member of CreateTable. Raises CommandError."""
+    """Return the node's value after checking it against the CreateTable member `name`. Raises CommandError."""
     _typed(node, next(member.shape for member in _create_table_shape().members if member.name == name))
     return node.value
 
 
 def _typed(node: Node, shape: Shape) -> Any:
-    """The value with the JSON types of the service model."""
+    """Return the node's value, converted to the JSON types that `shape` requires."""
     if shape.kind == "Structure":
         check_names(node, [member.name for member in shape.members])
         for member in shape.members:
@@ -135,7 +137,7 @@ def is_table(record: dict[str, Any]) -> bool:
 
 
 def read_table(record: Node) -> Definition:
-    """The table of a record for which `is_table` holds. Raises CommandError."""
+    """Convert a record that `is_table` has accepted to a Definition. Raises CommandError."""
     for name in _WRAPPERS:
         if isinstance(record[name].value, dict):
             return _read_description(record[name])
@@ -173,7 +175,7 @@ def _read_description(table: Node) -> Definition:
     regions = [region_name(replica["RegionName"]) for replica in table["Replicas"].elements()]
     arn = str(table["TableArn"].value).split(":")
     if regions and len(arn) > 3:
-        # A description may list only the other regions.
+        # Add the table's own region, because a description may list only the other regions.
         regions.append(region_name(table["TableArn"].holding(arn[3])))
     witnesses = tuple(region_name(witness["RegionName"]) for witness in table["GlobalTableWitnesses"].elements())
     is_strong = table["MultiRegionConsistency"].value == "STRONG"

@@ -30,7 +30,7 @@ from services.imports.text import (
 )
 
 FILES_MAX: Final = 1000
-# The limit of CloudFormation.
+# The same limit as in CloudFormation.
 YAML_BYTES_MAX: Final = 1 << 20
 _HEAD_BYTES: Final = 1 << 14
 _JSON_ENDINGS: Final = (".json", ".jsonl", ".ndjson")
@@ -42,7 +42,7 @@ _SCRIPT_HINT: Final = "use the output of `serverless print` or `cdk synth`"
 _EXPORT_MANIFEST: Final = re.compile(r"manifest-(?:summary|files)\.json")
 _JSON_START: Final = re.compile(r"\s*[\[{]")
 _YAML_START: Final = re.compile(r"""(?:\s|#.*+)*+(?:---|%YAML|(?:- +)?["']?\w+["']?:\s)""")
-# The readers of `trizone import` continue after a fault, and suggest options that a seed does not have.
+# Advice in the errors of `trizone import` that does not apply to a seed: skipped lines and import options.
 _IMPORT_ADVICE: Final = re.compile(
     r"; skipped up to line .*|; line \d+ was read as a new row|, or specify its encoding with [^)]*\)"
     r"|, or specify a HeaderList|, or specify the Delimiter .*|; this line would match with the Delimiter .*"
@@ -54,8 +54,6 @@ _RECORD_TOO_LONG: Final = (
 
 
 class Syntax(Enum):
-    """How a file is parsed."""
-
     JSON = "JSON"
     YAML = "YAML"
     CSV = "CSV"
@@ -63,7 +61,7 @@ class Syntax(Enum):
 
 
 class SeedFile(NamedTuple):
-    """`directories` are the names of those between the given path and the file, innermost first."""
+    """A file of a seed. `directories` names its parents up to the given directory, innermost first."""
 
     path: Path
     directories: tuple[str, ...] = ()
@@ -73,9 +71,7 @@ class SeedFile(NamedTuple):
 
 
 def find_files(paths: Sequence[Path]) -> list[SeedFile]:
-    """Return the files in `paths` without duplicates, searching directories for known extensions. Raises
-    CommandError.
-    """
+    """List the files in `paths` once each, searching directories for known extensions. Raises CommandError."""
     found: dict[Path, SeedFile] = {}
     for path in paths:
         with _explained(str(path)):
@@ -87,7 +83,7 @@ def find_files(paths: Sequence[Path]) -> list[SeedFile]:
                 file.path.stat()
                 if not file.path.is_file():
                     raise refusal(str(file), "not a regular file", "save the seed to a file; it is read more than once")
-            # A Terraform file that is named is read even if the others in its directory are not.
+            # A Terraform file that is given explicitly is read even if the rest of its directory is skipped.
             if file.path.resolve() not in found or (file.path.suffix == ".tf" and not file.directories):
                 found[file.path.resolve()] = file
         if len(found) > FILES_MAX:
@@ -102,7 +98,7 @@ def _files_in(root: Path) -> Iterator[SeedFile]:
     for directory, inner, names in os.walk(root, onerror=fail):
         inner[:] = sorted(name for name in inner if not name.startswith("."))
         if "cdk.out" in names:
-            # The output of `cdk synth` also contains manifests, and the code of functions.
+            # Read only the templates in the output of `cdk synth`, not its manifests or function code.
             inner[:] = [name for name in inner if name.startswith("assembly-")]
             names = [name for name in names if name.endswith(".template.json")]
         directories = (*reversed(Path(directory).relative_to(root).parts), root.resolve().name)
@@ -129,14 +125,14 @@ def _explained(file: str) -> Iterator[None]:
 
 @contextmanager
 def opened(file: SeedFile) -> Iterator[IO[bytes]]:
-    """The uncompressed content. Failures to read it are raised as CommandError."""
+    """Open a file for reading, decompressing it if necessary. Read errors are raised as CommandError."""
     with _explained(str(file)), file.path.open("rb") as stored:
         assert isinstance(stored, io.BufferedReader)
         yield unpacked(stored, "")
 
 
 def refusal_of(file: str, fault: InputFault) -> CommandError:
-    """The error for what a reader of `trizone import` has found."""
+    """Convert a fault from the readers of `trizone import` to a CommandError for a seed file."""
     reason = _IMPORT_ADVICE.sub("", fault.reason)
     if "no header:" in reason:
         reason += " (names are case-sensitive)"
@@ -144,7 +140,7 @@ def refusal_of(file: str, fault: InputFault) -> CommandError:
 
 
 def syntax_of(file: SeedFile) -> Syntax:
-    """The syntax that the extension names or, failing that, the content suggests."""
+    """Detect a file's syntax from its extension or, failing that, from its content."""
     with opened(file) as content:
         head = content.read(_HEAD_BYTES)
     encoding, mark_bytes = encoding_of(head)
@@ -169,7 +165,6 @@ def yaml_records(file: SeedFile, tolerates: Tolerates | None = None) -> list[Nod
 
 
 def yaml_document(file: SeedFile, tolerates: Tolerates | None = None) -> Node:
-    """The content of a YAML file."""
     with opened(file) as content:
         data = content.read(YAML_BYTES_MAX + 1)
     if len(data) > YAML_BYTES_MAX:
@@ -178,12 +173,12 @@ def yaml_document(file: SeedFile, tolerates: Tolerates | None = None) -> Node:
 
 
 def json_records(file: SeedFile, tolerates: Tolerates | None = None) -> Generator[Node]:
-    """The objects of a file, which may follow each other or be in a list. Only one of them is in memory at a time."""
+    """Yield the JSON objects of a file, concatenated or in a list. Only one object is in memory at a time."""
     nodes = JsonNodes(str(file))
     with opened(file) as content:
         metered = Metered(content)
         text = Text(content.read(4), cast("IO[bytes]", metered), Encoding())
-        # A Scan is read in pieces only if it must be: in pieces, it looks like an item whose first attribute is Items.
+        # Stream a Scan response only if it is large, because streaming confuses it with an item that starts with Items.
         is_large = len(text.peek(RECORD_CHARACTERS_MAX)) == RECORD_CHARACTERS_MAX
         for entry, _ in read_objects(text, nodes.decoder, _NO_OBJECT, opens_scans=is_large):
             if isinstance(entry, InputFault):

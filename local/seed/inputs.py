@@ -1,4 +1,4 @@
-"""What the files of a seed can refer to: parameters, the region, environment variables and other files."""
+"""The inputs that the files of a seed can refer to: parameters, the region, environment variables and other files."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from runtime.texts import printable
 
 
 def parameter_hint(name: str) -> str:
-    """The hint for a value that the user has to give."""
+    """Return the hint that tells the user how to supply the parameter `name`."""
     return f"pass --seed-parameter {shlex.quote(printable(name) + '=VALUE')}"
 
 
 def version_of(path: Path) -> tuple[int, int] | None:
-    """A value that changes with a file's content or a directory's entries. None if the path does not exist."""
+    """Return a value that changes with a file's content or a directory's entries, or None if the path is missing."""
     try:
         state = path.stat()
     except (OSError, ValueError):
@@ -27,12 +27,12 @@ def version_of(path: Path) -> tuple[int, int] | None:
 
 
 class Inputs:
-    """Every reader gets its inputs here, so that their use is recorded and an upload stays within its directory."""
+    """Supplies all inputs to the seed readers, records their use, and confines an upload to its directory."""
 
     def __init__(
         self, region: str, parameters: Mapping[str, str], environment: Mapping[str, str], upload: Path | None = None
     ) -> None:
-        """`upload` is the directory of a seed that a client has sent, which must not see the rest of this machine."""
+        """`upload` is the directory of an uploaded seed, which gets no access to other files or the environment."""
         self.used_region = ""
         self.used_variables: dict[str, str] = {}
         self.unset_variables: set[str] = set()
@@ -48,21 +48,21 @@ class Inputs:
         self._known: set[str] = set()
 
     def region(self) -> str:
-        """The region that is seeded."""
+        """Return the region that is being seeded, and record that the seed depends on it."""
         self.used_region = self._region
         return self._region
 
     def declare(self, names: Iterable[str]) -> None:
-        """Accept these parameters, even if no table needs them."""
+        """Accept these parameter names from the user, even if no table needs them."""
         self._known.update(names)
 
     def parameter(self, name: str) -> str | None:
-        """The value that the user has given, if any."""
+        """Return the value that the user gave for a parameter, or None, and record the name as known."""
         self._known.add(name)
         return self._parameters.get(name)
 
     def variable(self, name: str) -> str | None:
-        """The value of an environment variable. An upload has none."""
+        """Return the value of an environment variable, or None. An uploaded seed sees no variables."""
         if (value := self._environment.get(name)) is None:
             self.unset_variables.add(name)
         else:
@@ -70,9 +70,9 @@ class Inputs:
         return value
 
     def reach(self, path: Path) -> bool:
-        """Whether a file or directory that a seed file refers to exists. Call it before reading or listing one.
+        """Record a path that a seed file refers to, and return whether it exists. Call this before reading the path.
 
-        For an upload, nothing exists outside its directory.
+        For an uploaded seed, a path outside its directory counts as missing.
         """
         if self._upload and not Path(os.path.abspath(path)).is_relative_to(self._upload):
             return False

@@ -17,7 +17,7 @@ from local.seed.inputs import Inputs, parameter_hint
 from local.seed.nodes import Node, recast
 from runtime.spelling import did_you_mean
 
-# As in `sam local`.
+# The same default as in `sam local`.
 STACK_NAME: Final = "local"
 # These limits stop conditions that refer to themselves, and functions that multiply their input.
 DEPTH_MAX: Final = 60
@@ -39,12 +39,12 @@ class Unresolved(CommandError):
 
 
 def unresolved(node: Node, reason: str, hint: str = "use a literal value, or a parameter") -> Unresolved:
-    """The error for a value that is not known here."""
+    """Return an Unresolved error at the node's file and line."""
     return recast(node.refuse(reason, hint), Unresolved)
 
 
 def function_of(node: Node) -> str:
-    """The name of the intrinsic function that a node calls; empty if it is an ordinary value."""
+    """Return the name of the intrinsic function that a node calls, or "" for an ordinary value."""
     names = list(node.value) if isinstance(node.value, dict) else []
     return names[0] if len(names) == 1 and (names[0] == "Ref" or names[0].startswith("Fn::")) else ""
 
@@ -57,7 +57,7 @@ class Effort:
         self._steps = 0
 
     def nested(self, node: Node, evaluate: Callable[[Node], _T]) -> _T:
-        """The result of one step. Raises CommandError at a limit."""
+        """Run `evaluate` as one nested step. Raises CommandError if the depth or step limit is exceeded."""
         self._steps += 1
         if self._depth >= DEPTH_MAX or self._steps > STEPS_MAX:
             raise node.refuse("the value refers to itself, or is too complex")
@@ -102,7 +102,7 @@ class Evaluator:
         }
 
     def entry(self, section: str, name: str) -> Node:
-        """A member of a top-level section, such as Conditions. Its value is None if it is missing."""
+        """Return a member of a top-level section such as Conditions. A missing member has the value None."""
         for part in reversed(self._parts):
             if (found := self.expanded(self.expanded(part[section])[name])).value is not None:
                 break
@@ -117,7 +117,7 @@ class Evaluator:
         return self._sections[section]
 
     def shallow(self, node: Node) -> Node:
-        """The result of the function that the node calls, if any. Its members and elements are not evaluated."""
+        """Evaluate the node's own function call, if any, but not the members or elements of the result."""
         while (name := function_of(node := self.expanded(node))) == "Fn::If":
             condition, when_true, when_false = self._arguments(node[name], 3)
             node = when_true if self.condition(condition) else when_false
@@ -128,11 +128,10 @@ class Evaluator:
         return node.holding(self._nested(node[name], self._functions[name]))
 
     def resolved(self, node: Node) -> Node:
-        """The node with every function evaluated, and without the members and elements that are AWS::NoValue."""
+        """Evaluate all functions in the node, and drop the members and elements that are AWS::NoValue."""
         return node.holding(self._nested(node, self._value))
 
     def condition(self, name: Node) -> bool:
-        """The value of the condition with this name."""
         key = self.expanded(name).text()
         if key not in self._conditions:
             if (condition := self.entry("Conditions", key)).value is None:
@@ -201,7 +200,7 @@ class Evaluator:
         kind, text = str(parameter["Type"].value), self._inputs.parameter(name)
         is_list = "CommaDelimitedList" in kind or "List<" in kind
         if kind.startswith("AWS::SSM::Parameter::Value"):
-            # Its default and its constraints concern the name in Parameter Store, not the value.
+            # The default and the constraints of such a parameter apply to the name in Parameter Store, not the value.
             text = self._given(name, node, f"cannot resolve the parameter {name!r}, whose value is in Parameter Store")
         elif text is not None:
             for value in text.split(",") if is_list else [text]:
@@ -268,7 +267,7 @@ class Evaluator:
 
 
 def joined(node: Node, separator: str, parts: list[str]) -> str:
-    """The parts as one string. Raises CommandError if it is too long."""
+    """Join `parts` with `separator`. Raises CommandError if the result would be too long."""
     if sum(len(part) + len(separator) for part in parts) > TEXT_CHARACTERS_MAX:
         raise node.refuse(f"the result is longer than {TEXT_CHARACTERS_MAX} characters")
     return separator.join(parts)

@@ -21,7 +21,7 @@ from services.imports.entries import Entry, InputFault, Place
 # A seed is held in memory, so that it can be loaded again quickly.
 ITEMS_MAX: Final = 200_000
 ITEMS_BYTES_MAX: Final = 64 << 20
-# Deeper than DynamoDB allows, so that its own message applies.
+# Above DynamoDB's nesting limit, so that a too deeply nested item gets DynamoDB's error message.
 _DEPTH_MAX: Final = 40
 
 
@@ -34,7 +34,7 @@ class Budget:
         self._bytes_left = bytes_max
 
     def take(self, record: bytes, where: Callable[[], str]) -> None:
-        """Raises CommandError when the seed becomes too large."""
+        """Charge one item to the budget. Raises CommandError if the seed becomes too large."""
         self._items_left -= 1
         self._bytes_left -= len(record)
         if self._items_left < 0 or self._bytes_left < 0:
@@ -56,7 +56,7 @@ class TableItems:
         self._types = {
             one["AttributeName"]: one["AttributeType"] for one in definition.table.request["AttributeDefinitions"]
         }
-        # As a string, an expiry time would be ignored.
+        # Read the TTL column of a CSV file as a number, because TTL ignores strings.
         expiry = {definition.table.ttl_attribute: "N"} if definition.table.ttl_attribute else {}
         self.csv = CsvOptions(schema.names, expiry | self._types)
         # By item key: the record, and the file that it came from.
@@ -67,12 +67,12 @@ class TableItems:
         """Add an item in DynamoDB JSON or plain JSON."""
         if not isinstance(item := node.value, dict):
             raise node.refuse("expected an item, which is a JSON object")
-        # A key cannot be a map, so an object in its place must be a typed value.
+        # A key cannot be a map, so a key that is an object means that the item is in DynamoDB JSON.
         keys = [item[name] for name in self.rules.schema.names if name in item]
         if keys and not isinstance(keys[0], dict):
             item = {name: self._plain_attribute(name, value) for name, value in item.items()}
         elif not keys and not {"Metadata", "Keys"} <= item.keys():
-            # The rules have their own message for the records of an incremental export.
+            # Records of an incremental export are excluded, because `rules` has a better message for them.
             missing = f"the item has no key attribute {self.rules.schema.partition.name!r}"
             raise node.refuse(f"table {self.definition.table.name!r}: {missing}; it has {', '.join(item) or 'nothing'}")
         checked = self.rules.check(Entry(Place(), {"Item": item}))
@@ -87,7 +87,7 @@ class TableItems:
         return {"B": value} if self._types.get(name) == "B" and type(value) is str else _typed(value, 0)
 
     def add(self, put: Put, file: str, where: Callable[[], str]) -> None:
-        """Add an item that `rules` have accepted. An exact repetition is ignored."""
+        """Add an item that has passed `rules`. An identical duplicate is ignored."""
         self._budget.take(put.record, where)
         item = decode_item(record_json(put.record))
         if earlier := self._records.get(put.key):
@@ -105,13 +105,12 @@ class TableItems:
                 self._index_counts[index.name] += 1
 
     def table(self) -> SeedTable:
-        """The table with the items added so far."""
         records = tuple(record for record, _ in self._records.values())
         return replace(self.definition.table, records=records, index_counts=dict(self._index_counts))
 
 
 def _typed(value: Any, depth: int) -> dict[str, Any]:
-    """The DynamoDB JSON of a plain value."""
+    """Convert a plain JSON value to DynamoDB JSON."""
     if isinstance(value, Number):
         return {"N": str(value)}
     if isinstance(value, str):

@@ -30,7 +30,7 @@ from topology.settings.cluster import ClusterSettings
 
 INCOMPLETE_TAG: Final = "trizone:seed-incomplete"
 _BATCH_ITEMS: Final = 25
-# A batch ends with the item that exceeds this, so that it stays below the limit of a request.
+# A batch ends once it exceeds this size, which keeps it below the size limit of a request.
 _BATCH_BYTES: Final = 4 << 20
 _NAMES_SHOWN_MAX: Final = 8
 
@@ -61,9 +61,8 @@ def _tables(names: tuple[str, ...]) -> str:
 
 
 def load_seed(seed: Seed, folder: ClusterFolder, region: str = "") -> SeedReport:
-    """Load a seed once; see SeedLoader."""
     is_throttled = False
-    # The admin port is not needed otherwise.
+    # Loading needs no admin port, so a failure to query the throttling is ignored.
     with suppress(CommandError):
         is_throttled = Throttler(folder.first_cluster()).show()["on"]
     with closing(SeedLoader(folder, region)) as loader:
@@ -73,8 +72,8 @@ def load_seed(seed: Seed, folder: ClusterFolder, region: str = "") -> SeedReport
 class SeedLoader:
     """Loads seeds into one cluster, and keeps its connections open between loads. Raises CommandError.
 
-    The region is, in this order: the first of a `--regions` directory, `region`, the one remembered with the seed, that
-    of the environment, or the cluster's default.
+    The seeded region is the first that is set among: the first region of `--regions`, the `region` argument, the region
+    recorded with the seed, the environment's region, and the cluster's default.
     """
 
     def __init__(self, folder: ClusterFolder, region: str = "") -> None:
@@ -85,7 +84,7 @@ class SeedLoader:
         region = region or (remembered_region(folder) if remembered_seed(folder) else environment_region())
         self.region = _region_of(settings, region)
         self._clients: dict[str, DynamoClient] = {}
-        # The last seed that had to be read again for this region, and the result.
+        # Caches the last seed that was read for another region, and the same seed read again for this region.
         self._reread = (Seed(), Seed())
 
     def close(self) -> None:
@@ -105,10 +104,10 @@ class SeedLoader:
     def load(
         self, seed: Seed, *, is_throttled: bool | None = None, emptied: Set[tuple[str, str]] = frozenset()
     ) -> SeedReport:
-        """Create the tables that do not exist, and return when they are usable.
+        """Create the seed's missing tables, and return when they are usable.
 
-        `is_throttled` says whether the cluster throttles new tables. By default that is `capacity.throttling`, as it
-        is after a reset. `emptied` has the regions and names of tables that lack only their items.
+        `is_throttled` says whether the cluster throttles new tables. It defaults to `capacity.throttling`, which
+        applies after a reset. `emptied` lists the (region, name) of existing tables that need only their items.
         """
         if is_throttled is None:
             is_throttled = self._settings.capacity.throttling
@@ -118,7 +117,7 @@ class SeedLoader:
                 self._reread = (seed, read_source(source))
             seed = self._reread[1]
         clients = {name: self._client_of(name or self.region) for name in {table.region for table in seed.tables}}
-        # Tables have threads of their own, because they wait for their batches.
+        # Tables and batches use separate pools, because a table's thread waits for its batches.
         with (
             loading(self._folder),
             ThreadPoolExecutor(CONNECTIONS_MAX) as batch_pool,
@@ -131,7 +130,7 @@ class SeedLoader:
             try:
                 results = list(table_pool.map(lambda table: loads[table.region].table(table, emptied), seed.tables))
             except BaseException:
-                # The other threads then end after their current request.
+                # Closing makes the other threads stop after their current request.
                 self.close()
                 raise
         created = [table for table, is_created in zip(seed.tables, results, strict=True) if is_created]
@@ -197,9 +196,7 @@ class _Load:
 
     @contextmanager
     def _unthrottled(self, table: str) -> Iterator[None]:
-        """Disable throttling during the block, and then reset the buckets. After a failure, the next load resets
-        them.
-        """
+        """Turn off the table's throttling during the block. After a failure, the next load turns it back on."""
         if self._throttler is not None:
             self._throttler.set("off", region=self._client.region, table=table)
         yield
@@ -211,9 +208,7 @@ class _Load:
         return [tag["Key"] for page in pages for tag in page.get("Tags", ())]
 
     def _fill(self, table: SeedTable, regions: list[str]) -> None:
-        """Load a table's items and add its replicas. Every step is idempotent, so an interrupted load can be
-        retried.
-        """
+        """Load a table's items and add its replicas. Every step is idempotent, so a load can be retried."""
         # A strongly consistent table gets all its replicas at once, while it is empty.
         if regions and table.replicas.is_strong:
             self._add_replicas(table, regions)
@@ -238,10 +233,10 @@ class _Load:
         return sum(page["Count"] for page in self._client.pages("Scan", Select="COUNT", **request))
 
     def _wait_for_index(self, table: SeedTable, index: str, count: int) -> None:
-        """Global indexes are written in the background, and a test may query one at once."""
+        """Wait until a global index has `count` items, because a test may query it right after the load."""
         for _ in self._client.attempts():
             missing = count - self._count(TableName=table.name, IndexName=index)
-            # Time to live may be enabled already, and have deleted items.
+            # If TTL is already enabled, it may have deleted some of the items.
             if missing > 0 and table.ttl_attribute:
                 missing -= len(table.records) - self._count(TableName=table.name, ConsistentRead=True)
             if missing <= 0:

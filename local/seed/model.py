@@ -18,15 +18,13 @@ class Replicas:
 
 @dataclass(frozen=True, slots=True)
 class SeedTable:
-    """A table and its items."""
-
     # A valid CreateTable request.
     request: dict[str, Any]
     # The file and line of its definition.
     origin: str
     ttl_attribute: str = ""
     replicas: Replicas = Replicas()
-    # Its items (dynamo.records), with different keys.
+    # The items (dynamo.records). Their keys are unique.
     records: tuple[bytes, ...] = field(default=(), repr=False)
     # The number of items in each global index that has any.
     index_counts: dict[str, int] = field(default_factory=dict)
@@ -57,5 +55,5 @@ class Seed:
     unset_variables: tuple[str, ...] = ()
     # The files and directories that the seed's files refer to, with their versions (local.seed.inputs).
     references: dict[Path, tuple[int, int] | None] = field(default_factory=dict)
-    # What was left out.
+    # Warnings about parts of the files that were skipped.
     warnings: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""Values of a seed file that know their line, so that any of them can be refused by file and line. Pure."""
+"""Wraps each value of a seed file with its position, so that errors can name the file and line. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from services.imports.entries import Entry, excerpt
 from topology.settings import yaml_lines
 from topology.settings.yaml_lines import Flawed, Path, Problem, render_path
 
-# Each level of an intrinsic function counts twice. The limits also stop aliases that expand without end.
+# A nested intrinsic function takes two levels of depth. Both limits also stop aliases that expand endlessly.
 YAML_DEPTH_MAX: Final = 100
 YAML_VALUES_MAX: Final = 200_000
 _MERGE_KEY: Final = "<<"
@@ -25,12 +25,12 @@ _EMPTY_LAST_DOCUMENT: Final = re.compile(r"^---\s*\Z", re.MULTILINE)
 _JSON_TOKEN: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")(\s*:)?|[\[\]{},]')
 _Error = TypeVar("_Error", bound=CommandError)
 
-# Whether a record's flaws matter only in the values that are used.
+# Returns whether a record may contain invalid values, which are then reported only if they are used.
 Tolerates = Callable[[dict[str, Any]], bool]
 
 
 def refusal(where: str, reason: str, hint: str = "") -> CommandError:
-    """The error for a seed that cannot be used. `where` is a file, usually with `:line`."""
+    """Return the error for an invalid seed. `where` is a file name, usually with `:line`."""
     hint = hint or "fix the seed, then run the command again"
     return CommandError(printable(f"{where}: {excerpt(reason)}"), hint=hint, exit_code=EXIT_USAGE)
 
@@ -41,7 +41,7 @@ def recast(error: CommandError, kind: type[_Error]) -> _Error:
 
 
 def strings_in(value: Any) -> set[str]:
-    """The keys and strings at any depth. Unlike `str(value)`, it does not copy a string for each of its aliases."""
+    """Return all keys and strings nested in `value`. Unlike `str(value)`, this does not copy aliased strings."""
     found, pending = set(), [value]
     while pending:
         one = pending.pop()
@@ -55,7 +55,7 @@ def strings_in(value: Any) -> set[str]:
 
 
 class Number(str):
-    """A JSON number, as it was written."""
+    """A JSON number, kept as its source text."""
 
     __slots__ = ()
 
@@ -72,15 +72,15 @@ class Node:
 
     @property
     def where(self) -> str:
-        """`file:line`."""
+        """The value's position as `file:line`."""
         return f"{self.file}:{self.line_of(self.path)}"
 
     def refuse(self, reason: str, hint: str = "") -> CommandError:
-        """The error for this value."""
+        """Return a CommandError that names this value's file, line and path."""
         return refusal(self.where, f"{render_path(self.path)}: {reason}" if self.path else reason, hint)
 
     def checked(self) -> Node:
-        """The node itself. Raises CommandError if its value is flawed."""
+        """Return this node, or raise CommandError if its value is Flawed."""
         if isinstance(self.value, Flawed):
             problem = self.value.problem
             raise replace(self, line_of=lambda path: problem.line or self.line_of(path)).refuse(problem.reason)
@@ -94,17 +94,17 @@ class Node:
         return Node(self._mapping().get(name), self.file, self.line_of, (*self.path, name))
 
     def members(self) -> dict[str, Node]:
-        """The members of an object; none if it is missing."""
+        """Return the members of an object, or {} if the value is missing."""
         return {name: self[name] for name in self._mapping()}
 
     def elements(self) -> list[Node]:
-        """The elements of a list; none if it is missing."""
+        """Return the elements of a list, or [] if the value is missing."""
         if not isinstance(self.checked().value, list | None):
             raise self.refuse("expected a list")
         return [Node(one, self.file, self.line_of, (*self.path, at)) for at, one in enumerate(self.value or ())]
 
     def text(self) -> str:
-        """The text of a string, number or boolean that is required."""
+        """Return a string, number or boolean as text. Raises CommandError for any other or a missing value."""
         if isinstance(self.value, bool):
             return str(self.value).lower()
         if not isinstance(self.checked().value, str):
@@ -114,7 +114,7 @@ class Node:
         return str(self.value)
 
     def flag(self) -> bool:
-        """A boolean, which may be written as a string; false if it is missing."""
+        """Return a boolean, which may be written as a string. A missing value is False."""
         word = "false" if self.value is None else self.text().lower()
         if word not in ("true", "yes", "on", "false", "no", "off"):
             raise self.refuse(f"expected true or false, got {self.value!r}")
@@ -127,11 +127,11 @@ class Node:
 
 
 def yaml_node(data: bytes, file: str, tolerates: Tolerates | None = None) -> Node:
-    """A YAML document in which every scalar is a string, and short tags have their long form. Raises CommandError."""
+    """Parse YAML, keeping scalars as strings and expanding short tags such as `!Ref`. Raises CommandError."""
     document = first = _parsed(data)
     damage = None
     if first.problems and first.value is None:
-        # The cause may be a character in a comment or a description.
+        # Retry without unreadable characters, which may be only in a comment or a description.
         text = _CONTROL.sub(_REPLACEMENT, data.decode("utf-8-sig", "replace"))
         document, damage = _parsed(_EMPTY_LAST_DOCUMENT.sub("", text)), Flawed(first.problems[0])
     value = _merged(document.value, damage)
@@ -152,9 +152,9 @@ def _function_name(tag: str) -> str:
 
 
 def _merged(value: Any, damage: Flawed | None) -> Any:
-    """The value with lists in place of tuples, and with its merge keys applied.
+    """Return `value` with tuples converted to lists and YAML merge keys applied.
 
-    `damage` takes the place of strings with a character that could not be read.
+    A string that contains an unreadable character is replaced by `damage`.
     """
     if damage and isinstance(value, str) and _REPLACEMENT in value:
         return damage
@@ -194,7 +194,7 @@ class JsonNodes:
         return members
 
     def node(self, entry: Entry, tolerates: Tolerates | None = None) -> Node:
-        """Raises CommandError if an object has the same key twice."""
+        """Wrap a record in a Node. Raises CommandError for a duplicate key, unless `tolerates` accepts it."""
 
         def line_at(offset: int) -> int:
             return entry.place.after(entry.text[:offset]).line
@@ -219,7 +219,7 @@ class JsonNodes:
 
 
 def _json_places(text: str) -> Iterator[tuple[Path, int]]:
-    """The path and offset of each member of valid JSON, and of each object or list in a list."""
+    """Yield the path and offset of each object member in valid JSON, and of each object or list inside a list."""
     path: list[str | int] = []
     for token in _JSON_TOKEN.finditer(text):
         position = path[-1] if path else ""

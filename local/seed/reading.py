@@ -62,9 +62,9 @@ def read_seed(
     upload: Path | None = None,
     budget: Budget | None = None,
 ) -> Seed:
-    """The seed in these files and directories. Raises CommandError with file, line and cause.
+    """Read and validate the seed in `paths`. Raises CommandError with the file, line and cause.
 
-    `region` is the value of AWS::Region in templates, by default the region of the environment. See `Inputs`.
+    `region` is the value of AWS::Region in templates, by default the environment's region. For `upload`, see `Inputs`.
     """
     inputs = Inputs(region or environment_region(environment) or DEFAULT_REGION, parameters or {}, environment, upload)
     reader = _SeedReader(inputs, budget or Budget())
@@ -86,7 +86,7 @@ def read_seed(
 
 
 def read_source(source: Source) -> Seed:
-    """The seed of a source. Raises CommandError."""
+    """Read the seed that `source` describes. Raises CommandError."""
     environment = {**os.environ, **source.variables}
     return read_seed(source.paths, source.region, source.parameters, environment=environment, upload=source.upload)
 
@@ -107,7 +107,7 @@ class _SeedReader:
         homes = {file.path.parent for file in terraform if file.directories and file.path.suffix == ".tf"}
         beside = [file for file in others if _is_below(file, homes) and not _has_tables(file)]
         item_files = [file for file in others if file not in beside and not self._read_tables(file)]
-        # A directory that is a valid seed without its Terraform files is read without them.
+        # If the other files already form a valid seed, skip the Terraform files in the same directory.
         is_complete = bool(terraform and self.tables) and self._accepts(beside)
         needed = self._without_mixed_directories(terraform, files) if is_complete else terraform
         if self._read_terraform(needed) and needed == terraform:
@@ -115,16 +115,17 @@ class _SeedReader:
         self._read_item_files([*item_files, *beside, *filter(self._named_table, matched)])
 
     def _read_services(self, files: Sequence[SeedFile]) -> tuple[list[SeedFile], list[SeedFile]]:
-        """Add the tables of Serverless Framework services, and return the files that they do not refer to.
+        """Add the tables of Serverless Framework services. Returns two lists of the remaining files.
 
-        The second list has the JSON files that merely match a path with a variable. They may hold items after all.
+        The first list has the files that no service refers to. The second has the JSON files that match a service's
+        path only through a variable, and so may still be item files.
         """
         mentioned: dict[Path, bool] = {}
         services = [file for file in files if _is_service_file(file)]
         for file in services:
             mentioned |= scan_service(file.path, self._inputs)
         for file in services:
-            # A service's shared settings may have the key `service` too.
+            # Skip a file that another service includes, because shared settings may also have the key `service`.
             if file.path.name.startswith("serverless.") or not (file.directories and _absolute(file) in mentioned):
                 self._add_tables(file, yaml_records(file, _is_lazy))
         mentioned |= dict.fromkeys(self._inputs.included_files, True)
@@ -134,7 +135,7 @@ class _SeedReader:
         return [file for file in others if file not in helpers], matched
 
     def _without_mixed_directories(self, terraform: list[SeedFile], files: Sequence[SeedFile]) -> list[SeedFile]:
-        """The Terraform files, except those that a directory has contributed along with other files."""
+        """Drop the Terraform files that were found in a given directory that also contains other seed files."""
         mixed = {_given_path(file) for file in files if file.directories and not _is_terraform(file)}
         skipped = [file for file in terraform if file.directories and _given_path(file) in mixed]
         for file in filter(_may_define_tables, skipped):
@@ -143,7 +144,7 @@ class _SeedReader:
 
     def _read_terraform(self, files: list[SeedFile]) -> bool:
         """Add the tables of Terraform modules. Returns whether there are any."""
-        # A file of variables applies to every module only if it is named.
+        # A .tfvars file applies to every module only if the user gave its path explicitly.
         if not (files := [file for file in files if not (file.directories and ".tfvars" in file.path.name)]):
             return False
         from local.seed.terraform.resources import read_terraform
@@ -154,7 +155,7 @@ class _SeedReader:
         return bool(definitions)
 
     def _item_files_among(self, files: list[SeedFile]) -> list[SeedFile]:
-        """Return the files that are named after a table, and warn about the others unless a module has read them."""
+        """Return the files that are named after a table. Warn about other files that no module has read."""
         files = [file for file in files if _absolute(file) not in self._inputs.included_files]
         named = [
             one for one in files if one.path.suffix not in (".yaml", ".yml") and self._named_table(SeedFile(one.path))
@@ -165,7 +166,7 @@ class _SeedReader:
         return named
 
     def _accepts(self, files: list[SeedFile]) -> bool:
-        """Whether each file is named after one of the tables so far, or holds valid items for them."""
+        """Whether each file is named after a table that has been read, or holds valid items for such a table."""
         trial = _SeedReader(self._inputs, Budget())
         trial.tables = {name: TableItems(table.definition, trial._budget) for name, table in self.tables.items()}
         with suppress(CommandError):
@@ -192,7 +193,7 @@ class _SeedReader:
     def _add_tables(self, file: SeedFile, records: Iterable[Node]) -> None:
         for record in records:
             definitions = list(self._definitions(record))
-            # A directory may hold the templates of other stacks too.
+            # A file without tables is an error only if given explicitly. A directory may hold other stacks' templates.
             if not definitions and not file.directories:
                 raise record.refuse("the file defines no table, or only tables whose conditions are false")
             for definition in definitions:
@@ -221,8 +222,7 @@ class _SeedReader:
             self.tables[name].add_json(item)
 
     def _read_item_files(self, files: Sequence[SeedFile]) -> None:
-        """Add the items of these files to their tables."""
-        # A sole table accepts files of any name, unless a file has its name. Other files are then for a missing table.
+        # A single table takes all item files, unless some file is named after it. Then other names are mistakes.
         if len(self.tables) == 1 and not any(map(self._named_table, files)):
             (self._default,) = self.tables.values()
         for file in files:
@@ -278,7 +278,7 @@ class _SeedReader:
         raise refusal(f"{file}:1", reason, f"begin the file's name with that of its table, as in {example}")
 
     def _named_table(self, file: SeedFile) -> TableItems | None:
-        """The table that the file's name begins with, or else the one that a directory around it is named after."""
+        """Return the table that the file's name starts with, or else that a parent directory is named after."""
         parts = file.path.name.split(".")
         for name in (*(".".join(parts[:count]) for count in range(len(parts), 0, -1)), *file.directories):
             if name in self.tables:
@@ -300,7 +300,7 @@ def _is_service_file(file: SeedFile) -> bool:
     with suppress(CommandError):
         members = yaml_document(file, _is_lazy).value
         return isinstance(members, dict) and is_service(members) and not is_template(members)
-    # The error is reported when the service is read.
+    # The file cannot be parsed. If its name marks it as a service, reading it reports the error.
     return file.path.name.startswith("serverless.y")
 
 
@@ -314,7 +314,7 @@ def _may_define_tables(file: SeedFile) -> bool:
 
 
 def _given_path(file: SeedFile) -> Path:
-    """The directory that contributed a file to the seed."""
+    """Return the directory, as given by the user, in which the file was found."""
     return file.path.parents[len(file.directories) - 1]
 
 
@@ -354,7 +354,7 @@ def _item_of_request(request: Node) -> Node:
 
 
 def _items_in(record: Node) -> Iterator[Node]:
-    """The items of a Scan or Query response, an export line or a write request; otherwise the record is an item."""
+    """Yield the items in a Scan or Query response, export line or write request, or else the record itself."""
     names = record.value.keys() - _RESPONSE_MEMBERS
     if isinstance(record["Items"].value, list) and names <= _SCAN_MEMBERS:
         yield from record["Items"].elements()

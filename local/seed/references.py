@@ -28,7 +28,7 @@ _ASSIGNMENT: Final = re.compile(r"""^[ \t]*(?:export +)?([\w.-]+)[ \t]*=[ \t]*(?
 
 
 class WithoutTables(Unresolved):
-    """A file cannot be read as data, and its text mentions no table."""
+    """Raised for a referenced file that cannot be read as data, but whose text mentions no table."""
 
 
 def _text_of(path: Path) -> str:
@@ -39,7 +39,7 @@ def _text_of(path: Path) -> str:
 
 
 def mentions_service(path: Path) -> bool:
-    """Whether a file may be the configuration of a service. It is not parsed. Raises CommandError."""
+    """Guess, without parsing, whether a file is a Serverless Framework service. Raises CommandError."""
     has_fitting_name = path.suffix.lower() in (".yml", ".yaml") or path.name.lower() == "serverless.json"
     return has_fitting_name and bool(_SERVICE.search(_text_of(path)))
 
@@ -47,7 +47,7 @@ def mentions_service(path: Path) -> bool:
 def scan_service(service: Path, inputs: Inputs) -> dict[Path, bool]:
     """Declare the parameters that a service mentions, and return the files that it mentions. Nothing is evaluated.
 
-    A variable in a file's path matches any text. A file maps to true if it is named without one.
+    A variable in a path matches any text. A file maps to True if some path names it without a variable.
     """
     found: dict[Path, bool] = {}
     seen: set[str] = set()
@@ -77,7 +77,7 @@ def _matches(directory: Path, name: str, inputs: Inputs) -> Iterator[Path]:
 
 
 class ReferencedFiles:
-    """Paths are relative to the service's directory, whichever file they appear in. Methods raise CommandError."""
+    """Reads referenced files. All paths are relative to the service's directory. Methods raise CommandError."""
 
     def __init__(self, directory: Path, inputs: Inputs) -> None:
         self._directory = directory
@@ -88,11 +88,10 @@ class ReferencedFiles:
         return Path(os.path.normpath(self._directory / name))
 
     def exists(self, name: str) -> bool:
-        """Whether this is the name of a regular file."""
         return self._inputs.reach(self._path(name)) and self._path(name).is_file()
 
     def read(self, node: Node, name: str) -> Node:
-        """The content of a file that `node` refers to. Its value is None if the file does not exist."""
+        """Parse the file `name`, which `node` refers to. The result's value is None if the file does not exist."""
         path = self._path(name)
         if path.suffix in SCRIPT_ENDINGS:
             error = unresolved(node, f"{name} is a script, and a seed never runs code", "use a YAML or JSON file")
@@ -117,6 +116,6 @@ class ReferencedFiles:
         return recast(error, WithoutTables)
 
     def dotenv(self, name: str) -> dict[str, str]:
-        """The variables of a .env file; none if it does not exist."""
+        """Return the variables of a .env file, or {} if it does not exist."""
         assignments = _ASSIGNMENT.findall(_text_of(self._path(name))) if self.exists(name) else []
         return {key: double or single or bare.strip() for key, double, single, bare in assignments}

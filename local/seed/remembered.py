@@ -40,7 +40,7 @@ class Source:
 
 
 def parse_parameters(pairs: Sequence[str]) -> dict[str, str]:
-    """The values of --seed-parameter by name. The last value of a name applies. Raises CommandError."""
+    """Parse the NAME=VALUE pairs of --seed-parameter. A name's last value wins. Raises CommandError."""
     parameters = {}
     for pair in pairs:
         name, equals, parameters[name] = pair.partition("=")
@@ -56,7 +56,7 @@ def environment_region(environment: Mapping[str, str] = os.environ) -> str:
 
 
 def remember_seed(folder: ClusterFolder, source: Source) -> None:
-    """Record the source. Its region is by default that of the environment."""
+    """Record the seed's source in the data directory. The region defaults to the environment's region."""
     record = {
         "paths": [str(path.absolute()) for path in source.paths],
         "region": source.region or environment_region(),
@@ -68,7 +68,7 @@ def remember_seed(folder: ClusterFolder, source: Source) -> None:
 
 
 def remembered_seed(folder: ClusterFolder) -> tuple[Path, ...]:
-    """The absolute paths of the seed; none if the directory was never seeded. Raises CommandError."""
+    """Return the recorded seed's absolute paths, or () if the directory was never seeded. Raises CommandError."""
     return remembered_source(folder).paths
 
 
@@ -78,7 +78,7 @@ def remembered_region(folder: ClusterFolder) -> str:
 
 
 def unfinished_seed(folder: ClusterFolder) -> tuple[Path, ...]:
-    """The remembered paths if the last load failed or was interrupted; otherwise none."""
+    """Return the recorded seed's paths if its last load failed or was interrupted, and otherwise ()."""
     return remembered_seed(folder) if (folder.path / _LOADING_FILE).exists() else ()
 
 
@@ -95,7 +95,7 @@ def loading(folder: ClusterFolder) -> Iterator[None]:
 
 
 def remembered_source(folder: ClusterFolder) -> Source:
-    """A source without paths if the directory was never seeded. Raises CommandError."""
+    """Read the recorded source, which has no paths if the directory was never seeded. Raises CommandError."""
     path = folder.path / _FILE
     try:
         record = json.loads(path.read_bytes())

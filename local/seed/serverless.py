@@ -1,4 +1,4 @@
-"""The tables of a Serverless Framework service, whose `resources` are parts of a template. Blocking."""
+"""Reads the tables of a Serverless Framework service, whose `resources` are CloudFormation fragments. Blocking."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from local.seed.variables import Variables
 
 
 def is_service(record: dict[str, Any]) -> bool:
-    """Whether a record is the configuration of a service."""
+    """Whether a record is a Serverless Framework service."""
     return "service" in record and ("provider" in record or "resources" in record)
 
 
 def read_service(service: Node, inputs: Inputs) -> list[Definition]:
-    """The tables whose conditions hold. Raises CommandError."""
+    """Return the service's tables, except those whose Condition is false. Raises CommandError."""
     inputs.declare(("stage", "region"))
     variables = Variables(service, inputs)
     skipped: list[WithoutTables] = []

@@ -20,7 +20,7 @@ _COMMON: Final = ("AttributeDefinitions", "KeySchema", "BillingMode", "LocalSeco
 _TABLE: Final = (*_COMMON, "ProvisionedThroughput", "OnDemandThroughput", "TableClass", "DeletionProtectionEnabled")
 _INDEX: Final = ("IndexName", "KeySchema", "Projection", "WarmThroughput")
 _TABLE_INDEX: Final = (*_INDEX, "ProvisionedThroughput", "OnDemandThroughput")
-# Properties that are converted.
+# Properties that must be converted for CreateTable.
 _CONVERTED: Final = (
     "TableName",
     "GlobalSecondaryIndexes",
@@ -44,7 +44,7 @@ _TABLE_WORDS: Final = re.compile(r"::DynamoDB::(?:Global)?Table|::SimpleTable|\b
 
 
 def is_template(record: dict[str, Any]) -> bool:
-    """Whether a record is a template."""
+    """Whether a record is a CloudFormation or SAM template."""
     resources = record.get("Resources")
     members = resources if type(resources) is dict else {}
     types = [one.get("Type") for one in members.values() if isinstance(one, dict)]
@@ -58,14 +58,14 @@ def mentions_table(value: Any) -> bool:
 
 
 def read_template(template: Node, inputs: Inputs) -> Iterator[Definition]:
-    """The tables whose conditions hold. Raises CommandError."""
+    """Return the template's tables, except those whose Condition is false. Raises CommandError."""
     if (macro := template["Resources"]["Fn::Transform"]).value is not None:
         inputs.warn(f"{macro.where}: macros are not run, so any tables that this one adds are missing")
     return read_resources(template["Resources"].members(), Evaluator([template], inputs))
 
 
 def read_resources(resources: Mapping[str, Node], values: Evaluator) -> Iterator[Definition]:
-    """The tables among these resources whose conditions hold. Raises CommandError."""
+    """Yield the tables among `resources`, except those whose Condition is false. Raises CommandError."""
     tables = _Tables(values)
     readers = {
         "AWS::DynamoDB::Table": tables.table,
@@ -101,7 +101,7 @@ class _Tables:
         request = self._picked(properties, _TABLE) | self._converted(properties, logical_id, indexes)
         request["Tags"] = self._tags(properties)
         if request["BillingMode"] == PAY_PER_REQUEST:
-            # Templates with a choice of billing modes set the units to 0, as CloudFormation's reference tells them to.
+            # CloudFormation's documentation tells templates that support both billing modes to set the units to 0.
             for one in (request, *indexes):
                 if isinstance(units := one["ProvisionedThroughput"], dict) and all(n == "0" for n in units.values()):
                     del one["ProvisionedThroughput"]
@@ -148,7 +148,7 @@ class _Tables:
         return define(properties.holding(request))
 
     def _at(self, node: Node, *names: str) -> Node:
-        """A nested property. Its siblings are not evaluated."""
+        """Return the nested property at the path `names`, without evaluating its siblings."""
         for name in names:
             node = self.values.shallow(node[name])
         return node
@@ -188,7 +188,7 @@ class _Tables:
         return name
 
     def _tags(self, properties: Node) -> list[Any] | None:
-        """The tags that can be resolved. The others do not justify refusing the table."""
+        """Return the tags that can be resolved. An unresolved tag is skipped instead of failing the table."""
         tags = []
         with suppress(Unresolved):
             for tag in self._at(properties, "Tags").elements():
@@ -198,7 +198,7 @@ class _Tables:
         return tags or None
 
     def _throughput(self, reads: list[Node], writes: Node, is_on_demand: bool) -> dict[str, Any]:
-        """The throughput of a global table or index. The first of `reads` that has read settings applies."""
+        """Return the throughput of a global table or index. Read settings come from the first of `reads` with any."""
         if is_on_demand:
             limits = {
                 "MaxReadRequestUnits": self._first(reads, _READ_SETTINGS[1], "MaxReadRequestUnits"),

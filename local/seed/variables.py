@@ -1,6 +1,6 @@
 """Expands the `${source:address, fallback}` variables of the Serverless Framework, one value at a time. Blocking.
 
-No code is run. A value that only AWS, a plugin or a script knows is refused, even if it has a fallback.
+No code is run. A value that must come from AWS, a plugin or a script is refused, even if it has a fallback.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Variables:
         self._values: dict[tuple[object, ...], Node] = {}
 
     def expanded(self, node: Node) -> Node:
-        """The value that a node stands for, which may be in another file. Its members and elements are not expanded."""
+        """Expand the variables in the node, but not in its members or elements. The result may be in another file."""
         if not (isinstance(node.value, str) and _START.search(node.value)):
             return node.checked()
         if (key := (node.file, node.path, node.value)) not in self._values:
@@ -46,7 +46,7 @@ class Variables:
         return self._values[key]
 
     def at(self, node: Node, *names: str) -> Node:
-        """A nested value. Its siblings are not expanded."""
+        """Return the nested value at the path `names`, without expanding its siblings."""
         node = self.expanded(node)
         for name in names:
             if isinstance(node.value, list) and name in map(str, range(len(node.value))):
@@ -86,7 +86,7 @@ class Variables:
         return node.holding(joined(node, "", [*parts, text[position:]]))
 
     def _first(self, node: Node, choices: list[str]) -> Node:
-        """The value of the first choice that has one."""
+        """Evaluate a variable's source and fallbacks in order, and return the first value found."""
         reasons, hints = [], []
         for choice in choices:
             if choice == "null":
@@ -153,7 +153,7 @@ class Variables:
     @cached_property
     def _dotenv(self) -> dict[str, str]:
         try:
-            # The stage selects the file, so it is determined without the file.
+            # The stage selects the .env file, so it must be determined without reading any .env file.
             stage = Variables(self._service, self._inputs, reads_dotenv=False)._stage()
         except Unresolved:
             stage = DEFAULT_STAGE
@@ -161,12 +161,12 @@ class Variables:
 
 
 def _fields(parts: re.Match[str]) -> list[str]:
-    """The source, the argument in parentheses, and the address after the colon."""
+    """Return a variable's source, its argument in parentheses, and its address after the colon."""
     return [part.strip().strip("'\"") for part in parts.groups("")]
 
 
 def _choices(node: Node, text: str, start: int) -> tuple[list[str], int]:
-    """The comma-separated choices of the variable whose content begins at `start`, and the position after it."""
+    """Split the variable whose content begins at `start` at its commas. Also returns the position after it."""
     choices, depth = [], 0
     for token in _TOKEN.finditer(text, start):
         if depth == 0 and token[0] in (",", "}"):

@@ -11,12 +11,11 @@ from local.seed.definitions import Definition, check_names, checked_member, defi
 from local.seed.nodes import Node
 
 _ROLES: Final = {"PartitionKey": "HASH", "SortKey": "RANGE"}
-# What Workbench gives a provisioned table unless the model says otherwise.
+# Workbench's default for a provisioned table.
 _DEFAULT_THROUGHPUT: Final = {"ReadCapacityUnits": "5", "WriteCapacityUnits": "5"}
 
 
 def is_model(record: dict[str, Any]) -> bool:
-    """Whether a record is a Workbench model."""
     tables = record.get("DataModel")
     return isinstance(tables, list) and (
         "ModelMetadata" in record or any(isinstance(table, dict) and "KeyAttributes" in table for table in tables)
@@ -24,7 +23,7 @@ def is_model(record: dict[str, Any]) -> bool:
 
 
 def read_model(model: Node) -> Iterator[Definition]:
-    """Each table, with its own items and those of its facets. Raises CommandError."""
+    """Yield each table of the model, with its own items and the items of its facets. Raises CommandError."""
     for table in model["DataModel"].elements():
         items = [item for part in (table, *table["TableFacets"].elements()) for item in part["TableData"].elements()]
         yield replace(define(table.holding(_request(table))), items=items)
@@ -58,7 +57,7 @@ def _request(table: Node) -> dict[str, Any]:
 
 
 def _key_schema(keys: Node, types: dict[str, str]) -> list[dict[str, str]]:
-    """The KeySchema. The types of its attributes are added to `types`."""
+    """Return the KeySchema for `keys`, and add the types of its attributes to `types`."""
     check_names(keys, _ROLES)
     if not keys["PartitionKey"].value:
         raise keys.refuse("PartitionKey is required")
@@ -79,6 +78,6 @@ def _key_schema(keys: Node, types: dict[str, str]) -> list[dict[str, str]]:
 
 def _projection(projection: Node) -> dict[str, Any]:
     kind = projection["ProjectionType"].value or "ALL"
-    # Workbench can keep the list after the type was changed.
+    # Workbench may keep NonKeyAttributes after the projection type was changed from INCLUDE.
     included = projection["NonKeyAttributes"].value if kind == "INCLUDE" else None
     return {"ProjectionType": kind, "NonKeyAttributes": included}

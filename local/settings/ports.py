@@ -87,7 +87,7 @@ class PortClaims:
 
 
 def free_ports(folder: Path, host: str, count: int, taken: Collection[int], claim: Callable[[int], bool]) -> int:
-    """The first of `count` consecutive free ports for the routers of a data directory. Raises CommandError."""
+    """Return the first of `count` consecutive free ports for a data directory's routers. Raises CommandError."""
     # Use another starting point than the search for the directory's other ports.
     ports = spare_ports(folder / "http")
     usable = set(ports).difference(taken)
@@ -115,9 +115,9 @@ _BUSY = frozenset((errno.EADDRINUSE, errno.EACCES))
 
 
 def spare_ports(folder: Path, environment: Mapping[str, str] = os.environ) -> list[int]:
-    """The ports that a cluster may choose, in the order to try them. Raises CommandError for an invalid range.
+    """Return the ports that a cluster may choose, in the order to try them. Raises CommandError for an invalid range.
 
-    The order starts at another port for each folder, and is the same at each call.
+    The first port depends on `folder`, so each data directory has its own stable order.
     """
     ports = _chosen_range(environment.get(RANGE_VARIABLE, ""))
     digest = blake2b(str(folder).encode(), digest_size=8).digest()

@@ -50,7 +50,6 @@ def for_region(settings: ClusterSettings, name: str) -> ClusterSettings:
 
 
 def ports_of(clusters: Iterable[ClusterSettings]) -> set[int]:
-    """Return all ports that the processes of these clusters listen on."""
     ports: set[int] = set()
     for settings in clusters:
         ports |= {getattr(node, key) for node in settings.nodes for key in NODE_PORTS}

@@ -52,8 +52,6 @@ class PreviousRun:
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """The settings to run with, and the port assignments to store."""
-
     settings: ClusterSettings
     ports: dict[str, PortUse]
 
@@ -64,7 +62,7 @@ class _PortChooser:
 
     is_free: IsFree
     spare_ports: Sequence[int]
-    # A port is taken on all hosts, because different names can resolve to the same address.
+    # A taken port counts as taken on all hosts, because different names can resolve to the same address.
     taken: set[int]
 
     def choose(self, host: str) -> int:
@@ -184,7 +182,7 @@ def resolve(
 
 
 def _is_second_cluster(wanted: ClusterSettings, previous: PreviousRun | None, http_port: int | None) -> bool:
-    """Whether the first router's HTTP port is overridden. The file's ports are then left to another cluster."""
+    """Whether the first router's HTTP port is overridden, which suggests that another cluster uses the file's ports."""
     first = wanted.routers[0]
     if previous is None:
         return http_port is not None and http_port != first.http_port
@@ -193,7 +191,7 @@ def _is_second_cluster(wanted: ClusterSettings, previous: PreviousRun | None, ht
 
 
 def _candidates(use: PortUse, known: PortUse | None, *, keeps: bool) -> tuple[int, ...]:
-    """Return the ports to try before choosing a new one. Unless `keeps`, a replaced port reverts to the file's."""
+    """Return the ports to try before choosing a new one. With `keeps`, the last assigned port is not given up."""
     if known is None or known.asked != use.asked:
         return (use.asked,)
     return (known.given,) if keeps else (use.asked, known.given)
@@ -286,14 +284,13 @@ def _require_free_for_cache(use: PortUse, host: str, port: int, is_free: IsFree,
 
 
 def _hosts(settings: ClusterSettings) -> dict[str, str]:
-    """Return the advertised host of each member."""
     hosts: dict[str, str] = {node.id: node.host for node in settings.nodes}
     hosts |= {node.id: node.host for node in settings.dax.nodes}
     return hosts | {router.id: router.http_host for router in settings.routers}
 
 
 def _check_unique(wanted: ClusterSettings, ports: Mapping[str, PortUse]) -> None:
-    """Raise CommandError if two ports collide, which stored, configured and chosen ports can."""
+    """Raise CommandError if two ports collide. A stored, a configured and a chosen port may be equal."""
     hosts = _hosts(wanted)
     seen: dict[tuple[str, int], str] = {}
     for name, use in ports.items():
@@ -307,7 +304,6 @@ def _check_unique(wanted: ClusterSettings, ports: Mapping[str, PortUse]) -> None
 
 
 def link_ports(settings: ClusterSettings) -> set[int]:
-    """The ports of all private links."""
     return {port for link in settings.private_links for port in (link.http_port, link.grpc_port) if port}
 
 

@@ -48,7 +48,7 @@ def with_security(
 ) -> ClusterSettings:
     """Apply `--secure` (True), `--no-secure` (False) or neither (None). Raises CommandError.
 
-    `previous` is what the data directory `data` last ran with. Paths in `wanted` take precedence over those.
+    `previous` holds the last settings of the data directory `data`. Paths in `wanted` take precedence over them.
     """
     before, given = previous or SecuritySettings(), wanted.security
     update = {key: getattr(given, key) or getattr(before, key) for key in DEFAULT_PATHS}
@@ -70,7 +70,7 @@ def with_security(
 
 
 def changed_paths(before: SecuritySettings, after: SecuritySettings) -> list[str]:
-    """The settings that differ and that all processes of a cluster must agree on."""
+    """Return the names of the changed security settings that all processes of a cluster must agree on."""
     return [f"security.{key}" for key in DEFAULT_PATHS if getattr(before, key) != getattr(after, key)]
 
 

@@ -15,7 +15,7 @@ from runtime.files import write_atomically
 from topology.settings.cluster import ClusterSettings
 from topology.settings.dax import DaxSettings, built_in_cache_nodes
 
-# In the data directory, from `--dax` until `--no-dax`.
+# This file exists in the data directory from `--dax` until `--no-dax`.
 _MARKER: Final = "dax.enabled"
 
 
@@ -37,7 +37,6 @@ def with_dax(folder: ClusterFolder, wanted: ClusterSettings, choice: bool | None
 
 
 def remember_dax(folder: ClusterFolder, choice: bool | None) -> None:
-    """Record the option for later commands."""
     if choice:
         write_atomically(folder.path / _MARKER, "`trizone up` starts cache nodes until it is run with --no-dax.\n")
     elif choice is not None:

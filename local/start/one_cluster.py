@@ -36,7 +36,6 @@ def in_region(region: str, echo: Echo) -> Echo:
 
 
 def with_faults(settings: ClusterSettings) -> ClusterSettings:
-    """Return `settings` with fault injection enabled."""
     return settings.model_copy(update={"fault_injection": FaultInjectionSettings(enabled=True)})
 
 
@@ -69,7 +68,7 @@ def resolve_here(
     require_stopped(folder, wanted, running)
     retired: set[int] = set()
     if previous is not None:
-        # Removed members keep their entries, but nothing will listen on their ports. Added members keep their ports.
+        # Removed members stay in cluster.yaml, but their ports are unused. The ports of added members are taken.
         founding, current = ports_of([previous.settings]), ports_of([members.applied_to(previous.settings)])
         removed = {*members.removed_nodes, *members.removed_routers}
         retired = {use.given for use in previous.ports.values() if use.member in removed}

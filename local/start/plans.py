@@ -68,7 +68,7 @@ def _with_options(settings: ClusterSettings, options: StartOptions) -> ClusterSe
 
 def _plan_single(folder: ClusterFolder, config: Path, from_file: Callable[[], ClusterSettings]) -> StartPlan:
     if root := folder.regions_root:
-        # With another file or other ports, it would be cut off from the other regions.
+        # With other settings or ports, this region would be cut off from the other regions.
         raise CommandError(
             f"{folder.path} belongs to a multi-region setup and cannot be configured separately",
             hint=f"{TRIZONE} start {folder.path.name}{root.option}",
@@ -176,7 +176,7 @@ def resolve_regions(
     secure: bool | None,
     claims: PortClaims,
 ) -> dict[str, Resolved]:
-    """The settings of connected regions, with ports that do not overlap. Raises CommandError."""
+    """Resolve the settings of all regions, with distinct ports and links to each other. Raises CommandError."""
     before = {name: root.region(name).settings() for name in wanted if root.region(name).exists}
     running = [name for name, one in before.items() if running_in(root.region(name), one)]
     # HTTP ports are numbered consecutively from the first region's, so a port may move to another region.
@@ -189,7 +189,7 @@ def resolve_regions(
         taken = ports_of(kept for other, kept in before.items() if other != name) - http_ports
         taken |= ports_of(done.settings for done in resolved.values())
         if http_port is not None:
-            # The regions that follow will need these for their routers.
+            # Reserve the next HTTP ports for the routers of the remaining regions.
             routers_left = sum(len(other.routers) for region, other in wanted.items() if region not in resolved)
             taken |= set(range(http_port + len(one.routers), http_port + routers_left))
         resolved[name] = resolve_here(

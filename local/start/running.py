@@ -39,7 +39,7 @@ class Running:
     forks: ForkServer
 
     def environment(self) -> dict[str, str]:
-        """The variables that point AWS clients and `trizone` commands at the first cluster."""
+        """The environment variables that point AWS clients and `trizone` commands at the first cluster."""
         return {**client_environment(self.folder.first_cluster().settings()), DATA_VARIABLE: str(self.folder.path)}
 
 
@@ -47,7 +47,7 @@ class Running:
 def running(
     root: ClusterFolder, plan: StartPlan, options: StartOptions, echo: Echo, forks: ForkServer | None = None
 ) -> Iterator[Running]:
-    """Start what is missing and load the seed. Call it from the main thread. Raises CommandError or InterruptedByUser.
+    """Start the missing processes and load the seed. Main thread only. Raises CommandError or InterruptedByUser.
 
     Unless `options.detach` is set, the processes end with the block, or with this process if it is killed.
     `forks` is a fork server that has already been started. It is closed with the block.

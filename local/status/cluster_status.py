@@ -116,8 +116,6 @@ class CacheNodeRow:
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """Everything `trizone status` shows."""
-
     cluster: str
     cluster_id: str
     nodes: tuple[NodeRow, ...]
@@ -148,7 +146,6 @@ class ClusterStatus:
 
     @property
     def with_leader(self) -> int:
-        """The number of data partitions that have a leader."""
         return self.health.with_leader
 
     @property

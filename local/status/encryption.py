@@ -49,8 +49,6 @@ class NodeKey:
 
 @dataclass(frozen=True, slots=True)
 class EncryptionStatus:
-    """What `trizone encryption status` shows."""
-
     # Empty if the cluster has never encrypted anything.
     root_key_id: str
     # The path of each router's root key file.
@@ -139,13 +137,13 @@ def _delays(tables: Sequence[EncryptedTable], down: Sequence[str]) -> Iterator[P
 
 
 def listed(names: Sequence[str]) -> str:
-    """The first few names, and the number of the others."""
+    """Join the first few names, followed by the number of remaining names."""
     more = len(names) - _NAMES_SHOWN_MAX
     return ", ".join(names[:_NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 def table_lines(status: EncryptionStatus) -> list[str]:
-    """A line for each state and KMS key, with the tables that have them."""
+    """Return one line of table names for each combination of encryption state and KMS key."""
     groups: dict[tuple[str, str], list[str]] = {}
     has_regions = len({table.region for table in status.tables}) > 1
     for table in status.tables:
@@ -158,7 +156,7 @@ def table_lines(status: EncryptionStatus) -> list[str]:
 
 
 def key_line(status: EncryptionStatus) -> str:
-    """What is encrypted, and where the keys are."""
+    """Return the status line with the scope of encryption, the root key and the KMS."""
     files = ", ".join(dict.fromkeys(status.root_key_files.values()))
     scope = "all tables" if status.encrypts_all else "on request"
     return f"encryption: {scope}; root key {files} (version {status.root_key_id}); KMS: {status.kms}"

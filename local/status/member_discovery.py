@@ -36,12 +36,12 @@ class Survey:
 
     @property
     def statuses(self) -> dict[str, data_pb2.NodeStatus]:
-        """By id, the nodes that responded."""
+        """The statuses of the nodes that responded, by node id."""
         return {response.node_id: response.status for response in self.responses if response.status is not None}
 
     @property
     def leaders(self) -> dict[int, data_pb2.ReplicaStatus]:
-        """By partition, the status of its leader, if it has one."""
+        """The status of each partition's leader. Partitions without a leader are left out."""
         replicas = [one for status in self.statuses.values() for one in status.replicas if one.role == "leader"]
         return {one.partition: one for one in sorted(replicas, key=lambda one: one.term)}
 
@@ -61,7 +61,7 @@ class Survey:
 
 
 class Surveyor:
-    """Follows the members of one cluster, given its data directory or that of a node that joined it."""
+    """Tracks the members of one cluster, given the data directory of the cluster or of a joined node."""
 
     def __init__(self, folder: ClusterFolder) -> None:
         self.folder = folder
@@ -124,5 +124,4 @@ def current_settings(folder: ClusterFolder) -> ClusterSettings:
 
 
 def operator_for(folder: ClusterFolder) -> Operator:
-    """An operator for the current nodes of the cluster in a data directory."""
     return Surveyor(folder).operator()

@@ -19,8 +19,6 @@ Goal = Literal["joined", "drained", "removed"]
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """The state of one node's change."""
-
     is_complete: bool
     running: list[Move]
     planned: list[Move]

@@ -21,7 +21,6 @@ HISTORY_WARNING_PERCENT = 80
 
 
 def process_table(status: ClusterStatus) -> FittedTable:
-    """Return a table with one row for each node, router and cache node."""
     table = FittedTable(
         *("process", "AZ", "address", "pid", "state", "leads", "peers"),
         title=f"cluster {escape(status.cluster)}",
@@ -120,7 +119,7 @@ def family_table(status: ClusterStatus) -> FittedTable:
 
 
 def split_lines(status: ClusterStatus) -> list[str]:
-    """A line for every pending split."""
+    """Return a line for each pending split."""
     return [
         f"partition {one.id} is being split {CAUSES[plan.reason]}: "
         f"partition {plan.child} will take the hashes {plan.first_hash[:8]}-{one.last_hash[:8]}"
@@ -189,7 +188,7 @@ def _utc_text(wall_ms: int) -> str:
 
 
 def move_lines(status: ClusterStatus) -> list[str]:
-    """A line for every move in progress, and one for those that have not started."""
+    """Return a line for each move in progress, and one line for the moves that have not started."""
     lines = [
         f"partition {move.partition} is being moved to {move.destination} from {move.source}: {move.progress}"
         for move in status.moves

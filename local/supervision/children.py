@@ -28,7 +28,7 @@ Child = subprocess.Popen[bytes] | ForkedProcess
 
 
 def allow_many_children() -> None:
-    """Raise the limit on open files, which is 256 on macOS. Every child takes a few descriptors of this process."""
+    """Raise the limit on open files, which is 256 on macOS. The supervisor needs a few descriptors per child."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     # Asking for more would log a warning into the command's output.
     allow_open_files(_OPEN_FILES_WANTED if hard == resource.RLIM_INFINITY else min(hard, _OPEN_FILES_WANTED))
@@ -68,7 +68,6 @@ class Children:
             return None
 
     def exit_status(self, record: ProcessRecord) -> str:
-        """Describe in words how a process has exited."""
         return exit_text(self.exit_code(record))
 
     def stop(self, records: Sequence[ProcessRecord]) -> None:
@@ -89,7 +88,7 @@ class Children:
             self.kill(left, "killed immediately" if is_interrupted else late)
 
     def kill(self, records: Sequence[ProcessRecord], how: str = "killed") -> None:
-        """SIGKILL, and wait until they have exited. Raises CommandError if one does not."""
+        """Send SIGKILL, and wait until the processes have exited. Raises CommandError if any keeps running."""
         left = [record for record in records if send(record, signal.SIGKILL) or self._forget(record)]
         deadline = self._clock.monotonic() + KILL_TIMEOUT_S
         while left:

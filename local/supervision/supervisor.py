@@ -47,8 +47,6 @@ Echo = Callable[[str], None]
 
 
 class Supervisor:
-    """Manages all processes of one data directory."""
-
     def __init__(
         self,
         folder: ClusterFolder,
@@ -125,9 +123,7 @@ class Supervisor:
         return {node.id for node in local if not is_empty(self._folder.path / node.data_folder)}
 
     def _required_nodes(self, intact: Collection[str]) -> list[str]:
-        """Return the founding nodes that have data, or all in a new cluster. An empty node needs the others up
-        first.
-        """
+        """Return the founding nodes with data, or all founders if none has data. Empty nodes must start later."""
         founders = [name for name in self.node_names if not self._members.added_node(name)]
         return [name for name in founders if name in intact or not intact]
 
@@ -177,7 +173,7 @@ class Supervisor:
     def _start_nodes(
         self, names: Sequence[str], started: list[ProcessRecord], deadline: float, *options: str, next_role: str = ""
     ) -> None:
-        """Start the processes, and wait for those among them that are nodes. Meanwhile, prepare for `next_role`."""
+        """Start the named processes, and wait for the nodes among them. Meanwhile, preload `next_role`'s code."""
         nodes = [node for node in self._settings.nodes if node.id in names]
         with NodeProbe(nodes, self._folder.cluster_id(), self._certificates) as probe:
             self._start_missing(names, started, *options)
@@ -198,7 +194,7 @@ class Supervisor:
         if added := self._members.added_node(name):
             options = (*self._options_of(added), *options)
         elif role != "node" and self._members.removed_nodes:
-            # All the nodes that this process knew may have been replaced while it was down.
+            # All the nodes in this router's or cache node's saved list may have been replaced while it was down.
             options = (*(f"--join={node.address}" for node in self._settings.nodes), *options)
         config = self._folder.settings_for_routers() if role != "node" else self._folder.settings_path
         # The process is held until its pid file exists, so that `down` finds it even if this command is killed.
@@ -209,14 +205,14 @@ class Supervisor:
         record = identify(name, child.pid)
         if record is None:
             raise self._ended_early(ProcessRecord(name, child.pid, 0.0))
-        # Record it before writing the pid file, so that it is stopped with the others if the disk is full.
+        # Record the process before writing its pid file, so that it is still stopped if the disk is full.
         started.append(record)
         self._table.add(record)
         self._launcher.release(child)
         self._echo(f"{title} ({self._settings.zones[name]}) started, pid {child.pid}")
 
     def _options_of(self, node: NodeSettings) -> list[str]:
-        """The command line of a node that is not in cluster.yaml."""
+        """Return the command-line options of an added node, which is not in cluster.yaml."""
         options = [f"--data={self._folder.node_home(node.id)}", f"--az={node.az}", f"--host={node.host}"]
         options += [f"--listen-host={node.bind_host}", f"--port={node.port}", f"--metrics-port={node.metrics_port}"]
         if self._folder.node_stage(node.id) == "joining":
@@ -297,7 +293,7 @@ class Supervisor:
                 self._pause(started, deadline, missing)
 
     def _await_cache_nodes(self, started: Sequence[ProcessRecord], deadline: float, names: Collection[str]) -> None:
-        """Wait for those of `names` that are cache nodes."""
+        """Wait until the cache nodes among `names` are ready."""
         waiting = [node for node in self._settings.dax.nodes if node.id in names]
         while waiting:
             responses = query_cache_nodes(waiting, self._folder.cluster_id(), self._certificates)
@@ -346,7 +342,7 @@ class Supervisor:
 
     @staticmethod
     def watch_all(clusters: Sequence[Supervisor], stops: StopRequests) -> bool:
-        """Report processes that end or come back, until the user asks to stop (True) or none is left (False)."""
+        """Report processes that exit or restart. Returns True on a stop signal, and False if none is left."""
 
         def live() -> dict[tuple[Supervisor, str], ProcessRecord]:
             return {(one, record.name): record for one in clusters for record in one._live()}
@@ -423,7 +419,6 @@ class Supervisor:
         return len(records)
 
     def kill_all(self) -> None:
-        """Kill all processes with SIGKILL, and wait until they exit."""
         self._children.kill(self._table.all_live(), "stopped")
 
     def exit_code(self, record: ProcessRecord) -> int | None:
@@ -441,7 +436,6 @@ class Supervisor:
     # --- status
 
     def status(self) -> ClusterStatus:
-        """Query all processes and return the cluster's status."""
         pids = {record.name: record.pid for record in self._live()}
         cluster_id = self._folder.cluster_id()
         cache_nodes = query_cache_nodes(self._settings.dax.nodes, cluster_id, self._certificates)
@@ -457,11 +451,10 @@ class Supervisor:
         return self._table.live([*self._names, *self._members.removed_nodes])
 
     def running(self) -> frozenset[str]:
-        """Return the names of the running processes."""
         return frozenset(record.name for record in self._live())
 
     def title(self, name: str) -> str:
-        """`node n1`, `router r1` or `cache node d1`. Raises CommandError for any other name."""
+        """Return `node n1`, `router r1` or `cache node d1`. Raises CommandError for an unknown name."""
         if name in self.cache_node_names:
             return f"cache node {name}"
         if name in self.router_names or name in self._members.removed_routers:

@@ -27,7 +27,7 @@ EXIT_NOT_FOUND: Final = 127
 EXIT_SIGNALED: Final = 128
 
 _FORWARDED: Final = {signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2}
-# Python ignores these, and the command must not inherit that.
+# Python ignores these signals, and the command must not inherit that.
 _RESTORED: Final = (signal.SIGPIPE, signal.SIGXFSZ)
 # A library's thread can receive a signal in place of the main thread. The wait then only ends by this timeout.
 _CHECK_INTERVAL_S: Final = 0.2

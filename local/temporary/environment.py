@@ -29,9 +29,9 @@ _REGIONS: Final = ("AWS_REGION", "AWS_DEFAULT_REGION")
 def redirected(
     environment: Mapping[str, str], cluster: Mapping[str, str], *, host: str, keeps_region: bool
 ) -> dict[str, str]:
-    """`environment` with the variables of `cluster`, whose routers are at `host`.
+    """Return `environment` with the variables in `cluster` added. The cluster's routers are at `host`.
 
-    `keeps_region` is for a cluster that serves every region: a region that the user has set then stays.
+    With `keeps_region`, for a cluster that serves every region, a region that the user has set is kept.
     """
     result = {name: value for name, value in environment.items() if name not in REMOVED} | dict(cluster)
     result |= dict.fromkeys(_SWITCHED_OFF, "false") | dict.fromkeys(_ENDPOINTS, cluster["AWS_ENDPOINT_URL"])

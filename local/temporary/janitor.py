@@ -44,7 +44,6 @@ def janitor(directory: Path) -> Iterator[None]:
 
 
 def wait_and_clean(pipe: int, directory: Path) -> None:
-    """The work of the janitor process."""
     for number in STOP_SIGNALS:
         signal.signal(number, signal.SIG_IGN)
     set_title("trizone janitor")

@@ -7,7 +7,7 @@ from typing import Final
 
 from topology.settings.cluster import ClusterSettings, FaultInjectionSettings
 
-# A save of the capacity history is a write, after which the pytest fixture has to load its seed again.
+# Saving the capacity history is a write, which forces the pytest fixture to load its seed again.
 LONE_ROUTER_SAVE_INTERVAL_MS: Final = 60_000
 
 
@@ -26,9 +26,9 @@ def for_tests(
     partitions = {"count": count, "leaders": "one_az" if leaders == "auto" else leaders}
     root_key_file = settings.security.root_key_file or str(directory / "keys" / "root.key")
     capacity = settings.capacity
-    # Auto scaling waits one save interval after each period.
+    # Auto scaling waits one save interval after each period, so keep the interval if the user set either value.
     has_timing = is_users_file and bool({"save_interval_ms", "scaling_period_s"} & capacity.model_fields_set)
-    # With a single router, saves can be rare, because it reports its own counts without having saved them.
+    # A single router can save rarely, because its reports include its own unsaved counts.
     if len(settings.routers) == 1 and not (has_timing or adds_dax or settings.dax.nodes):
         capacity = capacity.model_copy(update={"save_interval_ms": LONE_ROUTER_SAVE_INTERVAL_MS})
     return settings.model_copy(

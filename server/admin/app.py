@@ -88,13 +88,9 @@ class Console(Protocol):
         """Return this router's request counters, for the console of another router."""
         ...
 
-    def transactions(self) -> bytes:
-        """Return the nodes' report on transactions."""
-        ...
+    def transactions(self) -> bytes: ...
 
-    def triggers(self) -> bytes:
-        """Return the triggers and their status."""
-        ...
+    def triggers(self) -> bytes: ...
 
     def backups(self, caller: Caller) -> bytes:
         """Return the backups, recovery windows, jobs and schedules."""
@@ -134,8 +130,6 @@ class Console(Protocol):
 
 
 class Application:
-    """The WSGI application of the admin port."""
-
     def __init__(self, console: Console, metrics: Wsgi, metrics_without_tables: Wsgi) -> None:
         self._console = console
         self._metrics = metrics
@@ -242,7 +236,7 @@ class Application:
         return orjson.dumps({"code": code, "principal": caller.principal.arn, "expires_in_s": limits.LINK_S})
 
     def _session(self, caller: Caller) -> bytes:
-        """Return the principal and any denial. A browser cannot read why an event stream was refused."""
+        """Return the principal and any denial, which a browser cannot read from a refused event stream."""
         denial = self._console.rights.denial(caller, routes.STATE)
         return orjson.dumps({"principal": caller.principal.arn, "state_denial": denial})
 

@@ -35,7 +35,6 @@ class LagHistory:
         self._snapshots: deque[tuple[float, dict[int, int]]] = deque(maxlen=limits.LAG_SNAPSHOTS)
 
     def add(self, now_s: float, applied: dict[int, int]) -> None:
-        """Record the leaders' applied indexes, keyed by partition."""
         self._snapshots.append((now_s, applied))
 
     def behind_ms(self, partition: int, applied_index: int) -> int:

@@ -116,7 +116,7 @@ class RouterConsole:
         self._context = RouterContext(settings, identity.router_id, core, identity.folder, credentials)
         self.cluster_id = identity.cluster_id
         self.own_region = settings.regions.own or DEFAULT_REGION
-        # The router supplies the token only over loopback and to its own user, the only one who can read its file.
+        # The token is supplied only over loopback and to the router's own user, who alone can read the token file.
         self._fault_token = identity.fault_token if is_loopback(own.bind_host) else ""
         self._process_id = secrets.token_hex(8)
         self._clock = clock or SystemClock()
@@ -153,11 +153,9 @@ class RouterConsole:
         return {ROUTER_HEADER: router_proof(self._gate)} if self._gate and not self.certificates else {}
 
     def start(self) -> None:
-        """Start recording the cluster's history."""
         self._feed.start()
 
     def snapshots(self) -> Generator[bytes]:
-        """Yield snapshots of the cluster as they are taken. Raises TooManyViewers."""
         return self._feed.join()
 
     def counters(self) -> bytes:
@@ -170,7 +168,6 @@ class RouterConsole:
         return self._triggers()
 
     def access(self, caller: Caller) -> bytes:
-        """Return the error that kept the access file from being reloaded, if any, and the policy warnings."""
         if (gate := self._gate) is None:
             return orjson.dumps({"problem": "", "warnings": []})
         warnings = gate.access.warnings + gate.warnings.current()
@@ -195,11 +192,9 @@ class RouterConsole:
         return self._encryption.rotate(request)
 
     def link(self, body: bytes) -> bytes:
-        """Delay, pause or resume the link between two regions."""
         return self.region_bridge.link(body)
 
     def schedule(self, caller: Caller, request: dict[str, Any], region: str) -> bytes:
-        """Add, change or remove a backup schedule."""
         region = _checked_region(region or self.own_region)
         authorize = partial(self.rights.require, caller, schedule_needs(request, region))
         return self._backups.schedule(request, region, None if caller.principal.is_root else authorize)

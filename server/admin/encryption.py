@@ -32,7 +32,6 @@ class EncryptionBridge(LoopBridge):
     """Serves the encryption endpoints. Every method can raise Refusal."""
 
     def report(self) -> bytes:
-        """Return the root key in use, the KMS and the encrypted tables."""
         return orjson.dumps(self._run(self._report()))
 
     async def _report(self) -> Json:

@@ -51,7 +51,7 @@ class Change(NamedTuple):
 
     kind: str
     text: str
-    # The text of a problem may name a table.
+    # Marks a problem's event, whose text may name a table.
     is_problem: bool = False
 
 
@@ -112,7 +112,7 @@ class History:
 
 def _changes(before: Observation | None, now: Observation) -> Iterator[Change]:
     if before is None:
-        # Compared with a healthy cluster, so that whatever is already wrong is reported.
+        # Compare the first observation with a healthy cluster, so that existing problems are reported.
         healthy = [node | {"state": UP, "faults": []} for node in now.nodes]
         before = Observation(now.at_ms, healthy, now.partitions, now.traffic)
     yield from _node_changes(before, now)

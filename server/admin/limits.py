@@ -57,7 +57,7 @@ RECORD_INTERVAL_S_PER_PARTITION = 0.05
 # No page waits for a recording, so a busy node gets more time before it counts as silent.
 RECORD_WAIT_S = 1.0
 EVENTS_MAX = 200
-# The time span of the charts, and twice the number of samples that an open page causes in that span.
+# CHART_MS is the charts' time span. SAMPLES_MAX is twice the samples taken in that span while a page is open.
 CHART_MS = 300_000
 SAMPLES_MAX = 1200
 

@@ -53,7 +53,6 @@ class SecretStore(Generic[_T]):
         return secret
 
     def get(self, secret: str) -> _T | None:
-        """Return the value, or None if the secret is unknown or has expired."""
         with self._lock:
             return self._unexpired(self._entries.get(_digest(secret)))
 

@@ -46,7 +46,7 @@ class RequestsBridge(LoopBridge):
         tables = {str(table.table_id): table for record in records for table in record.tables}
         is_root, current = caller.principal.is_root, self._cluster.copy.tables.by_id
         has_keys = any(table.key or current.get(table.table_id, table).key for table in tables.values())
-        # Without policies and keys, the log can be read even while the cluster has no majority.
+        # With no policy or KMS key to check, the log can be read even while the cluster has no majority.
         readable = self._run(self._readable(caller, tables)) if has_keys or (tables and not is_root) else tables
         entries = [
             entry_of(record, number, self._router_id)

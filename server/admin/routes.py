@@ -139,7 +139,7 @@ def backup_needs(report: Mapping[str, Any]) -> Iterator[Need]:
 
 
 def schedule_needs(request: Mapping[str, Any], region: str) -> list[Need]:
-    """A schedule creates backups of its table and deletes old ones, so changing it needs both rights."""
+    """Return the permissions to change a schedule, which both creates and deletes its table's backups."""
     arn = table_arn(region, str(request.get("table")))
     return [Need("dynamodb:CreateBackup", arn), Need("dynamodb:DeleteBackup", f"{arn}/backup/*")]
 

@@ -70,7 +70,6 @@ class _Connection(QuietHandler):
     exchange_type = _LoggedExchange
 
     def handle_one_request(self) -> None:
-        """Handle a request that must arrive before a deadline."""
         server: Any = self.server
         self.rfile.close()
         deadline_s = SystemClock.monotonic() + server.request_s_max
@@ -124,7 +123,7 @@ class AdminServer(ThreadedServer):
             raise
 
     def _evict_waiting_peer(self) -> bool:
-        """On a secure cluster, take the slot of a peer that has not sent its request or has not closed."""
+        """On a secure cluster, free the slot of a peer that is slow to send its request or to close."""
         is_secure = math.isfinite(self.request_s_max)
         return is_secure and self.peers.disconnect_oldest() and self._free.acquire(timeout=_THREAD_EXIT_S_MAX)
 

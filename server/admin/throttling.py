@@ -46,7 +46,6 @@ class ThrottlingBridge(LoopBridge):
         self._addresses = addresses
 
     def report(self) -> bytes:
-        """Return the throttling switches of the cluster and its tables."""
         return orjson.dumps(self._run(describe_throttling(self._cluster)))
 
     def switch(self, request: Json) -> bytes:

@@ -33,7 +33,7 @@ def trigger_status(mappings: Mappings, loop: asyncio.AbstractEventLoop, wait_s: 
 
 
 def stream_sizes(streams: Iterable[StreamInfo], nodes: Sequence[data_pb2.NodeStatus]) -> dict[str, Any]:
-    """Report the size of one copy and the unread shards of the largest streams, and the stream bytes on each node."""
+    """Report the largest streams with their size (one copy) and unread shards, and each node's stream bytes."""
     by_partition: dict[int, Counter[str]] = {}
     held = {}
     for node in nodes:

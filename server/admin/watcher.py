@@ -18,8 +18,6 @@ log = get_logger()
 
 
 class Snapshots(Protocol):
-    """The source of a Feed, implemented in server.admin.snapshots."""
-
     @property
     def record_interval_s(self) -> float:
         """The time between two calls of `record`."""
@@ -33,9 +31,7 @@ class Snapshots(Protocol):
         """Add the cluster's current state to the history, and return it as JSON for the page."""
         ...
 
-    def close(self) -> None:
-        """Close all connections."""
-        ...
+    def close(self) -> None: ...
 
 
 class TooManyViewers(Exception):

@@ -8,7 +8,6 @@ from topology.base.addresses import split_address
 
 
 def address_argument(text: str) -> str:
-    """The argparse type of HOST:PORT."""
     try:
         split_address(text)
     except ValueError as error:

@@ -61,7 +61,6 @@ def account_id(catalog: pb.Catalog) -> int:
 
 
 def capacity_of(table: TableInfo, index: IndexDefinition | None, *, is_write: bool) -> Capacity:
-    """The capacity of a table, or of one of its global indexes."""
     settings: dict[str, Any] = table.settings if index is None else orjson.loads(index.settings_json or b"{}")
     kind = "Write" if is_write else "Read"
     if table.settings.get("BillingMode") == PAY_PER_REQUEST:
@@ -78,12 +77,11 @@ def capacity_of(table: TableInfo, index: IndexDefinition | None, *, is_write: bo
 
 
 def rules_of(capacity: Capacity, settings: CapacitySettings, partitions: int, peak: float = 0.0) -> Rules:
-    """The limits of a capacity. `peak` is the highest rate of any minute older than `capacity.peak_age_s`.
+    """Return the rate limits for a capacity. `peak` is the highest rate of any minute older than `capacity.peak_age_s`.
 
     DynamoDB gives a table as many partitions as its throughput needs. Here, all tables share the cluster's partitions,
     so each partition is divided into enough key ranges instead. One key can never exceed the limit of its key range.
-
-    `partitions` is the number that the cluster started with. If splits counted, each would make all key ranges wider.
+    `partitions` is the cluster's initial count, because counting splits would make all key ranges wider.
     """
     if capacity.provisioned:
         ceiling = float(capacity.provisioned)

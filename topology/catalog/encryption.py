@@ -94,7 +94,7 @@ def awaits_hot_keys(table: pb.Table, tables: Iterable[pb.Table]) -> bool:
 def advance(cluster: pb.ClusterEncryption, table: pb.Table, next_id: int) -> None:
     """Advance the table's encryption by one step. Added indexes get ids from `next_id` on."""
     if table.encryption == pb.ENCRYPTION_STARTING:
-        # Nothing is written to a table that is created encrypted before this step, so there is nothing to rewrite.
+        # A table that is created encrypted accepts no writes before this step, so it has nothing to rewrite.
         is_new = bool(table.hash_key) or (table.region == SYSTEM_REGION and table.state == pb.TABLE_CREATING)
         table.encryption = pb.ENCRYPTED if is_new else pb.ENCRYPTION_REINDEXING
     elif table.encryption == pb.ENCRYPTION_PURGING:

@@ -62,7 +62,7 @@ def is_changing(group: pb.GlobalTable | None) -> bool:
 
 
 def replicas_of(group: pb.GlobalTable) -> dict[str, pb.Member]:
-    """Return the replicas by region, including the local one. Of two in one region, the more advanced one wins."""
+    """Return the replicas by region, including the local one. If a region has two, the later state wins."""
     replicas = sorted([own_member(group), *peers_of(group)], key=lambda one: (one.region, one.state))
     return {one.region: one for one in replicas}
 

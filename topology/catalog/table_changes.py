@@ -175,7 +175,6 @@ def is_loading(table: pb.Table) -> bool:
 
 
 def loaded(table: pb.Table) -> pb.Table:
-    """Return the table with its initial load marked as complete."""
     if not is_loading(table):
         return table
     result = next_revision(table)

@@ -87,7 +87,7 @@ def apply(catalog: pb.Catalog, command: pb.SetThrottling) -> bool:
         if new.number > catalog.version:
             del entries[table_id]
         else:
-            # The other tables keep their buckets, so this one needs a number of its own.
+            # The cluster's switch keeps its number, so this table needs a new number to reset its buckets.
             entries[table_id] = _inheriting(table_id, catalog.version + 1, wanted.since_ms)
     return _store(catalog, (entries | {new.table_id: new}).values())
 
@@ -116,7 +116,7 @@ def _inheriting(table_id: int, number: int, since_ms: int) -> pb.Throttling:
 
 
 def _is_same(current: pb.Throttling, new: pb.Throttling) -> bool:
-    """Whether the buckets can be kept as they are. Setting `left` resets them, unless the command is a retry."""
+    """Whether the token buckets can be kept. Setting `left` resets them, unless the command is a retry."""
     if current.is_on != new.is_on or current.HasField("left") != new.HasField("left"):
         return False
     details = [(one.since_ms, one.left, one.is_frozen, one.index_id) for one in (current, new)]

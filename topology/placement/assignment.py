@@ -86,8 +86,6 @@ def _bounded(bound: Callable[[float], int], share: float) -> int:
 
 
 class _Planner:
-    """The working state of one call of `place`."""
-
     def __init__(self, partitions: Sequence[int], nodes: Sequence[PlacementNode]) -> None:
         self.partitions = partitions
         self.nodes = {node.id: node for node in nodes}

@@ -21,7 +21,7 @@ from wire import catalog_pb2 as pb
 
 # The limit on concurrent moves in the cluster, not counting stalled ones. Each node receives one replica at a time.
 MOVES_MAX: Final = 2
-# A node that joins N - 1 others receives at most this many Nths of the stored data.
+# A node that joins N - 1 others receives at most JOIN_SHARE_MAX / N of the stored data.
 JOIN_SHARE_MAX: Final = 1.2
 # Added to every estimated size, so that partitions with little data count as equal.
 _BASE_BYTES: Final = 16 << 20
@@ -69,14 +69,14 @@ class _Plan:
         return sorted(leaving, key=lambda replica: (not self.nodes[replica[1]].lost, replica))
 
     def donations(self, receiver: str) -> Iterator[tuple[int, str]]:
-        """The replicas that a joining node could take to even out the load, as (partition, donor), best first.
+        """Yield (partition, donor) for the replicas that a joining node could take to even out the load, best first.
 
-        Each one takes into account the moves that the caller has planned since the previous one.
+        Each result takes into account the moves that the caller has planned since the previous result.
         """
         stored = sum(size * len(self.replicas[one]) for one, size in self._sizes.items())
         held = sum(size for one, size in self._sizes.items() if receiver in self.replicas[one])
         budget_bytes = JOIN_SHARE_MAX * stored / sum(is_serving(node) for node in self.nodes.values()) - held
-        # By donor, as (size, partition), smallest last.
+        # Each donor's replicas as (size, partition), smallest last.
         offers: dict[str, list[tuple[int, int]]] = {}
         for size, one in sorted(((size, one) for one, size in self._sizes.items()), reverse=True):
             for donor in self.replicas[one]:
@@ -90,7 +90,6 @@ class _Plan:
                     budget_bytes -= size
 
     def joining(self) -> list[str]:
-        """The joining nodes that are alive."""
         found = [node for node in self.nodes.values() if node.state == pb.NODE_JOINING and not node.lost]
         return [node.id for node in found if node.id in self.alive]
 
@@ -123,10 +122,10 @@ def next_commands(
     leaderless: Set[int] = frozenset(),
     failed_receivers: Mapping[int, Set[str]] = MappingProxyType({}),
 ) -> list[pb.CatalogCommand]:
-    """The moves to start or cancel now or, if there are none, the commands that place a child or complete a join.
+    """Return the moves to start or cancel now, or else the commands that place a split's child or complete a join.
 
-    `sizes` holds the estimated bytes of each partition. `leaders_az` is that of the settings. `failed_receivers` has
-    the nodes that were tried for each partition whose new replica does not respond to its leader.
+    `sizes` holds each partition's estimated bytes, and `leaders_az` comes from the settings. `failed_receivers` lists
+    the destinations already tried for each partition whose new replica does not respond to its leader.
     """
     is_steady = all(node.state == pb.NODE_ACTIVE and not node.lost for node in catalog.nodes)
     if is_steady and not _has_unsettled_children(catalog):
@@ -192,7 +191,7 @@ def _candidates(plan: _Plan) -> Iterator[tuple[int, str, str]]:
         if partition in repairing or partition in plan.blocked:
             continue
         if (new := plan.successor(partition, old)) is not None:
-            # Even if this move has to wait, no less urgent one may start in its partition.
+            # Even if this move has to wait, no less urgent move may start in its partition.
             repairing.add(partition)
             yield partition, old, new
     donations = {} if repairing else {receiver: plan.donations(receiver) for receiver in plan.joining()}
@@ -207,7 +206,8 @@ def _candidates(plan: _Plan) -> Iterator[tuple[int, str, str]]:
 def _placement(plan: _Plan, child: pb.Partition, spare_nodes: list[str], leaders_az: str) -> list[pb.CatalogCommand]:
     """Return the commands that place a split's child: move a replica, move its leadership, or leave it in place.
 
-    The list is empty if that has to wait. `spare_nodes` have spare CPU time, and are given only for splits by load.
+    The list is empty if the placement has to wait. `spare_nodes` have spare CPU time, and are given only for splits by
+    load.
     """
     replicas, leader = tuple(child.replicas), child.preferred_leader
     if spare_nodes:
@@ -227,7 +227,7 @@ def _placement(plan: _Plan, child: pb.Partition, spare_nodes: list[str], leaders
 
 
 def _emptier_node(plan: _Plan, child: pb.Partition) -> tuple[str, str]:
-    """A node that holds both halves, and one with fewer replicas that can take over from it. Empty if there is none."""
+    """Return a node that holds both parent and child, and a less loaded node to take the child, or ("", "")."""
     options = [
         (plan.loads[new] - plan.loads[old], old != child.preferred_leader, old, new)
         for old in child.replicas
@@ -239,7 +239,7 @@ def _emptier_node(plan: _Plan, child: pb.Partition) -> tuple[str, str]:
 
 
 def _emptier_leader(plan: _Plan, child: pb.Partition, leaders_az: str) -> str:
-    """The replica that leads the fewest partitions. The parent's leader keeps the child only if it leads fewer."""
+    """Return the child's replica that leads the fewest partitions. On a tie, its preferred leader loses."""
     others = [one for one in plan.partitions.values() if one.id not in (CATALOG_PARTITION, child.id)]
     led = Counter(one.preferred_leader for one in others)
     eligible = [

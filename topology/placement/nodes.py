@@ -28,7 +28,7 @@ class Refused(Exception):
 
 
 def layout_of(catalog: pb.Catalog) -> pb.Catalog:
-    """A copy of the catalog that has only its nodes and partitions, and whether the followers are held back."""
+    """Return a copy of the catalog with only its nodes, its partitions and any hold on the followers."""
     return pb.Catalog(
         version=catalog.version,
         level=catalog.level,
@@ -57,7 +57,7 @@ def is_replaceable(catalog: pb.Catalog, node: pb.Node) -> bool:
 
 
 def is_outage(silent: Sequence[pb.Node], total: int) -> bool:
-    """Whether so many nodes, in more than one AZ, are unresponsive that none should be marked as lost automatically."""
+    """Whether over a third of the nodes, in several AZs, are unresponsive. None is then marked lost automatically."""
     return 3 * len(silent) > total and len({node.az for node in silent}) > 1
 
 
@@ -76,7 +76,7 @@ def held_by(catalog: pb.Catalog, node_id: str) -> list[int]:
 
 
 def state_name(catalog: pb.Catalog, node: pb.Node) -> str:
-    """`active`, `joining`, `draining`, `drained`, `leaving` or `lost`."""
+    """Return the node's state: `active`, `joining`, `draining`, `drained`, `leaving` or `lost`."""
     if node.lost:
         return "lost"
     if node.state == pb.NODE_DRAINING and not held_by(catalog, node.id):
@@ -85,7 +85,7 @@ def state_name(catalog: pb.Catalog, node: pb.Node) -> str:
 
 
 def next_id(used: Iterable[str]) -> str:
-    """The id `nN` that follows all those in use."""
+    """Return the next node id of the form `nN`, with a number above all those in `used`."""
     names = list(used)
     numbers = [int(found[1]) for name in names if (found := _NUMBERED.fullmatch(name))]
     return f"n{max([len(names), *numbers]) + 1}"

@@ -93,7 +93,7 @@ def _row(partition: catalog_pb2.Partition, end: int, leader: data_pb2.ReplicaSta
 
 
 def branches(family: Iterable[PartitionRange]) -> dict[int, str]:
-    """By id, the lines of the tree that lead to a partition: one of `│`, ` `, `├` and `└` for each ancestor."""
+    """Return each partition's tree-drawing prefix, with one of `│`, ` `, `├` and `└` for each ancestor."""
     parents = {member.id: member.parent for member in family}
     last_children = {parent: child for child, parent in parents.items()}
     found: dict[int, str] = {}

@@ -18,7 +18,7 @@ from topology.settings.partitions import SplitSettings
 from wire import catalog_pb2 as pb
 from wire.levels import SPLITS_LEVEL
 
-# A split cannot divide a partition key, so it is useless if one has more than this share.
+# A split cannot divide a partition key, so it is useless if a single key has more than this share of the weight.
 ONE_KEY_SHARE_MAX: Final = 0.6
 SAMPLES_MIN: Final = 16
 
@@ -38,7 +38,7 @@ def may_split(catalog: pb.Catalog, partition_id: int, settings: SplitSettings, c
 
 
 def median_cut(samples: Iterable[Sample]) -> bytes:
-    """The first hash of the upper half, by weight. Empty if there are too few samples, or no cut would help."""
+    """Return the hash at the samples' weighted median, or b"" with too few samples or if no cut would help."""
     weights: dict[bytes, float] = defaultdict(float)
     count = 0
     for ring_hash, weight in samples:
@@ -56,7 +56,7 @@ def median_cut(samples: Iterable[Sample]) -> bytes:
 def plan_split(
     catalog: pb.Catalog, partition_id: int, samples: Iterable[Sample], reason: pb.SplitReason, count_max: int
 ) -> pb.SplitPartition | None:
-    """The split at the median of the samples that are in the partition's range, unless it would not help."""
+    """Plan a split at the median of the samples in the partition's range, or return None if it would not help."""
     locate = ring_of(catalog).locate
     first_hash = median_cut(one for one in samples if not one[0] or locate(one[0]) == partition_id)
     if not first_hash:

@@ -52,7 +52,7 @@ def middle_of(catalog: pb.Catalog, partition_id: int) -> bytes:
 
 
 def child_at(catalog: pb.Catalog, parent_id: int, first_hash: bytes) -> int:
-    """The child of a partition, planned or existing, that starts at this hash; 0 if there is none."""
+    """Return the id of the planned or existing child that starts at `first_hash`, or 0 if there is none."""
     for partition in catalog.partitions:
         if partition.parent == parent_id != CATALOG_PARTITION and partition.first_hash == first_hash:
             return partition.id
@@ -62,12 +62,11 @@ def child_at(catalog: pb.Catalog, parent_id: int, first_hash: bytes) -> int:
 
 
 def children_of(catalog: pb.Catalog, partition_id: int) -> list[pb.Partition]:
-    """The partitions that were split from this one."""
     return [partition for partition in catalog.partitions if partition.parent == partition_id != CATALOG_PARTITION]
 
 
 def last_split_ms(catalog: pb.Catalog, partition_id: int) -> int:
-    """When a partition got its current range; 0 if it has had it from the start."""
+    """Return the time of the last split that created or shrank the partition, or 0 if there was none."""
     related = [one for one in catalog.partitions if partition_id in (one.id, one.parent)]
     return max((partition.created_at_ms for partition in related), default=0)
 
@@ -122,7 +121,7 @@ def _plan(catalog: pb.Catalog, command: pb.SplitPartition) -> bool:
     if child > PARTITIONS_MAX:
         raise Refused("no partition id is left, because recoveries of the catalog have skipped the unused ones")
     if catalog.last_partition_id:
-        catalog.last_partition_id = child  # recording a lost split of this parent would withdraw the plan
+        catalog.last_partition_id = child  # reserve the id, because recording a lost split may withdraw this plan
     parent.split.CopyFrom(pb.SplitPlan(child=child, first_hash=command.first_hash, reason=command.reason))
     return True
 
@@ -153,7 +152,7 @@ def _record(catalog: pb.Catalog, command: pb.SetSplit) -> bool:
 
 
 def _parent(catalog: pb.Catalog, partition_id: int, first_hash: bytes) -> pb.Partition:
-    """The record of a partition that can be split at this hash."""
+    """Return the record of the partition to split. Raises Refused if it cannot be split at `first_hash`."""
     if partition_id == CATALOG_PARTITION:
         raise Refused("partition 0 holds the catalog, and cannot be split")
     partition = find(catalog, partition_id)

@@ -20,7 +20,7 @@ AccountId = Annotated[str, must_be(ACCOUNT_PATTERN.fullmatch, "12 digits, such a
 
 
 def qualified(identity: str, account_id: str) -> str:
-    """A cluster id or a region token, made specific to an account. The default account leaves it unchanged."""
+    """Append the account id to a cluster id or region token, unless it is the default account."""
     return identity if account_id == DEFAULT_ACCOUNT else f"{identity}{_SEPARATOR}{account_id}"
 
 

@@ -15,12 +15,12 @@ REMEMBERED_FILE: Final = "certificates-path"
 
 
 def certificates_in(directory: str | Path | None, role: str, name: str = "") -> Certificates | None:
-    """The identity of the process `name` with `role`; None without a directory. Reads no file yet."""
+    """Return the certificates of the process `name` with `role`, or None without a directory. Reads no file."""
     return Certificates(Path(directory).expanduser(), role, name) if directory else None
 
 
 def certificates_of(settings: ClusterSettings, role: str, name: str = "") -> Certificates | None:
-    """The identity of the process `name` with `role`; None if the cluster does not use TLS."""
+    """Return the certificates of the process `name` with `role`, or None if the cluster does not use TLS."""
     return certificates_in(settings.security.certificates, role, name)
 
 
@@ -33,11 +33,11 @@ def remembered_directory(home: Path) -> str:
 
 
 def command_certificates(directory: str | Path | None) -> Certificates | None:
-    """The identity of a command: the operator's, or on a machine that lacks it, the router's or the node's."""
+    """Return the certificates that commands present: the operator's, or if missing, the router's or the node's."""
     found = [one for role in (OPERATOR, ROUTER, NODE) if (one := certificates_in(directory, role))]
     return next((one for one in found if os.path.exists(one.cert_file)), found[0] if found else None)
 
 
 def operator_certificates(settings: ClusterSettings) -> Certificates | None:
-    """The identity of a command that talks to the cluster; None if the cluster does not use TLS."""
+    """Return the certificates that commands present, or None if the cluster does not use TLS."""
     return command_certificates(settings.security.certificates)

@@ -142,8 +142,6 @@ class ReplicationSettings(Section):
 
 
 class StorageSettings(Section):
-    """The RocksDB settings of each node."""
-
     memtable_bytes: Annotated[int, Field(ge=MIB, le=16 * 1024 * MIB)] = 64 * MIB
     block_cache_bytes: Annotated[int, Field(ge=MIB, le=1024 * 1024 * MIB)] = 128 * MIB
     wal_recycle_files: Annotated[int, Field(ge=0, le=64)] = 1
@@ -195,13 +193,11 @@ class MembershipSettings(Section):
 
 
 class StreamSettings(Section):
-    """The retention, delay and size limits of stream records."""
-
     # `trizone stream retention` and `trizone stream delay` override these two settings.
     retention_ms: Annotated[int, Field(ge=STREAM_RETENTION_MS_MIN, le=DAY_MS)] = DAY_MS
     delay_ms: Annotated[int, Field(ge=0, le=STREAM_DELAY_MS_MAX)] = 0
     shard_ms: Annotated[int, Field(ge=1000, le=DAY_MS)] = DAY_MS // 6
-    # Before compression. Divided equally among the replicas that a founding node starts with.
+    # The limit applies before compression, and is divided equally among a founding node's initial replicas.
     node_bytes_max: Annotated[int, Field(ge=MIB, le=1024 * 1024 * 1024 * MIB)] = 8192 * MIB
     when_full: Literal["throttle", "trim"] = "throttle"
 
@@ -292,15 +288,12 @@ class ClusterSettings(Section):
 
     @property
     def scheme(self) -> str:
-        """`https` if the cluster's ports use TLS, else `http`."""
         return "https" if self.security.certificates else "http"
 
     def endpoint_of(self, router: RouterSettings) -> str:
-        """The URL of a router for clients."""
         return f"{self.scheme}://{join_address(router.http_host, router.http_port)}"
 
     def console_of(self, router: RouterSettings) -> str:
-        """The URL of a router's console."""
         return f"{self.scheme}://{join_address(router.http_host, router.metrics_port)}/"
 
     def dax_endpoint_of(self, node: CacheNodeSettings) -> str:
@@ -308,7 +301,6 @@ class ClusterSettings(Section):
         return f"{'daxs' if self.security.certificates else 'dax'}://{node.client_address}"
 
     def links_of(self, router_id: str) -> tuple[PrivateLink, ...]:
-        """The private links that a router serves."""
         return tuple(link for link in self.private_links if (link.router or self.routers[0].id) == router_id)
 
     def processes_on(self, host: str) -> int:
@@ -368,7 +360,7 @@ def _with_built_in_processes(given: dict[str, Any]) -> dict[str, Any]:
 
 
 def _with_built_in_cache_nodes(section: Any, azs: list[str]) -> Any:
-    """An empty `dax:` or `dax: true` selects the default cache nodes, and `dax: false` selects none."""
+    """Expand the `dax` section. An empty value or `true` selects the default cache nodes, and `false` none."""
     if section is False:
         return {}
     section = {} if section is None or section is True else section

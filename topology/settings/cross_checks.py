@@ -30,7 +30,6 @@ class SettingsViolation:
 
 
 def check(settings: ClusterSettings) -> list[SettingsViolation]:
-    """Return all violated constraints."""
     rules = (
         _unique_ids,
         _unique_ports,

@@ -8,7 +8,6 @@ from pydantic_core import ErrorDetails
 
 
 def reason_of(details: ErrorDetails) -> str:
-    """Return a readable description of a validation error."""
     kind, given = details["type"], details["input"]
     limits = details.get("ctx", {})
     if given is None:

@@ -26,7 +26,7 @@ from topology.settings.values import Section
 NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,255}")
 _FUNCTION_NAME_CHARACTERS_MAX: Final = 64
 _ROLE: Final = re.compile(r"[A-Za-z0-9_+=,.@-]{0,64}")
-# A module with `.` or `/` between its parts, and the function.
+# Matches a module path, separated by `.` or `/`, followed by the function's name.
 _LAMBDA_HANDLER: Final = re.compile(r"([\w-]+(?:[./][\w-]+)*)[.:](\w+)")
 
 

@@ -25,8 +25,6 @@ _Port = Annotated[int, Field(ge=0, le=65535)]
 
 
 class SecuritySettings(Section):
-    """The settings for encryption at rest, access control and TLS."""
-
     encryption: Literal["requested", "all"] = "requested"
     root_key_file: Annotated[str, must_be(_is_key_file, "an absolute path, or one that starts with ~/")] = ""
     # Users, roles, access keys and policies. If it is set, signatures are checked and policies are enforced.

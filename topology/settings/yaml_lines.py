@@ -174,8 +174,6 @@ class _Loader(yaml.SafeLoader):
 
 
 class _Reader:
-    """Walks the node graph once, filling the document."""
-
     def __init__(
         self,
         loader: yaml.SafeLoader,

@@ -13,17 +13,13 @@ from wire import data_pb2 as pb
 
 
 def leader_of(replicas: Mapping[str, pb.ReplicaStatus]) -> str:
-    """Return the partition's leader, or "". An isolated old leader may still claim the role, so the highest term
-    wins.
-    """
+    """Return the leader, or "". An isolated old leader may still claim the role, so the highest term wins."""
     leaders = [(replica.term, node) for node, replica in replicas.items() if replica.role == "leader"]
     return max(leaders, default=(0, ""))[1]
 
 
 def most_current_replica(replicas: Mapping[str, pb.ReplicaStatus]) -> pb.ReplicaStatus | None:
-    """Return the replica with the best view of the membership: the leader, or else the one with the highest term and
-    index.
-    """
+    """Return the leader's status, or else the status with the highest term and log index."""
     known = replicas.get(leader_of(replicas))
     return known or max(replicas.values(), key=lambda replica: (replica.term, replica.last_index), default=None)
 
@@ -63,9 +59,7 @@ def describe_partitions(partitions: Collection[int]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class ClusterHealth:
-    """The counts that summarize a cluster's health. `leaders` maps every partition, including 0, to its leader or
-    "".
-    """
+    """The counts that summarize a cluster's health. `leaders` includes partition 0, and has "" for no leader."""
 
     nodes: int
     nodes_up: int
@@ -80,7 +74,6 @@ class ClusterHealth:
 
     @property
     def with_leader(self) -> int:
-        """The number of data partitions that have a leader."""
         return sum(1 for partition, leader in self.leaders.items() if leader and partition != CATALOG_PARTITION)
 
     @property

@@ -24,8 +24,6 @@ STALLED: Final = "stalled"
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """A replica that is moving from one node to another."""
-
     partition: int
     source: str
     destination: str
@@ -37,12 +35,12 @@ class Move:
 
     @property
     def route(self) -> str:
-        """For example `partition 3 from n1 to n4`."""
+        """The move as text, such as `partition 3 from n1 to n4`."""
         return f"{describe_partitions([self.partition])} from {self.source} to {self.destination}"
 
     @property
     def progress(self) -> str:
-        """For example `copying, 12.0 MiB (about 40 %)`."""
+        """The progress as text, such as `copying, 12.0 MiB (about 40 %)`."""
         if self.phase != COPYING:
             return self.phase
         return f"{COPYING}, {self.copied_bytes / (1 << 20):.1f} MiB (about {self.percent} %)"
@@ -67,7 +65,7 @@ def retired_nodes(layout: catalog_pb2.Catalog) -> frozenset[str]:
 
 
 def moves_in_progress(layout: catalog_pb2.Catalog, statuses: Iterable[data_pb2.NodeStatus]) -> list[Move]:
-    """The moves that have started. topology.placement.balance.planned_moves has those that have not."""
+    """Return the moves that have started. For the others, see topology.placement.balance.planned_moves."""
     by_partition: dict[int, dict[str, data_pb2.ReplicaStatus]] = {}
     for status in statuses:
         for replica in status.replicas:
@@ -110,7 +108,7 @@ def _move(partition: int, source: str, destination: str, replicas: Mapping[str, 
 def advice(
     layout: catalog_pb2.Catalog, responding: Set[str], replace_after_ms: int, command: Callable[[str], str]
 ) -> list[str]:
-    """What will happen to the nodes that are down or do not serve, and what the operator should do about them.
+    """Return lines that explain what will happen to down or non-serving nodes, and what the operator should do.
 
     `command` turns arguments such as `node remove n2` into the command line to show.
     """

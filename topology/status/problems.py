@@ -21,8 +21,6 @@ STALLED_LAG_MS: Final = 30_000
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Something that needs attention."""
-
     # Problems of one kind share a line in a summary.
     kind: str
     # Stays the same for as long as the problem lasts; the detail may change.
@@ -49,7 +47,7 @@ def table_of(row: Json) -> str:
 
 
 def backup_problems(report: Json, time_text: Callable[[int], str]) -> Iterator[Problem]:
-    """Damaged backups, times that cannot be restored, and work that is waiting, from /api/backups."""
+    """Yield damaged backups, unrestorable time spans and blocked work from an /api/backups report."""
     backups, recoveries = report["backups"], report["recoveries"]
     for one in backups:
         if one["damage"]:
@@ -140,20 +138,20 @@ def table_key_problems(report: Json) -> Iterator[Problem]:
 
 
 def router_key_problems(title: str, report: Json) -> Iterator[Problem]:
-    """Why the router that has sent this report of /api/encryption cannot use the root key."""
+    """Yield the root key problem, if any, of the router that sent this /api/encryption report."""
     if report["RouterProblem"]:
         yield Problem("router key", f"{title} has an encryption problem", report["RouterProblem"])
 
 
 def space_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:
-    """Work on the nodes that is waiting for disk space. Jobs on workers report that themselves."""
+    """Yield the nodes' tasks that are waiting for disk space. Jobs on workers are reported separately."""
     for node in nodes:
         for job, shortage in sorted(node.waiting_for_space.items()):
             yield Problem("space", f"{job} on node {node.node_id} is waiting for disk space", shortage)
 
 
 def node_key_problems(nodes: Iterable[data_pb2.NodeStatus]) -> Iterator[Problem]:
-    """Nodes that cannot finish encrypting a table, or follow a rotation of the root key."""
+    """Yield a problem for each node that cannot finish encrypting a table or rotating the root key."""
     for node in nodes:
         if node.encryption.problem:
             yield Problem("node key", f"node {node.node_id} cannot finish encrypting", node.encryption.problem)

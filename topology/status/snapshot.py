@@ -17,8 +17,6 @@ from wire import data_pb2 as pb
 
 
 class Snapshot:
-    """The statuses of some nodes, arranged by partition."""
-
     def __init__(self, statuses: Iterable[pb.NodeStatus]) -> None:
         self.statuses = {status.node_id: status for status in statuses}
         self.layout = newest_layout(list(self.statuses.values())) or catalog_pb2.Catalog()
@@ -46,7 +44,7 @@ class Snapshot:
         return counts.most_common(1)[0][0]
 
     def misplaced_leaders(self) -> dict[int, str]:
-        """By partition, the preferred leader, if it is among these nodes and another node leads instead."""
+        """Map each partition that is led by another node to its preferred leader, if that leader is reachable."""
         return {
             one.id: one.preferred_leader
             for one in self.layout.partitions
@@ -54,7 +52,7 @@ class Snapshot:
         }
 
     def log_ends(self) -> dict[int, int]:
-        """By partition, an index that includes every acknowledged write."""
+        """Map each partition to a log index that includes every acknowledged write."""
         return {
             partition: max((replica.commit_index for replica in replicas.values()), default=0)
             for partition, replicas in self._replicas.items()
@@ -69,9 +67,7 @@ class Snapshot:
         return ""
 
     def missing_connections(self, router_count: int) -> str:
-        """Describe a node that is not connected to all peers and `router_count` routers and cache nodes, or return
-        "".
-        """
+        """Describe a node that lacks a connection to a peer, router or cache node, or return ""."""
         for node, status in self.statuses.items():
             if peers := sorted(self.statuses.keys() - {node, *status.connected_peers}):
                 return f"node {node} is not connected to {', '.join(peers)}"

@@ -22,9 +22,7 @@ _STATUS_WITHOUT_KEY: Final = {
 
 
 def table_status(table: TableInfo) -> str:
-    """Return the TableStatus. It is UPDATING while an index, stream or replica is added or removed, except in
-    backfill.
-    """
+    """Return the TableStatus: UPDATING while an index, stream or replica changes, except during a backfill."""
     if table.state == CREATING:
         return "CREATING"
     if table.state != ACTIVE:

@@ -64,8 +64,6 @@ class OpenRow:
 
 @dataclass(frozen=True, slots=True)
 class EndedRow:
-    """A transaction that ended recently."""
-
     id: str
     ending: str  # "committed" or "cancelled"
     ended_at_ms: int
@@ -103,7 +101,6 @@ class TransactionsView:
 
     @property
     def stalled(self) -> int:
-        """The number of stalled transactions."""
         return sum(one.is_stalled for one in self.open)
 
     @property

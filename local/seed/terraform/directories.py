@@ -24,12 +24,12 @@ _VARIABLE_FILE: Final = re.compile(r"(?:terraform|.*\.auto)\.tfvars(?:\.json)?")
 
 
 def is_override(path: Path) -> bool:
-    """Whether a file changes the blocks of the other files."""
+    """Whether the file is a Terraform override file, which changes blocks in the other files."""
     return bool(_OVERRIDE.fullmatch(path.name))
 
 
 def read_bytes(path: Path, inputs: Inputs) -> bytes:
-    """The content of a file, or one byte more than `text_of` accepts. Raises CommandError."""
+    """Read at most FILE_BYTES_MAX + 1 bytes, so that `text_of` can detect an oversized file. Raises CommandError."""
     if not inputs.reach(path) or not path.is_file():
         raise refusal(str(path), "there is no such file")
     with opened(SeedFile(path)) as content:
@@ -47,13 +47,11 @@ def text_of(data: bytes, path: Path) -> str:
 
 
 class Directory:
-    """The blocks of one module's files."""
-
     def __init__(self, path: Path, inputs: Inputs, named: Collection[Path] = ()) -> None:
-        """The `named` files take precedence over others that define the same names. Raises CommandError."""
+        """Parse the files. If a name is defined twice, a file in `named` wins. Raises CommandError."""
         self.path = path
         self.blocks: list[Block] = []
-        # By type and labels. A provider's alias is its second label.
+        # The blocks by type and labels. A provider's alias counts as its second label.
         self.by_words: dict[tuple[str, ...], Block] = {}
         self.locals: dict[str, Part] = {}
         # The files that cannot be parsed, with their content and their error.
@@ -96,12 +94,12 @@ class Directory:
                 raise recast(error, Unknown)
 
     def variable_files(self) -> list[Path]:
-        """The files that Terraform loads by itself, in ascending precedence."""
+        """Return the variable files that Terraform loads automatically, lowest precedence first."""
         names = filter(_VARIABLE_FILE.fullmatch, self._names)
         return [self.path / name for name in sorted(names, key=lambda name: ".auto." in name)]
 
     def installed_modules(self) -> dict[str, Path]:
-        """Where `terraform init` has put the modules, by the names of their calls."""
+        """Return the directories of the modules that `terraform init` has installed, by module call name."""
         with suppress(CommandError, ValueError, LookupError, TypeError, RecursionError):
             manifest = json.loads(read_bytes(self.path / ".terraform/modules/modules.json", self._inputs))
             return {one["Key"]: self.path / one["Dir"] for one in manifest["Modules"]}
@@ -112,7 +110,6 @@ class VariableFile:
     """A .tfvars or .tfvars.json file."""
 
     def __init__(self, path: Path, inputs: Inputs) -> None:
-        """Read the file. Raises CommandError."""
         # Expressions, or the values of a JSON file.
         self.values: dict[str, Any] = {}
         self._data = read_bytes(path, inputs)
@@ -126,7 +123,7 @@ class VariableFile:
             self._error = refusal(f"{path}:{getattr(error, 'lineno', 1)}", f"expected a JSON object: {error}")
 
     def sets(self, name: str) -> bool:
-        """Raises Unknown if the file cannot be parsed and may set the variable."""
+        """Whether the file sets a variable. Raises Unknown if the file cannot be parsed but mentions the name."""
         if self._error and name.encode() in self._data:
             raise recast(self._error, Unknown)
         return name in self.values

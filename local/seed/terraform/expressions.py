@@ -18,7 +18,7 @@ from local.seed.terraform.functions import FUNCTIONS, call, join
 from local.seed.terraform.syntax import Invalid, Part, Unknown, parse
 from local.seed.terraform.values import NUMBERS, Lazy, encoded, flag, known, member, number, text
 
-# A step is an expression, or an element or 64 characters of a value that is computed or compared.
+# Evaluating an expression costs one step, as does each element or 64 characters of a computed or compared value.
 STEPS_MAX: Final = 1_000_000
 _ESCAPE: Final = re.compile(r'(?:\\u[0-9a-fA-F]{4}|\\[nrt"\\])+|\\U(00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4})')
 _OPERATORS: Final[dict[str, Callable[[Decimal, Decimal], Any]]] = {
@@ -47,7 +47,7 @@ class Steps:
         self._left = steps_max
 
     def take(self, place: Part, value: Any = None) -> Any:
-        """Charge the budget for the size of `value`, and return it. Raises CommandError if the budget is exhausted."""
+        """Charge the budget for the size of `value`, and return `value`. Raises CommandError if it runs out."""
         waiting = [value]
         while waiting:
             one = waiting.pop()
@@ -60,7 +60,7 @@ class Steps:
 
 @contextmanager
 def located(place: Part, subject: str = "") -> Iterator[None]:
-    """Give the errors of conversions and functions a file and a line."""
+    """Convert errors from conversions and functions in the block to errors with the file and line of `place`."""
     try:
         yield
     except RecursionError as error:
@@ -80,7 +80,6 @@ class Evaluator:
         self._steps = steps
 
     def value(self, part: Part, scope: Scope) -> Any:
-        """The value of an expression."""
         self._steps.take(part)
         with located(part):
             return self._chain(part.parts, scope)
@@ -102,7 +101,8 @@ class Evaluator:
             inner = step.parts[-1]
             if step.kind == "splat":
                 elements = value if isinstance(value, list) else [] if value is None else [value]
-                # [*] applies all further steps to each element, and .* only those before the first bracket.
+                # `[*]` applies all remaining steps to each element. `.*` applies only the steps before the first
+                # bracket.
                 rest = inner.parts[1:] + steps[at + 1 :]
                 own = list(takewhile(lambda one: one.text[0] == ".", rest)) if inner.kind == "attr_splat" else rest
                 results = self._steps.take(step, [self._follow(known(one), own, scope) for one in elements])
@@ -235,7 +235,7 @@ class Evaluator:
         return join("", [one for pair in zip(pieces, [*results, ""], strict=True) for one in pair])
 
     def converted(self, value: Any, constraint: Part) -> Any:
-        """The value in the type of a variable, with the defaults of its optional attributes."""
+        """Convert a value to a variable's type constraint, filling in the defaults of optional attributes."""
         self._steps.take(constraint)
         term = constraint.parts[0]
         kind, arguments = (term.parts[0].text if term.parts else ""), _arguments(term)

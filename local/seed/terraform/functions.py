@@ -1,6 +1,6 @@
-"""The Terraform functions that are evaluated. Pure.
+"""Implements the supported Terraform functions. Pure.
 
-They raise ValueError where Terraform fails too, and NotImplementedError for a use that is not supported.
+A function raises ValueError where Terraform would also fail, and NotImplementedError for an unsupported use.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ TEXT_CHARACTERS_MAX: Final = 1 << 20
 _RANGE_MAX: Final = 1024
 _VERB: Final = re.compile(r"%[^a-zA-Z%]*.?")
 _SUPPORTED_VERB: Final = re.compile(r"%(?:-?[0-9]{0,2}[sd]|v)")
-# Python's regular expressions backtrack, so their text and their repetitions are limited.
+# Python's regular expressions backtrack, so the input's length and the number of repetitions are limited.
 _REGEX_CHARACTERS_MAX: Final = 255
 _UNSUPPORTED_REGEX: Final = re.compile(r"\)[*+{]|\[\[|--|&&|~~|\|\||(?:[*+?{|][^*+?{|]*+){4}")
 
@@ -32,7 +32,7 @@ def _limit(characters: int) -> None:
 
 
 def join(separator: str, parts: list[Any]) -> str:
-    """The texts of the values, with the separator between them."""
+    """Convert the parts to text and join them, within the limit on a result's length."""
     _limit(sum(len(text(part)) + len(separator) for part in parts))
     return separator.join(map(text, parts))
 
@@ -114,8 +114,8 @@ _CONVERSIONS: Final[dict[str, Callable[[Any], Any]]] = {
     # An argument that may be Unknown, because it may not be needed.
     "u": lambda value: value,
 }
-# By name: a letter of _CONVERSIONS for each parameter, and the function. With *, the last parameter can be omitted or
-# repeated.
+# Maps a name to its signature and implementation. The signature has one key of _CONVERSIONS for each parameter. A final
+# * lets the last parameter be omitted or repeated.
 FUNCTIONS: Final[dict[str, tuple[str, Callable[..., Any]]]] = {
     "alltrue": ("l", lambda values: all(map(flag, values))),
     "anytrue": ("l", lambda values: any(map(flag, values))),
@@ -177,7 +177,7 @@ FUNCTIONS: Final[dict[str, tuple[str, Callable[..., Any]]]] = {
 
 
 def call(name: str, arguments: list[Any]) -> Any:
-    """The result of one of FUNCTIONS."""
+    """Convert the arguments, and call the function `name` of FUNCTIONS."""
     kinds, function = FUNCTIONS[name]
     if kinds[-1] == "*":
         kinds = kinds[:-2].ljust(len(arguments), kinds[-2])

@@ -38,13 +38,12 @@ class Root:
     variable_files: Sequence[VariableFile]
     inputs: Inputs
     steps: Steps
-    # `file` reads only below these directories, and below those of the called modules.
+    # Terraform's `file` function may read only below these directories and the called modules' directories.
     seed_directories: Sequence[Path]
     called: dict[Path, Directory] = field(default_factory=dict)
 
     @cached_property
     def installed(self) -> dict[str, Path]:
-        """See Directory.installed_modules."""
         return self.directory.installed_modules()
 
 
@@ -61,9 +60,7 @@ class Module:
         self._results: dict[str, Any] = {}
 
     def once(self, name: str, place: Part, compute: Callable[[], Any]) -> Any:
-        """Return the cached result of `compute`. Its errors belong to the definition, so a caller's `try` cannot hide
-        them.
-        """
+        """Call `compute` once and cache the result. Errors become Unknown, so that `try` cannot hide them."""
         if name not in self._results:
             self._results[name] = _IN_PROGRESS
             try:
@@ -112,7 +109,7 @@ class Module:
             return self.evaluator.converted(given[0], declared["type"])
 
     def _given(self, name: str, block: Block | None) -> list[Any]:
-        """The value that the caller, a parameter, a file or the environment gives a variable, if any."""
+        """Return [value] if the module call, a parameter, a file or the environment sets a variable, else []."""
         if self._call:
             return [self._call.argument(name)] if name in self._call.block.arguments else []
         if (text := self.root.inputs.parameter(name)) is None:
@@ -127,7 +124,7 @@ class Module:
         return [text if is_text else self.parsed(text, origin)]
 
     def parsed(self, text: str, origin: str) -> Any:
-        """The value of a parameter or environment variable that is written in HCL."""
+        """Evaluate the text of a parameter or environment variable as an HCL expression."""
         return self.evaluator.value(parse(f"value = {text}", origin).arguments["value"], {})
 
     def _reference(self, words: tuple[str, ...], name: str, place: Part) -> Any:
@@ -162,7 +159,7 @@ class Module:
         return {key: Instance(self, block, scope, key) for key, scope in scopes.items()}
 
     def source_of(self, call: Block) -> Directory | None:
-        """The files of a called module, if they are on this machine."""
+        """Return the directory of a called module, or None if the module is not on this machine."""
         path = local_source(self.directory, call) or self.root.installed.get(
             ".".join((*self.call_names, call.words[-1]))
         )
@@ -193,7 +190,7 @@ class Module:
 
 
 def local_source(directory: Directory, call: Block) -> Path | None:
-    """The directory of a module that is called by its relative path."""
+    """Return the directory of a called module if its `source` is a relative path, and otherwise None."""
     source = call.literal("source")
     return Path(os.path.normpath(directory.path / source)) if source.startswith(("./", "../")) else None
 

@@ -26,7 +26,7 @@ from local.seed.terraform.tables import IGNORED, MODULE_INPUTS, read_table
 from topology.settings.yaml_lines import Path as ValuePath
 
 _ITEM: Final = "aws_dynamodb_table_item"
-# Resources that add to a table, and the blocks of the table that do the same.
+# Resources that add a part to a table, each with the equivalent block inside `aws_dynamodb_table`.
 _SEPARATE_PARTS: Final = {
     "aws_dynamodb_global_secondary_index": "global_secondary_index",
     "aws_dynamodb_global_table": "replica",
@@ -37,7 +37,7 @@ _TABLE_BLOCK: Final = re.compile(rb'aws_dynamodb_table["\s]')
 
 
 def read_terraform(files: Sequence[SeedFile], inputs: Inputs, tables_max: int) -> list[Definition]:
-    """The tables of these .tf files. The others are files of variables. Raises CommandError."""
+    """Return the tables that the .tf files in `files` define, using its .tfvars files. Raises CommandError."""
     by_directory: dict[Path, list[SeedFile]] = {}
     for file in files:
         if ".tfvars" not in file.path.name:
@@ -73,7 +73,7 @@ def read_terraform(files: Sequence[SeedFile], inputs: Inputs, tables_max: int) -
 
 
 def _called_by(directory: Directory) -> Iterator[str]:
-    """The absolute paths of the local modules that it calls, except a module of which it is an example."""
+    """Yield the absolute paths of the local modules that `directory` calls, except enclosing ones (as examples do)."""
     for block in directory.blocks:
         path = local_source(directory, block) if block.words[0] == "module" else None
         if path and not Path(os.path.abspath(directory.path)).is_relative_to(os.path.abspath(path)):
@@ -88,7 +88,7 @@ class _Finder:
         self._items: list[tuple[str, Node]] = []
 
     def add(self, module: Module, files: set[str] | None = None) -> None:
-        """Add the tables and items of a module, or only of some of its files."""
+        """Add the tables and items of a module. If `files` is given, only those files are read."""
         for path, (data, error) in module.directory.broken.items():
             if files is None or str(path) in files or is_override(path):
                 if _TABLE_BLOCK.search(data):
@@ -123,7 +123,7 @@ class _Finder:
         try:
             instances = list(module.instances(block).values())
         except Unknown as error:
-            # The number of instances matters only if the module has tables.
+            # An unknown `count` or `for_each` is an error only if the module has tables or items.
             trial = _Finder(self._inputs, self._tables_max)
             trial._add_instance(Instance(module, block, {"count": error, "each": error}))
             if trial.tables or trial._items:
@@ -159,7 +159,7 @@ class _Finder:
         self.tables.append(replace(read_table(arguments, home), alias=alias))
 
     def definitions(self) -> list[Definition]:
-        """The tables with their items."""
+        """Attach the items to their tables, and return the tables."""
         by_name = {one.table.name: one for one in self.tables}
         for name, item in self._items:
             if name in by_name:
@@ -179,7 +179,7 @@ def _item(instance: Instance) -> tuple[str, Node]:
 
 
 class _Arguments:
-    """The arguments of one table as text, with their lines. A block is a list of objects."""
+    """Evaluates one table's arguments to text, and records their lines. Nested blocks become lists of objects."""
 
     def __init__(self, instance: Instance) -> None:
         self._instance = instance
@@ -245,7 +245,7 @@ class _Arguments:
 
 
 def _tags(instance: Instance) -> dict[str, str]:
-    """The tags that can be evaluated. The others do not justify refusing the table."""
+    """Return the tags that can be evaluated. Any other tag is skipped instead of failing the table."""
     tags, evaluate = {}, instance.module.evaluator.element
     with suppress(Unknown, Invalid, ValueError, NotImplementedError):
         # Terraform 0.11 also accepted a block.

@@ -1,4 +1,4 @@
-"""Parses HCL into blocks and expressions that know their line. The only module that imports the parser. Pure."""
+"""Parses HCL into blocks and expressions with their line numbers. No other module imports the parser. Pure."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ _Error = TypeVar("_Error", bound=CommandError)
 
 
 class Unknown(CommandError):
-    """A value cannot be determined. It can be an element of a collection, and is raised when that element is used."""
+    """A value that cannot be determined. Stored as a collection's element, it is raised when the element is used."""
 
 
 class Invalid(CommandError):
-    """Terraform would reject the expression too. These are the errors that `try` and `can` catch."""
+    """An expression that Terraform would also reject. `try` and `can` catch only these errors."""
 
 
 @dataclass(frozen=True)
@@ -38,12 +38,11 @@ class Part:
 
     @cached_property
     def kind(self) -> str:
-        """The name of its rule in the grammar, or the token itself."""
+        """The name of the node's grammar rule, or the text of a token."""
         return self.node.type
 
     @cached_property
     def text(self) -> str:
-        """The node's source text."""
         return self.source[self.node.start_byte : self.node.end_byte].decode().strip()
 
     @cached_property
@@ -57,11 +56,11 @@ class Part:
         return self.source.rstrip().count(b"\n", 0, self.node.start_byte) + 1
 
     def each(self, *kinds: str) -> list[Part]:
-        """The children of these kinds."""
+        """Return the children whose kind is among `kinds`."""
         return [part for part in self.parts if part.kind in kinds]
 
     def error(self, kind: type[_Error], reason: str, hint: str = "") -> _Error:
-        """An error at this place."""
+        """Return an error of the class `kind` with this node's file and line."""
         return recast(refusal(f"{self.file}:{self.line}", reason, hint), kind)
 
 
@@ -75,12 +74,12 @@ class Block:
     blocks: list[Block]
 
     def literal(self, name: str) -> str:
-        """An argument that must be a string or a keyword; empty if it is missing."""
+        """Return the source text of an argument without its quotes, or "" if the argument is missing."""
         return self.arguments[name].text.strip('"') if name in self.arguments else ""
 
 
 def parse(text: str, file: str) -> Block:
-    """The content of a file. Raises Unknown for a syntax error."""
+    """Parse an HCL file. Raises Unknown for a syntax error."""
     source = text.replace("\r\n", "\n").replace("\r", "\n").encode(errors="replace") + b"\n"
     if (tree := _tree(source)).has_error and _BEFORE_EXPONENT.search(source):
         source = _with_fractions(source)
@@ -90,7 +89,7 @@ def parse(text: str, file: str) -> Block:
         return _block(root, 0)
     while inner := [one for one in part.parts if one.node.has_error]:
         part = inner[0]
-    # The parser wraps complete blocks into the error that follows them.
+    # The parser's error node includes the valid blocks before the error, so skip them.
     part = next((one for one in part.parts if one.kind not in ("body", "block", "attribute")), part)
     line = source.split(b"\n")[part.line - 1].decode().strip()[:60]
     raise part.error(Unknown, f"invalid Terraform syntax in or after {line!r}", "run `terraform validate` for details")
@@ -101,7 +100,7 @@ def _tree(source: bytes) -> tree_sitter.Node:
 
 
 def _with_fractions(source: bytes) -> bytes:
-    """The source with numbers such as 1e6, which the parser rejects, written as 1.0e6. Strings are unchanged."""
+    """Rewrite numbers such as 1e6, which the parser rejects, as 1.0e6. Strings are unchanged."""
     trial, shifts = _tree(_BEFORE_EXPONENT.sub(rb"\g<0>.0", source)), count(0, len(".0"))
 
     def corrected(digits: re.Match[bytes]) -> bytes:

@@ -46,7 +46,7 @@ _SAME_IN_MODULE: Final = (
     "table_class",
     "tags",
 )
-# The inputs of terraform-aws-modules/dynamodb-table, and where it puts them in its resource.
+# Maps each input of terraform-aws-modules/dynamodb-table to its path in the module's table resource.
 MODULE_INPUTS: Final[dict[str, tuple[str, ...]]] = {name: (name,) for name in _SAME_IN_MODULE} | {
     "attributes": ("attribute",),
     "global_secondary_indexes": ("global_secondary_index",),
@@ -59,9 +59,9 @@ MODULE_INPUTS: Final[dict[str, tuple[str, ...]]] = {name: (name,) for name in _S
 
 
 def read_table(table: Node, home: Callable[[set[str]], str]) -> Definition:
-    """The table of a resource's arguments, which are text. Raises CommandError.
+    """Convert a table resource's arguments, given as text, to a Definition. Raises CommandError.
 
-    `home` returns the table's own region, given its other regions.
+    `home` is called with the regions of the table's replicas, and returns the table's own region.
     """
     check_names(table, {path[0] for path in MODULE_INPUTS.values()})
     for name in _SOURCES:

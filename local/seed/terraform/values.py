@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from local.seed.terraform.syntax import Part, Unknown
 
-# It keeps DynamoDB's 38 digits, and limits the length of a number's text.
+# This context preserves DynamoDB's 38 digits, and limits the length of a number's text.
 NUMBERS: Final = Context(prec=60, Emin=-400, Emax=400)
 _NUMBER: Final = re.compile(r"[-+]?[0-9]+(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")
 
@@ -25,13 +25,13 @@ class Set(list[Any]):
 
 @dataclass(frozen=True, slots=True)
 class Lazy:
-    """An object such as `var` or a resource. `get` evaluates the attribute that is used at a place."""
+    """An object such as `var` or a resource. `get(name, place)` evaluates an attribute on first use."""
 
     get: Callable[[str, Part], Any]
 
 
 def known(value: Any) -> Any:
-    """Return a collection's element, or raise it if it is Unknown."""
+    """Return `value`, or raise it if it is an Unknown."""
     if isinstance(value, Unknown):
         raise value.with_traceback(None)
     return value
@@ -61,7 +61,7 @@ def number(value: Any) -> Decimal:
 
 
 def whole(value: Any) -> int:
-    """A number without a fraction."""
+    """Convert a value to an integer. Raises ValueError if it has a fraction."""
     if (result := int(number(value))) != number(value):
         raise _mismatch(value, "a whole number")
     return result
@@ -75,7 +75,6 @@ def flag(value: Any) -> bool:
 
 
 def sequence(value: Any) -> list[Any]:
-    """The elements of a list or set."""
     if not isinstance(value, list):
         raise _mismatch(value, "a list")
     return list(value)
@@ -96,14 +95,14 @@ def to_set(values: Iterable[Any]) -> Set:
 
 
 def pairs(value: Any) -> list[tuple[Any, Any]]:
-    """The keys and values that a loop visits."""
+    """Return the (key, value) pairs that a `for` expression visits."""
     if isinstance(value, dict):
         return list(mapping(value).items())
     return [(one if isinstance(value, Set) else Decimal(at), one) for at, one in enumerate(sequence(value))]
 
 
 def member(value: Any, key: Any, place: Part) -> Any:
-    """`value[key]`."""
+    """Evaluate `value[key]`."""
     if isinstance(known(value), Lazy):
         return value.get(text(key), place)
     if isinstance(value, dict) and text(key) in value:
@@ -114,7 +113,7 @@ def member(value: Any, key: Any, place: Part) -> Any:
 
 
 def encoded(value: Any) -> str:
-    """The value as JSON. Equal values have the same text."""
+    """Encode a value as JSON, so that equal values give the same text."""
     if isinstance(value, dict):
         return "{" + ",".join(f"{encoded(key)}:{encoded(one)}" for key, one in mapping(value).items()) + "}"
     if isinstance(value, list):

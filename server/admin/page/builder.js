@@ -1,4 +1,3 @@
-// The form of the query builder for one table.
 
 import { field, h, options } from "./dom.js";
 import { buildRequest, FILTERS, FILTER_TYPES, SORT_CONDITIONS, valueCount } from "./expressions.js";
@@ -65,7 +64,6 @@ export class Builder {
     name.focus();
   }
 
-  // Builds the request from the form's fields.
   request() {
     const source = this.sources[this.source.value || 0];
     const texts = (fields) => [...fields.values.children].map((input) => input.value);

@@ -64,7 +64,7 @@ export class DataView {
     } catch (error) {
       if (wanted !== this.wanted) return;
       if (!this.page || !isTransient(error)) return this.showInstead(alertOf(errorText(error)));
-      // An outage must not discard a statement or the stream records.
+      // Keep the page during an outage, so that a typed statement or the stream records are not lost.
       this.page.show(this.page.table, wanted.tab);
       this.report(h("span", { class: "error" }, errorText(error)));
     }

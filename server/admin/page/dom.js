@@ -33,7 +33,7 @@ export const field = (text, ...controls) => h("label", { class: "field" }, text,
 export const button = (text, onclick, properties) => h("button", { type: "button", onclick, ...properties }, text);
 export const alertOf = (text) => h("p", { class: "error", role: "alert" }, text);
 
-// Prepares a row for a stacking table.
+// Labels each cell of a row with its column heading, for `stackingTable`.
 export function labelled(headings, row) {
   [...row.cells].forEach((cell, column) => (cell.dataset.label = headings[column].text));
   return row;

@@ -191,7 +191,7 @@ export class ClusterMap {
   }
 }
 
-// Every write causes a brief lag, so a replica counts as behind only if it already was at an earlier snapshot.
+// Every write causes a brief lag, so a replica counts as behind only if it also lagged at an earlier snapshot.
 export const isReplicaBehind = (replica) => replica.lag > 0 && replica.behind_ms > 0;
 
 function describe(snapshot) {

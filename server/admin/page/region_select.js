@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 
 export const regionSelect = (onchange) => h("select", { "aria-label": "Region", hidden: true, onchange }, h("option", {}, OWN_REGION));
 
-// The chosen region stays after its last table is deleted.
+// Updates the list. The chosen region stays in it even after its last table is deleted.
 export function showRegions(select, regions) {
   const chosen = select.value;
   const all = [...new Set([OWN_REGION, chosen, ...regions])].sort();

@@ -1,4 +1,4 @@
-// The Settings tab of a table. A setting that needs a request of its own shows that request's error in its place.
+// The Settings tab of a table. If the request for one setting fails, its error is shown instead of the value.
 
 import { callsIn } from "./api.js";
 import { h, stackingTable } from "./dom.js";

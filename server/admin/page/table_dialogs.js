@@ -12,7 +12,7 @@ const VIEW_TYPES = { NEW_AND_OLD_IMAGES: "new and old images", NEW_IMAGE: "new i
 function clickOnEnter(input, target) {
   input.addEventListener("keydown", (event) => {
     if (event.key !== "Enter") return;
-    // Otherwise the key would also press a button that receives the focus.
+    // Otherwise Enter would also press the button that receives the focus.
     event.preventDefault();
     target.click();
   });

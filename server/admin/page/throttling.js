@@ -60,7 +60,7 @@ export class ThrottlingPanel {
     setText(this.buttons.cluster, `Turn ${word(!report.on)} for all tables`);
   }
 
-  // A table that is switched to the cluster's state follows the cluster again.
+  // Toggles the table's throttling. If the result equals the cluster's state, the table's override is removed.
   switchTable() {
     this.set({ ...this.target, state: this.isOn === this.report.on ? word(!this.isOn) : "default" });
   }
